@@ -3,12 +3,26 @@
 Each command parses its options, calls the package that does the work, and prints the result.
 Commands are imported on first use, so that `--help` is fast.
 
-- Entry points: `__main__` in a clone, `installed` in the Python package.
-- Dispatch: `app`, `command_table`, `groups`, `program_group`. The commands are in `commands`.
-- Errors: `exit_status`, `hints`, `import_errors`.
-- Shared options and arguments: `release_options`, `rebuilders`, `paths`, `completers`.
-- Progress output: `progress`, `byte_progress`, `build_monitor`.
-- Other support: `compiled`, `protos`, `schedule`, `scratch_cleanup`, and `testkit` for tests.
+The parts, from top to bottom:
+
+    __main__, installed    the entry points, in a clone and in the Python package
+    commands               the commands, by subject
+    options                the options and arguments that several commands share
+    publication            what every command does after it has changed a repository
+    remote_step            the entry point that Pants runs for each step of a build with `--remote`
+    hints                  suggested commands that can be pasted into a shell
+    app                    the top-level click group
+    program_group, groups  the group `run`; the class of commands that have subcommands
+    command_table          the top-level commands, which `--help` lists without importing them
+    remote                 the global `--remote` options
+    reference              generates the manual's reference
+    progress               progress displays for long work
+    caches                 what `./strake` keeps in the user's cache to run from the source tree
+    exit_status, import_errors
+                           turn exceptions, signals and damaged packages into error messages
+    paths                  resolves paths from the caller's directory, and detects products
+
+`testkit` has the helpers for tests.
 
 The exit status is 0 on success, 1 on failure (with `error:` and `hint:` lines), 2 on a usage error,
 and 130 after Ctrl-C.

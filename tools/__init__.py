@@ -1,19 +1,30 @@
 """Tooling that builds, checks and runs images on a developer's host.
 
-- `debian`: resolves, locks, downloads and unpacks Debian packages.
-- `sandbox`: runs hermetic build steps in Linux namespaces.
-- `kernel`, `image`, `formats`: the steps that build the kernel, the disk image and its variants for
-  clouds and hypervisors.
-- `elf`, `rootfs`: checks of an image's ELF files and of the files in `os/rootfs`.
-- `native`: compiles Python modules with mypyc.
-- `buildsystem`: drives Pants for the command line.
-- `reproduce`: checks that builds are reproducible.
-- `vm`, `lab`: run images, alone or as a cluster.
-- `testing`: support code for tests and benchmarks.
-- `brand`, `workspace`, `pylock`, `wheel_licences`: brand settings, repository and cache paths,
-  Python lock files, and the licences of locked wheels.
-- `errors`: re-exports the base class of all user-facing errors.
+The parts, from top to bottom:
 
-The subpackages import each other and `services.lib`, which has the helpers for errors, files and
+    reproduce               checks that builds are reproducible
+    lint                    lints shell scripts and JavaScript, for `./pants lint`:
+                            `python -m tools.lint FILE...`
+    formats                 the steps that convert the disk image for clouds and hypervisors
+    buildsystem             drives Pants for the command line
+    containerfile           hermetic builds of Containerfiles, behind the `container_image` target
+    modules                 a brand's own kernel modules, for the metal flavor on x86-64
+    kernel, image           the steps that build the kernel and the disk image
+    native                  compiles Python modules with mypyc
+    vm, lab                 run images, alone or as a cluster
+    buildkit                a private BuildKit daemon, for hosts that have none, and the syntax of
+                            `docker buildx`
+    remote                  remote execution of build steps over the Remote Execution API (REAPI),
+                            version 2
+    sandbox                 runs hermetic build steps in Linux namespaces
+    brand, module_settings  a brand's settings, and those of its kernel modules
+    pylock, wheel_licences  Python lock files, and the licences of locked wheels
+    debian                  resolves, locks, downloads and unpacks Debian packages
+    elf                     checks of an image's ELF files
+    workspace               the paths of the repository and the cache
+    selinux                 builds the SELinux policy in os/selinux, and labels file system images
+    errors                  re-exports the base class of all user-facing errors
+
+Of the other layers, they import only `services.lib`, which has the helpers for errors, files and
 subprocesses.
 """

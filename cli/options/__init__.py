@@ -1,1 +1,18 @@
-"""The options and arguments that several commands share."""
+"""The options and arguments that several commands share.
+
+The parts, from top to bottom:
+
+    feeds              the options of commands that read vulnerability feeds
+    repository_reader  the options of commands that only read a release repository, and a session to
+                       read it with
+    release_options    options and helpers that the release commands share to find the repository
+                       and the keys
+    architectures      the options that name architectures, for the commands that publish or read
+                       releases
+    channel_name       the names of channels on the command line
+    checkout           the user's git repository, as the release commands use it
+    completers         shell completion callbacks for brand names and build targets
+    key_services       the options `--service` and `--uri`, which name keys in a key service
+    rebuilders         the public keys of trusted rebuilders, whose statements count as
+                       reproductions
+"""

@@ -4,21 +4,35 @@ Any static web server can serve the directory. It can also be in a bucket; see
 `release.repository.bucket`. `services.lib.trust.layout` describes our extensions to the TUF
 metadata.
 
-- `publish`: the operations (add, promote, roll out, withdraw, refresh), one transaction each.
-- `store`: the layout, and the transactions in a directory.
-- `old_collectors`: keeps an old release's `refresh` from deleting a brand's own channels.
-- `transaction` and `bucket_transaction`: their interface, and those in a bucket.
-- `state`: loads and verifies the published metadata.
-- `documents`: pure functions that build the content of metadata.
-- `edit`: versions and signs changed metadata with the keys from `release.signing.keys`.
-- `deltas`: selects and generates the delta updates for a release.
-- `supplements`: signed files beside the releases, such as advisories.
-- `statements`: folders of signed statements, outside the TUF metadata.
-- `garbage`: removes files that the metadata no longer references, which `unreferenced` records.
-- `settings`: the public URL, which `public` checks, and the setting that `retention` applies.
-- `move`: copies a repository into a bucket, or out of one.
-- `synthetic`: a large fake channel for tests and benchmarks.
-- `errors`: the exceptions of this package.
+The parts, from top to bottom:
+
+    move                             copies a repository into a bucket, or out of one
+    garbage                          removes files that the metadata no longer references
+    synthetic                        a large fake channel for tests and benchmarks
+    publish                          the operations (add, promote, roll out, withdraw, refresh), one
+                                     transaction each
+    channel_log                      the history of a channel: its releases with their notes, read
+                                     from verified metadata
+    supplements                      signed files beside the releases, such as advisories
+    retention                        takes the images of old releases out of the metadata
+    old_collectors                   keeps an old release's `refresh` from deleting a brand's own
+                                     channels
+    edit                             versions and signs changed metadata with the keys from
+                                     `release.signing.keys`
+    state                            loads and verifies the published metadata
+    statements                       folders of signed statements, outside the TUF metadata
+    settings                         the public URL and the retention, stored in the repository
+    public                           checks that a repository's public URL serves what was
+                                     published, as machines request it
+    store                            the layout, and the transactions in a directory
+    bucket_transaction, transaction  the transactions in a bucket; the interface of both kinds
+    deltas                           selects and generates the delta updates for a release
+    documents                        pure functions that build the content of metadata
+    bucket                           object storage for release repositories: Amazon S3, Google
+                                     Cloud Storage and Azure Blob Storage
+    unreferenced                     the garbage collector's record of the files that no metadata
+                                     references
+    errors                           the exceptions of this package
 """
 
 from release.repository.deltas import DeltaGenerator, GenerateDelta, Payload

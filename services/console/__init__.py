@@ -4,7 +4,7 @@ Everything but `tunnel` is shipped in the system extension `cockpit`, which
 `tools.image.console_step` builds with the files in os/image/cockpit. `pages/NAME` has the files of
 a Cockpit package, which are installed as /usr/share/cockpit/NAME.
 
-The parts, from top to bottom. None of them imports another.
+No part imports another. From top to bottom:
 
     tunnel                                  the SSH connection behind `./strake console`
     login                                   `strakectl console`, and the PAM helper for its tokens

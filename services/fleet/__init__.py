@@ -2,18 +2,22 @@
 
 It is compatible with the commands, unit files and HTTP API of CoreOS fleet 1.0.
 
-The layers, from top to bottom:
+The parts, from top to bottom:
 
-    daemon, ctl     fleetd, which puts the scheduler and the features together; fleetctl
-    closing, sim    the steps of `fleetctl secure` on a machine; the real engine and reconciler in
-                    a deterministic simulation with fault injection
-    features        the CA, setting up and securing a cluster, the container network, service
-                    discovery and group configs
-    client          the API's client and fleet.conf: all that other services may import
-    api             the HTTP API
-    engine, agent   assign units to machines; run them through the local systemd
-    registry        the cluster's state in etcd
-    unit            unit files, including their `[X-Fleet]` section
-    architecture    the metadata by which a unit asks for x86-64 or arm64
-    model, events   the data types, and the engine's input
+    daemon, ctl    fleetd, which puts the scheduler and the features together; fleetctl
+    closing, sim   the steps of `fleetctl secure` on a machine; the real engine and reconciler in a
+                   deterministic simulation with fault injection
+    features       the CA, setting up and securing a cluster, the container network, service
+                   discovery and group configs
+    client         the API's client and fleet.conf: all that other services may import
+    api            the HTTP API
+    engine, agent  assign units to machines; run them through the local systemd
+    registry       the cluster's state in etcd
+    unit           unit files, including their `[X-Fleet]` section
+    architecture   the metadata by which a unit asks for x86-64 or arm64
+    model, events  the data types, and the engine's input
+    interfaces, addresses, reachability
+                   this machine's IP addresses; those of members; whether a port responds
+    scoped_tasks   work that runs only while a leadership or a lease lasts
+    metrics        Prometheus metrics
 """

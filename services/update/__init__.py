@@ -1,6 +1,6 @@
 """Atomic A/B updates: install a release from a signed repository into the inactive slot.
 
-The layers, from top to bottom. Imports point down only.
+The layers, from top to bottom:
 
     client               the state of updates, for `strakectl status` and the list of problems
     ctl, locksmithctl    `strakectl`, `update_engine_client`, `rpm-ostree` and `locksmithctl`

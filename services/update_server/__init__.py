@@ -3,7 +3,7 @@
 The model is CoreUpdate's. An application has packages, channels and groups, and a machine names its
 group as Omaha's `track`. All state is in the database, so any number of replicas can share one.
 
-The layers, from top to bottom. Imports point down only.
+The layers, from top to bottom:
 
     ctl, simulate        `updateservicectl`, and its simulated machines
     serve, app, options  the program: its process, its parts put together, and its flags

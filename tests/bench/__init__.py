@@ -1,15 +1,19 @@
-"""The benchmarks behind `./strake bench`. Each returns `Row`s, which `table` formats.
+"""The benchmarks behind `./strake bench`. Each returns rows of `tests.harness.measurements`.
 
-- `builds`, `boot`: build times, and the boot time, memory and size of the image.
-- `updates`: download size, time and memory of an update.
-- `etcd`: the etcd server, compared with upstream etcd.
-- `fleet`, `cluster`: fleet on simulated machines and on real ones.
-- `features`: a secure cluster, with `discovery` for DNS and `overlay` for the container network.
-- `containers`: gear's installs, API and replacements.
+The parts, from top to bottom:
 
-`results` stores the figures that the manual quotes.
-
-`mvcc`, `raft` and `transport` are micro-benchmarks of single components of the etcd server.
+    updates                        download size, time and memory of an update
+    update_server, update_server_load
+                                   the update server on PostgreSQL during a rollout; its load
+    features, discovery, overlay   a secure cluster; its DNS; its container network
+    containers, containers_probes  gear's installs, API and replacements; the script on the machine
+    container_build                `./strake container build`, compared with `docker buildx build`
+    mvcc, raft, transport          micro-benchmarks of single components of the etcd server
+    fleet, cluster                 fleet on simulated machines and on real ones
+    selinux                        what SELinux costs
+    results                        stores the figures that the manual quotes
+    builds, boot                   build times, and the boot time, memory and size of the image
+    etcd                           the etcd server, compared with upstream etcd
 """
 
 from tests.harness.measurements import AS_LONG, Display, Row, table

@@ -1,12 +1,14 @@
 """Clusters of machines with etcd and fleet.
 
-`cluster` starts one, and `interactive` hands it to the user. `faults` injects faults, and
-`unit_history` reads from the journals where each unit ran. `single_writer` checks with real
-containers that a unit never runs twice. `cluster_update` rolls a release out while
-`cluster_update_client` writes to etcd.
+The parts, from top to bottom:
 
-`secure` starts the cluster of `secure_cluster` from the files of `cluster init`. `secure_access`
-checks who is refused, and `secure_services` checks its network, DNS and group configs. `securing`
-turns an open cluster into a secure one while a client writes. `life` takes a secure cluster through
-random changes, faults and restores.
+    life            takes a secure cluster through random changes, faults and restores
+    secure          clusters with TLS and authentication
+    single_writer   checks with real containers that a unit never runs twice
+    cluster_update, cluster_update_client
+                    roll a release out while a client writes to etcd
+    faults          injects power loss, network partitions and killed daemons
+    interactive     hands a cluster to the user
+    unit_history    reads from the journals where each unit ran
+    cluster         starts a cluster
 """

@@ -1,8 +1,14 @@
 """Containers on a machine.
 
-`deployment` runs `gear_application`, which builds, deploys and moves an application, and
-`host_containers`, which runs signed images, rkt and systemd-nspawn. `plain_host` runs gear from the
-installed package on ordinary Debian. `isolation` shows what SELinux denies to containers.
-`application` runs the `shop` on `stock_images` with PostgreSQL, and counts its confirmed rows.
-`kubernetes` makes a one-node cluster from the programs of `kubernetes_files`.
+The parts, from top to bottom:
+
+    application                   runs the shop with PostgreSQL, and counts its confirmed rows
+    shop, stock_images            the files of that shop; its images, made from locked Debian
+                                  packages
+    deployment                    runs the next two scenarios
+    gear_application              builds, deploys and moves an application
+    host_containers               runs signed images, rkt and systemd-nspawn
+    plain_host                    runs gear from the installed package on ordinary Debian
+    isolation                     shows what SELinux denies to containers
+    kubernetes, kubernetes_files  make a one-node Kubernetes cluster; its programs and image
 """

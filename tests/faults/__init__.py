@@ -1,15 +1,16 @@
 """Jepsen-style fault injection for etcd clusters: `./strake torture etcd --minutes N`.
 
+The parts, from top to bottom:
+
     run              runs a test and reports the result
-    processes        local clusters of our server or upstream etcd
     workload         clients that read, write, compare-and-swap, delete and watch, in v3 and v2
-    stubs            gRPC calls without automatic retries
-    v2_stub          the same for `/v2/keys`
     nemesis          injects process, disk and network faults
-    history          the record of client operations
     indeterminate    decides which writes without a response took effect
     linearizability  the checker for histories
     namespaces       a network namespace per member, for partitions
+    processes        local clusters of our server or upstream etcd
+    stubs, v2_stub   calls of gRPC and of `/v2/keys` without automatic retries
+    history          the record of client operations
     disks            small file systems, for disk-full tests
     raft             deterministic simulations of the Raft core
     update_server    kills of two update servers and their database

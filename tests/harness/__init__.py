@@ -1,6 +1,18 @@
-"""Support for tests and benchmarks.
+"""What tests, scenarios and benchmarks share. Tests of any layer may use it.
 
-`programs`, `browser` and `npm` provide third-party programs from locked packages. `ports` reserves
-TCP ports on loopback. `servers` runs a server in a thread. `report` summarizes the JUnit reports of
-a test run. `time_limit` and `no_skips` are the pytest plugins that apply to every test.
+The parts, from top to bottom:
+
+    used_machine     the features of a well-used machine, which every update and rollback must
+                     preserve
+    scenario         the context, assertions and waits of every scenario
+    disks            modifies disk images: adds a release, corrupts or wipes partitions
+    releases         releases for a machine to update to
+    under_test       the files under test, from the work tree or from a published release
+    mocks            mocks of clouds, a registry, a Git server and Sigstore
+    browser, cosign, postgres, python, registry
+                     Chromium, cosign, PostgreSQL, Python and docker-registry, all locked
+    conda, programs  other third-party programs, from conda-forge's and Debian's locked packages
+    isolated         runs a server in a network namespace that has only a loopback
+    servers, ports   run a server in a thread; reserve TCP ports on loopback
+    measurements     the results of benchmarks, and their table
 """

@@ -7,4 +7,11 @@
 
 If Pants does not build the formats as a dependency, set `STRAKE_FORMATS_DIR` to a directory with
 one subdirectory per format.
+
+The parts, from top to bottom:
+
+    hotfix     the scenario that takes a vulnerability from a feed to a fixed machine
+    new_brand  creates and cuts a brand, with the commands of the first-release tutorial and nothing
+               faked
+    builds     scenarios that test the source tree by building from it
 """

@@ -23,7 +23,7 @@ test_suites(name="all-tests", directories=["cli", "release", "services", "tests"
 python_tests(
     name="tests",
     overrides={
-        "imports_test.py": {"dependencies": ["//:python-files"]},
+        ("imports_test.py", "package_maps_test.py"): {"dependencies": ["//:python-files"]},
         "cpython_test.py": {"dependencies": ["build-support:files"]},
         "setup_test.py": {
             "dependencies": ["//:build-tool", "//:strake", "build-support:files"],

@@ -2,23 +2,22 @@
 
     services/lib  <-  services/* and tools  <-  release  <-  tests  <-  cli
 
-Inside a service, the modules and sub-packages of each folder form no loop, and follow the order
-that the service's `__init__.py` lists. Jobs that have one implementation keep it.
+The modules and sub-packages of each folder form no loop. Nothing that `./strake` runs needs pytest.
+Jobs that have one implementation keep it. `package_maps_test` checks the order inside each package.
 
-Tests and test kits are exempt, because no image or wheel contains them.
+Test files and test kits are exempt from the order, so those of any layer may use the harness.
 """
 
 import ast
-import re
-from collections import Counter, defaultdict
+from collections import Counter, deque
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
-from pathlib import Path
-from typing import NamedTuple
 
 import pytest
 
-ROOT = Path("source-tree") if Path("source-tree").is_dir() else Path(__file__).resolve().parents[2]
+from tests.repository import import_graph
+from tests.repository.import_graph import is_test_code, is_within, siblings
+
 LAYERS = {"services.lib": 0, "services": 1, "tools": 1, "release": 2, "tests": 3, "cli": 4}
 MAX_MODULES = 39
 """A folder with more source modules, not counting `__init__.py`, needs sub-packages."""
@@ -39,38 +38,8 @@ OWNERS = {
 """Names that only the given modules and packages may use. `tests` may too, as an outside client."""
 STANDALONE = ("downgrade_script",)
 """Modules that run under older releases, and so cannot use this release's library."""
-
-
-class Source(NamedTuple):
-    imports: set[str]
-    owned_names: set[str]
-    docstring: str
-
-
-def read(path, modules):
-    tree = ast.parse(path.read_bytes())
-    nodes = list(ast.walk(tree))
-    return Source(
-        set(imports(path, nodes, modules)),
-        OWNERS.keys() & set(used_names(nodes)),
-        ast.get_docstring(tree, clean=False) or "",
-    )
-
-
-def imports(path, nodes, modules):
-    for node in nodes:
-        if isinstance(node, ast.Import):
-            yield from (alias.name for alias in node.names)
-        elif isinstance(node, ast.ImportFrom):
-            assert not node.level, f"{path}: relative imports would escape this test"
-            for alias in node.names:
-                inner = f"{node.module}.{alias.name}"
-                yield inner if inner in modules or is_generated(inner) else node.module
-
-
-def is_generated(module):
-    """Such a module can be imported, although the source tree may not have it."""
-    return module.endswith("_pb2")
+PYTEST_ONLY = ("tests.plugins", "tests.repository")
+"""The packages that only pytest runs. The rest of `tests` is source, which `./strake` runs."""
 
 
 def component(module):
@@ -84,31 +53,36 @@ def layer(module):
 
 
 def allowed(importer, imported):
+    if component(importer) == "cli" and is_for_pytest(imported):
+        return False
     if component(importer) == component(imported) or layer(imported) < layer(importer):
         return True
     between_services = importer.startswith("services.") and imported.startswith("services.")
     return between_services and layer(importer) > 0 and imported.split(".")[2:3] == ["client"]
 
 
-def is_within(module, package):
-    return f"{module}.".startswith(f"{package}.")
+def is_for_pytest(module):
+    return is_test_code(module) or any(is_within(module, package) for package in PYTEST_ONLY)
 
 
-def is_ordered(module):
-    return module.startswith(("services.", "tools.image."))
+def paths_to_pytest(starts, imports_of):
+    """Return a shortest chain of imports to each module that `starts` load and that imports pytest.
 
-
-def siblings(graph):
-    """Return {folder: {(importing child, imported child): an example}} for the ordered folders."""
-    edges = defaultdict(dict)
-    for importer in filter(is_ordered, graph):
-        for imported in {name for name in graph[importer] - {importer} if is_ordered(name)}:
-            ours, theirs = (f"{name}.__init__".split(".") for name in (importer, imported))
-            depth = next(index for index, part in enumerate(ours) if part != theirs[index])
-            if depth:
-                folder = edges[".".join(ours[:depth])]
-                folder[ours[depth], theirs[depth]] = f"{importer} imports {imported}"
-    return edges
+    Importing a module also runs the `__init__.py` of each package above it.
+    """
+    chains = {start: start for start in starts}
+    queue = deque(starts)
+    found = []
+    while queue:
+        module = queue.popleft()
+        for name in sorted({*imports_of(module), module.rpartition(".")[0]}):
+            chain = f"{chains[module]} -> {name}"
+            if name.partition(".")[0] in ("pytest", "_pytest"):
+                found.append(chain)
+            elif name not in chains:
+                chains[name] = chain
+                queue.append(name)
+    return found
 
 
 def loop(edges):
@@ -123,14 +97,11 @@ def loop(edges):
     return []
 
 
-def listed_layers(docstring):
-    """Return the rank of each name in the indented table after the words `top to bottom`.
-
-    A row is `name, name   description`. A row that is indented further continues a description.
-    """
-    table = re.search(r"top to\s+bottom.*?\n\n((?: .*?\n|\n)+)", f"{docstring}\n", re.DOTALL)
-    rows = re.findall(r"(?m)^ {1,4}(\w+(?:, \w+)*)", table[1]) if table else []
-    return {name: rank for rank, row in enumerate(rows) for name in row.split(", ")}
+def owned_names(text):
+    """Return the names in `OWNERS` that a module uses. Most modules need not be parsed for that."""
+    if not any(name.partition(".")[0] in text for name in OWNERS):
+        return set()
+    return OWNERS.keys() & set(used_names(ast.walk(ast.parse(text))))
 
 
 def used_names(nodes):
@@ -147,26 +118,10 @@ def used_names(nodes):
 
 
 @pytest.fixture(scope="module")
-def modules():
-    found = {
-        ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): path
-        for package in ("cli", "release", "services", "tests", "tools")
-        for path in (ROOT / package).rglob("*.py")
-        if not path.stem.endswith(("_test", "_pb2"))
-        and not path.stem.startswith(("testkit", "conftest"))
-    }
+def graph():
+    found = import_graph.source_graph()
     assert {"cli.app", "tests.faults.run", "services.etcd.raft.node"} <= found.keys()
     return found
-
-
-@pytest.fixture(scope="module")
-def sources(modules):
-    return {name: read(path, modules) for name, path in modules.items()}
-
-
-@pytest.fixture(scope="module")
-def graph(sources):
-    return {name: source.imports for name, source in sources.items()}
 
 
 def test_imports_have_no_cycle(graph):
@@ -192,39 +147,28 @@ def test_sub_packages_form_no_loop(graph):
     assert not report, "\n".join(report)
 
 
-def test_each_service_lists_its_layers_and_follows_them(modules, sources, graph):
-    edges, problems = siblings(graph), []
-    packages = {name for name, path in modules.items() if path.stem == "__init__"}
-    for package in sorted(name for name in packages if is_ordered(f"{name}.")):
-        ranks = listed_layers(sources[package].docstring)
-        if not ranks and package.rpartition(".")[0] == "services":
-            problems.append(f"{package} lists no layers from top to bottom")
-        inner = {name.rpartition(".")[2] for name in packages if name.rpartition(".")[0] == package}
-        problems += [f"{package} does not list {name}" for name in inner - ranks.keys() if ranks]
-        problems += [f"{package} has no {n}" for n in ranks if f"{package}.{n}" not in modules]
-        problems += [
-            f"{example}, but {package} lists {imported} above {importer}"
-            for (importer, imported), example in edges[package].items()
-            if {importer, imported} <= ranks.keys() and ranks[imported] < ranks[importer]
-        ]
-    assert not problems, "\n".join(problems)
+def test_source_does_not_import_pytest_even_through_a_test_kit(graph):
+    starts = [module for module in graph if not is_for_pytest(module)]
+    chains = paths_to_pytest(starts, import_graph.imports_of)
+    hint = "./strake runs without pytest. Move what needs it to a conftest.py or to tests/plugins."
+    assert not chains, "\n".join([*chains, hint])
 
 
-def test_no_folder_is_crowded(modules):
+def test_no_folder_is_crowded():
     counts = Counter(
         name.rpartition(".")[0]
-        for name, path in modules.items()
-        if is_ordered(name) and path.stem != "__init__"
+        for name, path in import_graph.source_files().items()
+        if path.stem != "__init__"
     )
     assert {folder: count for folder, count in counts.items() if count > MAX_MODULES} == {}
 
 
-def test_shared_jobs_stay_with_their_owners(sources):
+def test_shared_jobs_stay_with_their_owners():
     problems = [
         f"{module} uses {name}"
-        for module, source in sources.items()
+        for module, path in import_graph.source_files().items()
         if not is_within(module, "tests") and module.rpartition(".")[2] not in STANDALONE
-        for name in source.owned_names
+        for name in owned_names(path.read_text("utf-8"))
         if not any(is_within(module, owner) for owner in OWNERS[name])
     ]
     assert not problems, "\n".join(problems)
@@ -239,11 +183,25 @@ def test_a_loop_is_found_at_any_depth_although_no_two_modules_import_each_other(
     assert loop(siblings(graph)["services.x.inner"]) == []
 
 
-def test_the_table_of_layers_is_parsed():
-    text = (
-        "X.\n\n    no\n\nFrom top to bottom:\n\n    a, b   one, two\n           more\n    c\n\nEnd."
-    )
-    assert listed_layers(text + "\n\n    no") == {"a": 0, "b": 0, "c": 1}
+def test_pytest_is_found_behind_a_test_kit_and_its_package():
+    imports = {"tests.run": {"tools.x.testkit"}, "tools.x": {"pytest"}, "tools.y": {"pytest"}}
+    chains = paths_to_pytest(["tests.run"], lambda module: imports.get(module, ()))
+    assert chains == ["tests.run -> tools.x.testkit -> tools.x -> pytest"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "from cli import app",
+        "class A:\n def f():\n  from cli.app import main",
+        "if a: pass\nelse: import cli.app",
+        "try: pass\nexcept E: import cli.app",
+        "try: pass\nfinally: import cli.app",
+        "match a:\n case 1: import cli.app",
+    ],
+)
+def test_an_import_is_seen_in_any_block(text):
+    assert import_graph.imports_in(text, "example.py") == {"cli.app"}
 
 
 @pytest.mark.parametrize(
@@ -257,7 +215,7 @@ def test_the_table_of_layers_is_parsed():
     ],
 )
 def test_each_way_to_use_an_owned_name_is_seen(line):
-    assert OWNERS.keys() & set(used_names(ast.walk(ast.parse(line))))
+    assert owned_names(line)
 
 
 @pytest.mark.parametrize(
@@ -274,6 +232,13 @@ def test_each_way_to_use_an_owned_name_is_seen(line):
         ("release.workflows.cut", "services.update.delta", True),
         ("release.workflows.cut", "tests.bench", False),
         ("tests.bench", "cli.app", False),
+        ("tools.buildsystem.doctor", "tests.harness.programs", False),
+        ("services.lib.files", "tests.harness.ports", False),
+        ("cli.app", "tests.updates.update", True),
+        ("cli.app", "tests.harness.under_test", True),
+        ("cli.app", "tests.updates.update_test", False),
+        ("cli.app", "tests.plugins.source_tree", False),
+        ("cli.app", "tests.repository.docs.manual", False),
     ],
 )
 def test_the_rule(importer, imported, expected):

@@ -1,14 +1,25 @@
 """Qualification: the table of checks, and the runner behind `./strake qualify`.
 
-- `table`, `needs`: the checks, and what each needs from its host.
-- `plan`: the checks that a policy requires, and the share of one host.
-- `subjects`: lays out the files under test: a published release, a staged one, or the work tree.
-- `execute`: runs one check as a process. `release_check` is that process for `keys` and `boot`.
-- `reaper`: ends the processes that a check leaves behind.
-- `verdict`: reads the exit status, JUnit XML and consoles that a check leaves.
-- `ledger`: the results so far, from which an interrupted run resumes.
-- `runner`: runs what has no result yet. `progress` shows it, and `report` writes it up.
-- `runs`: puts these together for each kind of subject. `signer` opens the key that signs results.
+The parts, from top to bottom:
+
+    runs                    sets up a run for each kind of subject
+    runner                  runs what has no result yet
+    ledger                  the results so far, from which an interrupted run resumes
+    progress, report        show a run; write it up
+    execute, release_check  run one check as a process; that process for `keys` and `boot`
+    plan                    the checks that a policy requires, and the share of one host
+    change_tier             runs `./pants test`, limited to the change tier if it is asked for all
+                            tests
+    table, needs            the checks, and what each needs from its host
+    subjects                lays out the files under test: a published release, a staged one, or the
+                            work tree
+    reaper                  ends the processes that a check leaves behind
+    verdict                 reads the exit status, JUnit XML and consoles that a check leaves
+    junit_summary           summarizes the JUnit reports of a test run
+    logs                    finds the logs of each try in a run's directory, and copies those of
+                            another host into it
+    signer                  opens the key that signs test results
+    errors                  the exception of the runner
 
 `release.assurance.qualification` has the format of results, and decides whether they admit a
 release.

@@ -1,7 +1,17 @@
 """Disks and file systems.
 
-`encryption` takes the machine of `encrypted_machine` through its life, and `encrypted_disks` gives
-it more disks. `database` fills its disk, and replaces its TPM under a database.
-`metal` installs the metal flavor on the server of `metal_server`, and
-`metal_volumes` uses its network storage.
+The parts, from top to bottom:
+
+    encryption         takes a machine with an encrypted STATE through its life, as an operator
+                       would
+    metal              installs the metal flavor on an emulated server, updates it, and loses a disk
+                       of its RAID array
+    database           fills an encrypted machine's disk, and replaces its TPM under a database
+    metal_volumes      uses the metal flavor's network storage in containers
+    encrypted_disks    encrypts additional disks by key file, TPM and Tang, against Debian's Tang
+                       server
+    encrypted_machine  a virtual machine with a TPM and an encrypted STATE, for the encryption
+                       scenarios
+    metal_server       an emulated server for the metal flavor: its devices, its storage config, and
+                       checks of both
 """

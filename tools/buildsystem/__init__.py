@@ -1,5 +1,12 @@
 """Drive the build from `./strake`.
 
-`pants` runs Pants and follows its steps. `cache` keeps generated directories between runs.
-`doctor` checks the build host. `sorted_zip` makes the pex tool reproducible.
+The parts, from top to bottom:
+
+    doctor       checks of the prerequisites for building, booting and testing Strake on this host
+    npm          Node.js and npm packages for tests and linters, pinned by version and digest
+    sorted_zip   makes the pex tool reproducible
+    cache        keeps generated directories between runs
+    conda        downloads packages from conda-forge, which has the test programs that Debian lacks
+    interpreter  the command that starts a child process on this program's Python
+    pants        runs Pants and follows the progress of its steps
 """

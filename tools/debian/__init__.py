@@ -2,22 +2,29 @@
 
     packages.toml --resolve--> packages.lock --fetch--> store --toolstree--> read-only tree
 
-- `wanted`, `lock`: the package list (packages.toml) and its lock file (packages.lock).
-- `archive`, `signature`, `release`: download indices and verify them against pinned keys.
-- `resolve`, `closure`: dependency resolution with apt in an isolated root directory.
-- `catalogue`, `hold`: lookups in the verified indices, and updates of only some packages.
-- `sources`, `source_lock`, `copyrights`: the lock of the source packages (sources.lock), and the
-  notices of statically linked code (notices.json).
-- `mirrors`, `settings`, `aptsources`, `transport`: mirror selection and access. The lock file never
-  names a mirror.
-- `fetch`, `store`, `sync`: verified downloads into a content-addressed store or mirror.
-- `deb`, `deb822`: readers for .deb files and Debian's control file format.
-- `origins`: the source packages that a binary package was built from.
-- `unpack`, `toolstree`, `manifest`, `layout`: unpack packages into a tools tree with a manifest.
-  Maintainer scripts never run.
-- `launchers`: wrapper scripts that run a tools tree's programs outside a sandbox.
-- `commands`: the entry points for the command line.
-- `errors`, `testkit`: the exception classes, and test helpers.
+The parts, from top to bottom:
+
+    source_lock                  writes the lock of the source packages (sources.lock), and the
+                                 notices of statically linked code (notices.json)
+    commands                     the entry points for the command line
+    catalogue, hold              lookups in the verified indices, and updates of only some packages
+    launchers                    wrapper scripts that run a tools tree's programs outside a sandbox
+    resolve, closure             dependency resolution with apt in an isolated root directory
+    toolstree                    tools trees: read-only package sets that are the root of a sandbox
+    sync, fetch                  verified downloads into a content-addressed mirror or store
+    archive, signature, release  download indices and verify them against pinned keys
+    sources, copyrights          the format of sources.lock; the copyright files of packages
+    mirrors, settings, aptsources, transport
+                                 mirror selection and access. The lock file never names a mirror
+    unpack, manifest, layout     unpack packages into a tree with a manifest. Maintainer scripts
+                                 never run
+    store                        the content-addressed store
+    package_list, lock           the package list (packages.toml) and its lock file (packages.lock)
+    origins                      the source packages that a binary package was built from
+    deb, deb822                  readers for .deb files and Debian's control file format
+    errors                       the exception classes
+
+`testkit` has the helpers for tests.
 
 This package does not use python-debian, because the step driver (`tools.sandbox.step`) imports it
 and uses only the standard library.

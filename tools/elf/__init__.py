@@ -1,13 +1,17 @@
 """Checks of the ELF files and file privileges in a root tree, run before the image is built.
 
-    tree         `Tree`, a read-only file tree that is backed by a mapping or a tar archive
-    reader       `read_elf`, which parses the headers of a file into an `ElfInfo` (see `model`)
-    loader       the library search of ld.so
-    capability   the decoder for file capabilities
-    policy       the allowlist of setuid files, capabilities and text relocations
-    check        `check`, which returns a `Report` of file types, hardening and violations
-    errors       the exceptions
-    testkit      builders of ELF files and trees for tests
+The parts, from top to bottom:
+
+    check       `check`, which returns a `Report` of file types, hardening and violations
+    reader      `read_elf`, which parses the headers of a file into an `ElfInfo` (see `model`)
+    loader      the library search of ld.so
+    tree        `Tree`, a read-only file tree that is backed by a mapping or a tar archive
+    capability  the decoder for file capabilities
+    policy      the allowlist of setuid files, capabilities and text relocations
+    model       data model for the headers of an ELF file
+    errors      the exceptions
+
+`testkit` builds ELF files and trees for tests.
 
 In a tree without violations, ld.so finds every library and every interpreter exists. No file has
 text relocations, a setuid or setgid bit, or capabilities, unless the policy file allows it and

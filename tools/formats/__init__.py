@@ -1,17 +1,22 @@
 """Conversion of the raw disk image to formats for clouds, hypervisors and diskless boot.
 
-`os/image/formats/formats.toml` lists the formats, and `table` parses it. `step` is the build step
-that produces one format: it passes a `job.Job` to the format's writer. `initrd_step` builds the
-initrd for PXE, and `live_step` the signed UKI of the ISO.
+The parts, from top to bottom:
 
-    disks                    writers of disk images, the OVA and the Vagrant box
-    diskless                 writers of the PXE files, the ISO and the EC2 registration script
-    certificate              writer of the Secure Boot certificate, for firmware and clouds
-    qcow2, vmdk, vhd, gz     encoders that read the raw disk directly
-    ovf, archives, cpio      OVF descriptors, tar archives and initramfs archives
-    blocks                   sparse reading of a raw disk, and parallel compression
-    closure                  the libraries that the programs in the initrd need
-    errors                   the exception
+    step                    the build step that produces one format: it passes a `Job` to the
+                            format's writer
+    disks                   writers of disk images, the OVA and the Vagrant box
+    initrd_step, live_step  the steps that build the initrd for PXE, and the signed UKI of the ISO
+    diskless                writers of the PXE files, the ISO and the EC2 registration script
+    certificate             writer of the Secure Boot certificate, for firmware and clouds
+    ovf, archives           OVF descriptors and tar archives
+    qcow2, vmdk, vhd, gz    encoders that read the raw disk directly
+    job                     the inputs of a format writer: the disk image, template variables and
+                            output paths
+    blocks                  sparse reading of a raw disk, and parallel compression
+    table                   parser for the list of image formats, `os/image/formats/formats.toml`
+    errors                  the exception
+
+`tools.image.boot` writes initramfs archives, and finds the libraries that their programs need.
 
 The output is reproducible: it does not depend on the number of CPUs, on holes in the input file or
 on the time. Identifiers are derived from the release and are never random. Zero blocks are skipped.

@@ -8,16 +8,17 @@ Two backends offer the same interface. `ContainerBackend` runs the root file sys
 namespaces with systemd as PID 1, and boots in seconds. It needs cgroup v2, and root or subordinate
 IDs. `VmBackend` boots the image in virtual machines.
 
-lab        `Lab`, `System` and the backend protocol
-switch     the userspace Ethernet switch that connects the systems
-machine    the VM backend
-container  the container backend
-enter      the helper process that sets up a container and becomes its PID 1
-cgroups    creates and removes a container's cgroup
-mode       which backend this host and user get
-errors     the error types
+The parts, from top to bottom:
 
-subordinate_ids maps the IDs of an ordinary user.
+    mode             which backend this host and user get
+    machine          the VM backend
+    container        the container backend
+    lab              `Lab`, `System` and the backend protocol
+    cgroups          creates and removes a container's cgroup
+    switch           the userspace Ethernet switch that connects the systems
+    enter            the helper process that sets up a container and becomes its PID 1
+    subordinate_ids  maps the IDs of an ordinary user
+    errors           the error types
 """
 
 from tools.lab.container import ContainerBackend

@@ -1,10 +1,15 @@
 """Ahead-of-time compilation of Python modules with mypyc. It changes speed, not behaviour.
 
-mypyc translates type-checked Python to C (`emit`), and a C compiler links one shared library from
-it (`compile`). `install` makes the interpreter import that library's modules in place of their
-sources. `compiler` and `interpreters` select the locked toolchain. Pants runs `step` to compile for
-the image, and `package` to compile for a single-file program. If the compiler is unavailable,
-`./strake run` starts programs from their sources.
+The parts, from top to bottom:
+
+    step, package  what Pants runs to compile for the image, and for a single-file program
+    compiler       selects the locked C compiler
+    compile        links one shared library with a C compiler
+    emit           translates type-checked Python to C with mypyc
+    interpreters   target interpreters for compilation
+
+`services.lib.runtime.compiled` makes the interpreter import that library's modules in place of
+their sources. If the compiler is unavailable, `./strake run` starts programs from their sources.
 """
 
 from services.lib.runtime.compiled import NativeError, install

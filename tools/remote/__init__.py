@@ -1,10 +1,16 @@
 """Remote execution of build steps over the Remote Execution API (REAPI), version 2.
 
-With `./strake --remote URL`, Pants runs `dispatch` in place of the step driver. `action` turns the
-step into a self-contained action, whose input tree (`merkle`) has the step's packages, a Python
-interpreter and `entry`. `execution` sends the action through `client` to the server that `endpoint`
-describes, follows its output, and retries it if the worker is lost.
+The parts, from top to bottom:
 
-`worker` is a server for a single host. `protocol` and `reapi.proto` describe the part of the API
-that both sides use.
+    dispatch          what Pants runs in place of the step driver, with `./strake --remote URL`
+    execution         sends an action to the server, follows its output, and retries it if the
+                      worker is lost
+    action            turns a step into a self-contained action, whose input tree has the step's
+                      packages, a Python interpreter and `entry`
+    worker            a server for a single host
+    client, endpoint  the connection to a server, and its settings
+    merkle            the input root of an action: a Merkle tree of `Directory` messages
+    entry             the program that runs on a worker
+    protocol          with `reapi.proto`, the part of the API that both sides use
+    errors            the errors of remote execution
 """

@@ -5,8 +5,11 @@ differ in the settings that commonly leak into builds: directory, umask, time zo
 name, user, home directory and CPU count (`VARIATIONS`). Artifacts are compared by digest, and
 diffoscope explains any that differ.
 
-`_build` runs one build, `_isolate` gives it caches of its own, `_vary` applies a variation to its
-process, and `_compare` compares.
+The parts, from top to bottom:
+
+    _build           runs one build
+    _isolate, _vary  give it caches of its own; apply a variation to its process
+    _compare         compares two directories of artifacts by content
 """
 
 from tools.reproduce._build import VARIATIONS, Variation, build_varied, copy_tree

@@ -4,9 +4,14 @@
 environment variables, hostname and user, and no network by default. It requires root or
 unprivileged user namespaces, and never falls back to running on the host.
 
-- `enter`: the launcher script that creates the namespaces and mounts.
-- `step`: the driver that runs one build step in a sandbox.
-- `guest`: the API for a step's program inside the sandbox.
+The parts, from top to bottom:
+
+    step          the driver that runs one build step in a sandbox
+    _sandbox      the configuration of a sandbox, and the command line that runs a program in it
+    enter         the launcher script that creates the namespaces and mounts
+    guest         the API for a step's program inside the sandbox
+    output_cache  keeps the outputs of a slow step in the store, under a narrower key than that of
+                  Pants
 """
 
 from tools.sandbox._sandbox import Bind, Network, Sandbox, SandboxError

@@ -12,13 +12,24 @@ an SSH key, systemd credentials and UEFI variables, and yields a `VirtualMachine
 `check.boot_check` boots an image once and reports on its health. `state.running` finds a machine
 that another process started.
 
-Preparing:  tree, programs (QEMU and other tools), image (disks), accel (KVM or emulation),
-            firmware, uefivars, first_boot (OVMF and its variables), arm64 (AAVMF)
-Running:    spec (QEMU arguments), launch, machine, state (names and locks), relay (guestfwd),
-            tpm (swtpm)
-Accessing:  serial, lines, prompt, console (serial console), qmp (monitor), ssh
-Checking:   check (boot health check), probe (measurements inside the guest),
-            evidence (copies of consoles)
+The parts, from top to bottom:
+
+    check                    the boot health check
+    launch                   prepares a machine's directory, disk, SSH key and firmware, and starts
+                             it
+    console, prompt          attach a terminal to the serial console; wait for the login prompt
+    tpm                      an emulated TPM, with swtpm
+    state                    the names and locks of running machines
+    machine                  runs and controls one QEMU process
+    arm64, firmware, first_boot, uefivars
+                             AAVMF, OVMF and their variables
+    image, accel             the disks; the choice of KVM or emulation
+    ssh, qmp                 SSH access, and QEMU's monitor
+    probe                    measurements inside the guest
+    programs, tree           QEMU and other tools, from the locked tools tree
+    spec, relay              QEMU's arguments; the connections of guestfwd
+    serial, lines, evidence  read the serial console; split it into lines; keep copies
+    errors                   the exceptions
 """
 
 from tools.vm.errors import VmError

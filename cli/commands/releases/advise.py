@@ -9,7 +9,7 @@ from pathlib import Path
 
 import click
 
-from cli.commands.releases import schedule
+from cli.commands import schedule
 from cli.hints import suggest
 from cli.options.feeds import FeedFlags, feed_options, open_feeds
 from cli.options.release_options import (

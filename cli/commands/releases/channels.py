@@ -10,7 +10,7 @@ from pathlib import Path
 
 import click
 
-from cli.commands.releases import schedule
+from cli.commands import schedule
 from cli.commands.releases.gate import open_gate, print_admission, waiver_options
 from cli.hints import suggest
 from cli.options.architectures import drop_option

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import click
 
-from cli.commands.releases import schedule
+from cli.commands import schedule
 from cli.commands.system.build import run_build
 from cli.hints import shell_path, suggest
 from cli.options.channel_name import ChannelName, require_channel

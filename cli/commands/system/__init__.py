@@ -1,1 +1,16 @@
-"""The commands that define, build and run the system."""
+"""The commands that define, build and run the system.
+
+The parts, from top to bottom:
+
+    console         opens a machine's web console in the browser
+    boot            `boot` and `ssh`, which run the image in a virtual machine and log in to it
+    cluster         creates a secure cluster
+    config, image_inventory
+                    validate and convert provisioning configs; what they are checked against
+    container, container_build
+                    build container images with BuildKit
+    packages        `lock` and `mirror`, for the Debian packages
+    bump            updates the Debian packages, builds and checks the result, and commits it
+    brand, product  `brand`; `new` and `base`, which create a product and manage its base
+    build           builds a Pants target, shows its progress, and lists its artifacts
+"""

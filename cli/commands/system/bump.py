@@ -13,7 +13,7 @@ from pathlib import Path
 import click
 
 from cli import remote
-from cli.commands.releases import schedule
+from cli.commands import schedule
 from cli.commands.system.build import brand_option
 from cli.hints import propagate_options, suggest
 from cli.options.checkout import open_checkout

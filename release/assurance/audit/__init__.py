@@ -4,12 +4,18 @@
     for flavor in contents.of_published(session, channel, version):
         report = assess.assess(flavor, found, config.decisions, now.date())
 
-- `model`: the packages of a release, and the findings.
-- `contents`: reads the packages from a release's SBOMs. `evidence` reads what its kernel's build
-  used, and says which records do not concern it.
-- `settings`: the brand's `audit.toml`, with the threshold and the vendor's decisions.
-- `feeds`: gets the feeds and checks their age. `cache` keeps each as a `digest`.
-- `debian`, `kernel`: the formats of the two feeds, and what they say about a version. `cvss` rates.
-- `containers`, `json_stream`, `fields`: read untrusted files within limits.
-- `assess`: combines all of this into findings, without I/O. `output` presents them.
+The parts, from top to bottom:
+
+    assess               combines contents, feeds and decisions into findings, without I/O
+    output               presents the findings as text and as JSON
+    contents             reads the packages from a release's SBOMs
+    feeds                gets the feeds and checks their age
+    settings             the brand's `audit.toml`, with the threshold and the vendor's decisions
+    debian, kernel       the formats of the two feeds, and what they say about a version
+    evidence             reads what a kernel's build used, and says which records do not concern it
+    cache, reduced_feed  keep each feed, reduced to what audits need
+    cvss                 rates a CVSS vector
+    feed_files, fields, json_stream
+                         read untrusted files within limits
+    model                the packages of a release, and the findings
 """

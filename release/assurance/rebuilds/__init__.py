@@ -1,11 +1,13 @@
 """Reproducible builds: rebuild a release independently, and count who has reproduced it.
 
-- `published`: finds the manifest and source commit of a published release.
-- `rebuild`: builds the release in a clean clone and compares every artifact.
-- `statement`: the signed in-toto statement in which a rebuilder reports the resulting digests.
-- `signer`: checks a statement's signature without having its key.
-- `store`: keeps the statements in the repository directory, outside the TUF metadata.
-- `tally`: verifies and counts the statements.
+The parts, from top to bottom:
+
+    store      keeps the statements in the repository directory, outside the TUF metadata
+    published  finds the manifest and source commit of a published release
+    tally      verifies and counts the statements
+    rebuild    builds the release in a clean clone and compares every artifact
+    statement  the signed in-toto statement in which a rebuilder reports the resulting digests
+    signer     checks a statement's signature without having its key
 
 An artifact counts as reproduced when enough distinct trusted keys state that their rebuild had the
 published digest. Statements signed with other keys are only counted as untrusted.

@@ -10,8 +10,13 @@ each selected release, `check` verifies that:
 Reading the files takes nearly all the time, so they are read in parallel. Rebuilder statements are
 counted. Statements by untrusted keys, which anyone can submit, are only reported.
 
-`metadata` checks the server's copies of the metadata, `deltas` optionally applies each delta, and
-`report` defines the result. `expiry` tells how long the metadata stays valid.
+The parts, from top to bottom:
+
+    check     verifies the releases
+    metadata  checks the server's copies of the metadata
+    deltas    optionally applies each delta
+    expiry    tells how long the metadata stays valid
+    report    defines the result
 """
 
 from release.assurance.verify.check import Omission, Rebuilders, Selection, verify

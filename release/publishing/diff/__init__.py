@@ -1,13 +1,15 @@
 """Compare two releases: security fixes, packages, kernel options, ELF files, units and sizes.
 
-- `load`: reads the JSON artifacts that describe a release.
-- `compare`: computes the diff, without I/O.
-- `model`: the data types. Every change is a name with a before and an after value, grouped into
-  sections, so that all output formats show the same information.
-- `download`: determines how much a machine downloads for the update.
-- `line_diffs`: adds the changed lines of small text files.
-- `summary`: condenses the diff into a few lines.
-- `text`, `html`: render the diff.
+The parts, from top to bottom:
+
+    text, html  render the diff
+    compare     computes the diff, without I/O
+    download    determines how much a machine downloads for the update
+    line_diffs  adds the changed lines of small text files
+    summary     condenses the diff into a few lines
+    load        reads the JSON artifacts that describe a release
+    model       the data types. Every change is a name with a before and an after value, grouped
+                into sections, so that all output formats show the same information
 """
 
 from release.contents.slot_files import read_slot

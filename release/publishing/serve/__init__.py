@@ -2,11 +2,14 @@
 
 Clients still verify everything themselves, as they do with any static web server.
 
-server   the HTTP server
-files    static files, with ranges, ETags, content types and cache lifetimes
-watch    verifies the repository in the background after each publication
-live     renders the pages of `release.publishing.site` with the verification results
-testkit  runs a server in tests
+The parts, from top to bottom:
+
+    server  the HTTP server
+    files   static files, with ranges, ETags, content types and cache lifetimes
+    live    renders the pages of `release.publishing.site` with the verification results
+    watch   verifies the repository in the background after each publication
+
+`testkit` runs a server in tests.
 """
 
 from release.publishing.serve.live import PageSettings

@@ -1,17 +1,21 @@
 """Signing keys and the TUF key ceremony.
 
-- `source`: opens a private key by URI, from a file, a PKCS#11 token or the environment.
-- `service`: keys in AWS KMS, in Vault or OpenBao, or behind an external command.
-- `replacement`: creates the keys of a keyring in a key service, or replaces them with others.
-- `signers`: signer classes that can sign a precomputed digest.
-- `rsa`: RSA signers for Secure Boot.
-- `keyring`: parses `keyring.toml`, which assigns keys to roles.
-- `policy`: the part of the keyring that says what a release needs to enter a channel.
-- `ceremony`: builds and signs the root and targets metadata, without I/O.
-- `directory`: stores a ceremony on disk, so that key holders can sign one after another.
-- `setup`: creates the initial keyring.
-- `testkeys`: publicly known test keys, which only the alpha channel accepts.
-- `errors`: the exceptions of this package.
+The parts, from top to bottom:
+
+    replacement  creates the keys of a keyring in a key service, or replaces them with others
+    directory    stores a ceremony on disk, so that key holders can sign one after another
+    rsa          RSA signers for Secure Boot
+    ceremony     builds and signs the root and targets metadata, without I/O
+    setup        creates the initial keyring
+    source       opens a private key by URI, from a file, a PKCS#11 token or the environment
+    testkeys     publicly known test keys, which only the alpha channel accepts
+    signers      signer classes that can sign a precomputed digest
+    service      keys in AWS KMS, in Vault or OpenBao, or behind an external command
+    keyring      parses `keyring.toml`, which assigns keys to roles
+    policy       the part of the keyring that says what a release needs to enter a channel
+    pem_text     restores the line breaks of PEM text (RFC 7468), which CI secret stores often
+                 change
+    errors       the exceptions of this package
 """
 
 from release.signing.keys.directory import KeyDirectory, MetadataDraft

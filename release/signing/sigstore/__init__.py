@@ -1,13 +1,16 @@
 """Sign and verify release artifacts and in-toto attestations as Sigstore bundles.
 
-bundle         the bundle format and DSSE envelopes
-statement      in-toto statements
-signers        signs with a key whose public key is listed in the TUF metadata
-keyless        signs with an OIDC identity that is listed in the TUF metadata
-verify         verifies both kinds of bundle offline
-errors         the error types
-fake_sigstore  a local Sigstore instance for tests
-nodejs         interoperability tests with sigstore-js
+The parts, from top to bottom:
+
+    verify     verifies both kinds of bundle offline
+    signers    signs with a key whose public key is listed in the TUF metadata
+    keyless    signs with an OIDC identity that is listed in the TUF metadata
+    bundle     the bundle format and DSSE envelopes
+    statement  in-toto statements
+    nodejs     interoperability tests with sigstore-js
+    errors     the error types
+
+`tests.harness.mocks.sigstore` is a local Sigstore instance for tests.
 
 Other tools can verify the bundles too: `cosign verify-blob --key … --bundle …`, or `sigstore
 verify` for keyless bundles.

@@ -2,9 +2,11 @@
 
 All work happens in a scratch clone, so the user's tree changes only with the final commit.
 
-- `run`: the sequence of steps.
-- `relock`: chooses the packages, and writes the new locks.
-- `report`: what changed: versions, CVEs, maintainer scripts and new dependencies.
-- `reviews`: keeps os/rootfs/maintainer-scripts.toml in step with the lock.
-- `errors`: the exception.
+The parts, from top to bottom:
+
+    run      the sequence of steps
+    report   what changed: versions, CVEs, maintainer scripts and new dependencies
+    relock   chooses the packages, and writes the new locks
+    reviews  keeps os/rootfs/maintainer-scripts.toml in step with the lock
+    errors   the exception
 """

@@ -6,12 +6,14 @@ Clients see nothing until the last step, which is a single atomic rename (`relea
 an earlier step fails, the repository is unchanged and the staging directory is removed. Build
 results stay cached, so a retry is fast. A lock makes a second, concurrent cut fail.
 
-- `cut`: runs the steps in order.
-- `stage`: manages the staging directory.
-- `checks`: the checks that run before signing. `modules` implements the unused-module check.
-- `promotion`: asks the gate and runs the checks that a cut skipped, before a promotion.
-- `architectures`: refuses a release that lacks an architecture which its channel has.
-- `secureboot`: signs EFI binaries with a Secure Boot key that is not committed.
+The parts, from top to bottom:
+
+    cut              runs the steps in order
+    stage            manages the staging directory
+    promotion        asks the gate and runs the checks that a cut skipped, before a promotion
+    checks, modules  the checks that run before signing; the one for unused modules
+    architectures    refuses a release that lacks an architecture which its channel has
+    secureboot       signs EFI binaries with a Secure Boot key that is not committed
 """
 
 from release.workflows.cut.checks import CHECKS

@@ -8,15 +8,15 @@ commit. These rules hold:
 - A release replaces another in a channel only if it has no older package, lacks none of its
   commits, and brings back no vulnerability that it fixed. Only the user can override that.
 
-Modules:
+The parts, from top to bottom:
 
-- `checkout`: the user's git repository, its tags and its hotfix branches, also for a product.
-- `contents`: reads what a published or staged release is made of.
-- `commits`: finds the commits of one release that another lacks.
-- `regressions`: compares two releases.
-- `guard`: applies that comparison to the channels of a repository.
-- `carry`: takes the current keys and channels to an old commit.
-- `brand_settings`: edits that commit's brand.toml.
-- `start`: creates or resumes the branch.
-- `errors`: HotfixError.
+    guard           looks for regressions in the channels of a repository
+    start           creates or resumes the branch
+    regressions     compares two releases
+    carry           takes the current keys and channels to an old commit
+    checkout        the user's git repository, its tags and its hotfix branches, also for a product
+    contents        reads what a published or staged release is made of
+    commits         finds the commits of one release that another lacks
+    brand_settings  edits an old commit's brand.toml
+    errors          HotfixError
 """

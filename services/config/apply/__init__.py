@@ -1,9 +1,21 @@
 """Applies a desired state to this machine.
 
-`plan` compares the desired state with the machine and returns steps or refusals before anything is
-written. It delegates to `accounts`, `privileges`, `disks`, `nodes`, `units`, `reloads` and
-`scripts`, and inspects the system through a `MachineView`. `steps` defines the step types.
-`perform` executes the steps, scripts through `shell`, and rolls them back if an all-or-nothing
-config fails. `once` and `first_boot` keep actions from being repeated, and `record` stores the
-result.
+The parts, from top to bottom:
+
+    perform                    executes the steps, and rolls them back if an all-or-nothing config
+                               fails
+    shell                      runs a script as a transient unit
+    plan                       compares the desired state with a `MachineView`, and returns steps or
+                               refusals before anything is written
+    first_boot                 orders the markers of a first-boot config, so that no disk is wiped
+                               twice
+    accounts, privileges       plan users, groups and SSH keys; passwords and sudo rules
+    scripts                    plans the scripts of user data
+    units, presets, quadlets   plan systemd units and networkd files
+    nodes, reloads             plan files, directories and links; the commands that make them take
+                               effect
+    disks, arrays, volumes     plan partitions and file systems; RAID arrays; encrypted volumes
+    system_disk, separate_var  plan changes to the system disk; a file system for /var
+    record, once               store the result; keep actions from being repeated
+    steps                      the step types
 """

@@ -1,8 +1,14 @@
 """Parses Butane configs into a desired state, or translates them to Ignition JSON.
 
-The supported variants are this distribution's own, `flatcar` and `fcos`. A config is parsed
-(`document`), filtered to the keys of its spec version (`schema`) and desugared (`sugar`,
-`boot_device`). The result is processed as an Ignition config. Findings refer to the YAML's lines.
+The supported variants are this distribution's own, `flatcar` and `fcos`. A config is parsed,
+filtered and desugared. The result is processed as an Ignition config. Findings refer to the YAML's
+lines.
+
+The parts, from top to bottom:
+
+    document            parses the YAML, and records the line of each value
+    schema              the keys of each variant and spec version
+    sugar, boot_device  turn Butane's own keys into plain Ignition
 """
 
 from __future__ import annotations

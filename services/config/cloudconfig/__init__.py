@@ -1,9 +1,17 @@
 """Parses the cloud-config format of coreos-cloudinit and cloud-init into a desired state.
 
-Address variables are substituted first. The YAML is then type-checked (`values`) against the schema
-(`keys`), with suggestions for unknown keys (`hints`). `host`, `files`, `users`, `passwords`,
-`commands`, `units` and `services` build the desired state, and `checks` adds warnings about the
-config as a whole.
+Address variables are substituted first. The YAML is then type-checked, and each section adds to the
+desired state.
+
+The parts, from top to bottom:
+
+    checks                 warnings about the config as a whole
+    users, passwords       accounts, groups, SSH keys and passwords
+    services, units        the sections under `coreos`
+    host, files, commands  the hostname and /etc/hosts; `write_files`; `bootcmd` and `runcmd`
+    values                 type-checks the YAML against the schema
+    hints                  suggestions for unknown keys
+    keys                   the schema
 
 A cloud-config is applied on every boot. An invalid entry is skipped and the rest is applied. If a
 `write_files` entry cannot be decoded, the whole config is rejected, but the SSH keys of `core` are

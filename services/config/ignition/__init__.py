@@ -1,10 +1,32 @@
 """Parses Ignition configs (spec 2.0 to 2.4 and 3.0 to 3.6) into a desired state.
 
-A config is parsed (`jsontext`) and filtered to the keys of its spec version (`schema`). It is
-validated against Ignition's rules (`rules`, `values`, `content`, `luks`) and this image's limits
-(`unsupported`), and findings are collected in a `report`. Spec 2 is first translated to spec 3
-(`spec2`). Referenced configs are fetched (`fetcher`), validated the same way and merged depth first
-(`merge`). Only a config without errors becomes a desired state (`convert`).
+A config is parsed, filtered to the keys of its spec version, and validated. Spec 2 is first
+translated to spec 3. Referenced configs are fetched, validated the same way and merged depth first.
+Only a config without errors becomes a desired state.
+
+The parts, from top to bottom:
+
+    unsupported  rejects the Ignition features that a read-only root and a signed kernel cannot
+                 support
+    convert      converts a validated spec 3 tree to a desired state
+    rules        Ignition's validation rules, with the messages of its validators
+    spec2        translates spec 2.0 to 2.4 to spec 3, applying the rules and defaults of spec 2
+    luks         validates and converts `storage.luks`
+    merge        merges a child config into its parent, as in "Config Merging" in Ignition's
+                 documentation
+    fetcher      fetches referenced resources with the proxies and CAs that the config specifies
+    jsontext     a JSON parser that records positions, with the error messages of Go's parser, as in
+                 Ignition
+    kernel       validates and converts `kernelArguments`, and the add-ons among `storage.files`
+    raid         validates the entries of `storage.raid`, and converts them
+    schema       the Ignition schema for spec 2 and spec 3, and a filter that checks a tree against
+                 it
+    system_disk  validates further partitions on the system disk, and a separate /var
+    values       validators for single values
+    content      resolves the `source` of an Ignition resource to inline bytes or to a download
+    report       collects findings by config path, and maps the paths to line numbers
+    unused       decides whether ignoring an unknown key would destroy data or write the wrong
+                 content
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
 """Kernel arguments that a config adds to the signed command line.
 
-`arguments` has the rules. `loader` stores the arguments on the EFI system partition (ESP).
+The parts, from top to bottom:
+
+    loader     stores the arguments on the EFI system partition (ESP)
+    arguments  the rules for added kernel arguments
 """

@@ -1,12 +1,29 @@
 """Predicts what a config does to a machine, and finds the settings that will not work.
 
-`check` runs the machine's own planner against a `simulation`, an in-memory layer over the running
-system or over the `inventory` of an image, which `scan` generates. `execute` applies the planned
-steps to that layer, with models of the shadow tools (`shadow`) and of `systemctl enable`
-(`enable`). Each step that would fail is an error.
+`check` runs the machine's own planner against a simulation. Each step that would fail is an error.
+`review` then examines the result for settings that are accepted but do not work. It needs only the
+names that the config mentions, so `status` runs the same review on the real machine after
+provisioning. `open_cluster` is left out there, because etcd itself knows better.
 
-`review` then examines the result for settings that are accepted but do not work: `logins`, `keys`,
-`sshd`, `sudoers`, `units`, `commands`, `mounts`, `files`, `placeholders` and `settings`. It needs
-only the names that the config mentions (`intent`), so `status` runs the same review on the real
-machine after provisioning. `open_cluster` is left out there, because etcd itself knows better.
+The parts, from top to bottom:
+
+    check, status           predict the result of a config; examine a provisioned machine
+    execute                 applies the planned steps to a simulation
+    review                  runs the checks below
+    logins, sshd, sudoers   the checks of access to the machine
+    open_cluster, etcdctl   the checks for an open etcd, and for units that need its v2 API
+    commands, mounts, units, files, placeholders
+                            the checks of units, scripts and files
+    rebuilders, settings    the checks of the settings of updates, etcd and fleet
+    setup                   what the checks examine
+    scan                    generates the inventory of an image
+    installation            a new installation, as the installer's machine sees it
+    enable, shadow          models of `systemctl enable` and of the shadow tools
+    unit_files, directives  read units; list the directives that systemd accepts
+    sshd_config, keys       read the SSH server's settings, and authorized keys
+    simulation              an in-memory layer over the running system or over an inventory
+    accounts                the user and group databases
+    inventory               what an image has before it is provisioned
+    intent, describe        the names that a config mentions; a summary of its desired state
+    notice                  a finding, and the search for its line
 """

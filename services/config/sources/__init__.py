@@ -9,9 +9,24 @@
 User data comes from the first datasource that has any. SSH keys from all datasources are merged. If
 a datasource fails, `Metadata.complete` is False and `notes` has the reason, so a retry may help.
 
-`offline` and `online` define the order of the datasources. Each cloud has a provider module, such
-as `ec2`, which `client` runs. `network_config`, `network_data` and `interfaces` parse network
-configuration into `links`, which `networkd` renders.
+The parts, from top to bottom:
+
+    offline, online                      the order of the datasources, without and with a network
+    erase                                erases an applied first-boot config from VMware's guestinfo
+    guestinfo, drives                    VMware's guestinfo; the OpenStack config drive and NoCloud
+    azure, digitalocean, ec2, gce, hetzner, openstack, vultr
+                                         one provider for each cloud
+    client                               runs a provider against its metadata service, with retries
+    platforms, locations                 detect the platform; the paths and URLs of user data
+    network_config, network_v1, network_v2, network_data, interfaces
+                                         parse the network configuration of cloud-init, OpenStack
+                                         and Debian
+    network_files, networkd              turn it into metadata, and render it for systemd-networkd
+    link_parameters, link_values, links  what those parsers share, and the model that they produce
+    system                               the kernel's view of the machine: files, DMI fields, drives
+                                         and interfaces
+    vmware_rpc, ovf, volume_labels       VMware's guest RPC; `ovf-env.xml`; the labels of drives
+    metadata, decoding                   what datasources return; lenient access to their documents
 """
 
 from __future__ import annotations

@@ -3,8 +3,10 @@
 A token is a password that works once. Cockpit checks it through PAM, so the account checks and the
 session are those of any other login.
 
-    tokens     issue and redeem tokens
-    link       the login link, and where the console listens
-    pam        the program that pam_exec(8) runs
-    __main__   `strakectl console`
+The parts, from top to bottom:
+
+    __main__  `strakectl console`
+    pam       the program that pam_exec(8) runs
+    tokens    issue and redeem tokens
+    link      the login link, and where the console listens
 """

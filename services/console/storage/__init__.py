@@ -1,4 +1,9 @@
-"""What fills STATE (`usage`), and the images that can be removed from it (`images`).
+"""The backend of the Storage page: what fills STATE, and the images that can be removed.
 
 The Storage page lists and changes disks with `strakectl disk`.
+
+The parts, from top to bottom:
+
+    images  finds and removes the system's podman images that nothing needs
+    usage   divides the used space of the file system that holds /var among its users
 """

@@ -1,8 +1,16 @@
 """The client of gear's API, for this machine and for others.
 
-`locator` parses `HOST/NAME`. `Client` picks a transport for each host: a call in this process for
-root, the Unix socket for other users, and ssh or mutual TLS for other machines. The last three all
-speak HTTP through a `connection`.
+`Client` picks a transport for each host: a call in this process for root, the Unix socket for other
+users, and ssh or mutual TLS for other machines. The last three all speak HTTP.
+
+The parts, from top to bottom:
+
+    client          sends requests to any host, and works on several hosts at once
+    transports      chooses how to reach a host, and connects to the Unix socket or the TLS port
+    ssh             reaches a host's API through the user's own `ssh`, with its configuration and
+                    its agent
+    http_transport  carries requests as HTTP over any kind of connection, and retries when it breaks
+    locator         geard's locators: `[KIND://][HOST/]NAME`, where HOST is `[USER@]ADDRESS[:PORT]`
 """
 
 from services.containers.client.client import Client, Outcome

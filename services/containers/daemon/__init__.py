@@ -1,6 +1,11 @@
 """Run the API's server on a host.
 
-`activation` sets up the socket unit, and `stdio` is the far end of the ssh transport. `gear tls`
-creates certificates on the user's machine (`ca`), and `tls_routes` installs them on a host.
-`one_off` has the route that runs a job, and `version` the one that reports gear's version.
+The parts, from top to bottom:
+
+    stdio       `gear dial-stdio`, which the ssh transport runs on the host
+    activation  sets up the socket unit on a host that does not ship it
+    ca          creates the certificates of `gear tls` on the user's machine
+    tls_routes  installs certificates on a host, and opens or closes the API's TCP port
+    one_off     `POST /jobs`: run a container once, as a transient unit
+    version     gear's version, and `GET /version`
 """

@@ -13,4 +13,29 @@ The command does the work, and hosts only answer its requests. It goes through t
 
 `on_hosts` joins steps 2 to 5, and `routes` and `verify_route` are the hosts' side. With `--fleet`,
 `on_fleet` takes their place, and runs the units that `fleet_unit` writes.
+
+The parts, from top to bottom:
+
+    on_hosts, on_fleet    deploy to hosts, or to a fleet cluster
+    rollout               makes the changes, or undoes them
+    scope                 finds the deployment and its hosts
+    plan                  lists the steps, without I/O
+    ledger                keeps the hosts' copies of the record up to date
+    images                brings each host its images
+    data, network         the volumes, and the addresses between hosts, without I/O
+    result                the result file
+    fleet_unit            the fleet units of a deployment
+    source                reads a file from a path or a URL
+    routes, verify_route  the hosts' side
+    survey                asks hosts what they have
+    request               what the user asks for, and what came of it
+    record                what is stored about a deployment
+    compose, file_format  Compose files, and geard's deployment files
+    placement, wiring     hosts, ports and links for the instances, without I/O
+    builds                builds images on a host
+    local_files           the files that a deployment file names
+    description           the model of a deployment: its components, their links and their instances
+    lease                 keeps two commands from changing one deployment at the same time
+    unit_command          `gear prepare-unit`, which the fleet units of a deployment run before
+                          their container
 """

@@ -1,7 +1,14 @@
 """The host that gear runs on: its directories, its systemd and its podman.
 
-`paths` says where things are, and `files` lists what gear needs besides its own code. `systemd`,
-`local_images`, `network` and `conntrack` drive and observe the host.
+The parts, from top to bottom:
+
+    conntrack     deletes entries of the kernel's connection tracking, through its netlink interface
+    files         what gear needs on a host besides its own code
+    network       observes the host's ports, and the process and sockets of a running container
+    paths         where gear keeps its files
+    local_images  finds, pulls and keeps the images in this host's podman
+    mounts        what the host's file systems can do
+    systemd       starts, stops and observes units
 """
 
 from __future__ import annotations

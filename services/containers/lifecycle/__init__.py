@@ -7,6 +7,25 @@ and hands the old and the new definition to `change`. That writes the derived fi
 fails, it restores the files and the old container. `handover` keeps a socket-activated container's
 requests flowing meanwhile, and `clean` finishes what a power cut has interrupted.
 
-`guards` has the checks that protect data, and `holds` keeps it from podman's `prune`. `deployments`
-reads what deployments need of this host, and `one_off` runs release steps and single commands.
+The parts, from top to bottom:
+
+    routes, link_routes, report_routes
+                  the API's routes for changes, for links and for reports
+    clean         finds what an interrupted change or a manual edit has left, and puts it right
+    operations    what can be done to the containers of this host
+    environments  reads and changes the named sets of variables that containers share
+    status        reports the state of containers
+    change        takes a container from one definition to another, or leaves it as it was
+    holds         keeps podman's `prune` commands away from the images and volumes that containers
+                  need
+    guards        the checks that protect data
+    handover      restarts a socket-activated container without losing a request
+    inventory     finds the files and volumes that belong to containers, whether or not those have a
+                  record
+    one_off       runs release steps and single commands
+    allocation    gives a container its ports and user IDs
+    deployments   what the records of deployments mean for this host's images and volumes
+    health        decides whether a container works
+    store         the records of containers and environments, and the lock that orders all changes
+    transaction   changes several files so that all changes can be undone, even on a full disk
 """

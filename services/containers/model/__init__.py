@@ -1,6 +1,11 @@
 """What gear knows about a container, without any I/O.
 
-`names` checks identifiers and derives the names of units and volumes. `container` holds the
-definition of a container, `documents` its JSON form, `environment` its variables, `link` its
-network links, and `settings` the rest of how its process runs.
+The parts, from top to bottom:
+
+    documents    the JSON forms of containers and environments, with geard's field names
+    container    the definition of a container, and the forms of its parts on the command line
+    names        checks identifiers, and derives the names of units and volumes
+    link         a network link, in geard's formats
+    environment  environment variables: their rules, and the files that users write
+    settings     how a container's process runs: its command, limits, networks and secrets
 """

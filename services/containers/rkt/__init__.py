@@ -1,9 +1,24 @@
 """`rkt`: the command line of rkt 1.30, on podman, so that old unit files keep working.
 
-- `flags` and `options` parse the command line, and refuse by name what podman cannot do.
-- `fetch` brings a `docker://` image or an App Container Image (`aci`) into podman's storage, and
-  `images` remembers it under rkt's name and ID. `keystore` holds the keys of `rkt trust`.
-- `manifest` says how an image's app runs. `plan` turns apps and options into podman's arguments.
-- `run` creates the containers, then replaces itself with the shell script in `supervisor`.
-- `pods` is the state that the script leaves for `pod_commands`.
+The parts, from top to bottom:
+
+    image_commands  `rkt fetch` and `rkt image`
+    run             creates the containers, then replaces itself with the supervisor
+    pod_commands    `rkt list`, `status`, `enter`, `stop`, `rm` and `gc`
+    pods            the state that the supervisor leaves for the pod commands
+    plan            turns apps and options into podman's arguments
+    options         parses `rkt run`, and refuses by name what podman cannot do
+    fetch           brings a `docker://` image or an App Container Image into podman's storage
+    images          remembers each image under rkt's name and ID
+    aci             turns an App Container Image into a layer for `podman import`
+    keystore        `rkt trust`, and the keys that it stores, in rkt's layout
+    network         podman's flags for the network that a pod's apps share
+    manifest        says how an image's app runs
+    credentials     the credentials in rkt's `auth.d` directories
+    isolators       an app's limits and privileges: its manifest's isolators, and the flags that
+                    replace them
+    engine          runs podman in the environment of rkt's caller, and words its errors as rkt's
+    flags           rkt's flags, whose order matters, and those that every command accepts
+    formats         times, sizes and JSON in the formats of rkt and its Go libraries
+    supervisor      the shell script that stays while a pod runs, so that no Python process has to
 """

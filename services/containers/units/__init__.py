@@ -1,9 +1,16 @@
 """The files that are derived from a container's record. Nothing here does I/O.
 
-`quadlet` writes the container's own unit, with its `options`, `networks` and `secrets`. `sockets`
-writes the units for socket activation, `updates` the timer that follows a tag, and `syntax` keeps
-the user's text from being interpreted. Only the timer needs gear, so containers also start on a
-release of the OS that lacks it.
+Only the timer needs gear, so containers also start on a release of the OS that lacks it.
+
+The parts, from top to bottom:
+
+    quadlet   a container's Quadlet file; see podman-systemd.unit(5)
+    sockets   the units of socket activation
+    updates   the timer with which a container follows its image's tag
+    networks  the commands that create a container's network, and keep other networks out of it
+    options   the options of `podman run` that follow from a container's settings
+    secrets   secret files, and variables with line breaks, as podman's secrets
+    syntax    writes text so that Quadlet, systemd and podman all take it literally
 """
 
 from __future__ import annotations

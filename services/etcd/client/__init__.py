@@ -21,21 +21,27 @@ A watch begins when the server has created it, not when `etcd.watch()` returns o
 entered. A change before that is missed. Await `created()` before you cause or expect a change, or
 read the keys first and pass the revision of that response plus 1 as `start_revision`.
 
-Modules:
-- `client` and `config`: the `Client` class and its configuration.
-- `kv`, `leases`, `watch`, `cluster`, `maintenance`, `auth`: one per etcd service. `ops` builds
-  key-value operations, and `watch_state` tracks where a watch resumes.
-- `session`, `lock`, `election`, `queue_key`: concurrency recipes, with the same key layout as
-  etcd's Go client.
-- `results`, `decode`, `errors`: result types, their conversion from protobuf, and exceptions.
-- `calls`, `retry`, `methods`: RPC execution, the retry policy, and the table of gRPC methods.
-- `links`, `endpoints`, `credentials`: connection management, endpoint parsing and TLS. `diagnosis`
-  finds out why an endpoint is unusable.
+The parts, from top to bottom:
 
-These load neither gRPC nor protobuf:
-- `gateway`: a client of the JSON gateway, for daemons that must stay small.
-- `discovery`: a client of a discovery service.
-- `options`: the server's settings, for programs that check them or look for the local server.
+    client                         the `Client` class
+    lock, election, queue_key, session
+                                   concurrency recipes, with the same key layout as etcd's Go client
+    kv, leases, watch, cluster, maintenance, auth
+                                   one module for each etcd service
+    watch_state                    tracks where a watch resumes
+    calls                          executes RPCs
+    links, credentials, diagnosis  connections; TLS; finding out why an endpoint is unusable
+    methods, retry                 the table of gRPC methods, and the retry policy
+    decode, results                the conversion from protobuf, and the result types
+    ops                            builds key-value operations
+    config, endpoints              the client's configuration, and the parsing of endpoints
+    gateway                        a client of the JSON gateway, for daemons that must stay small
+    discovery                      a client of a discovery service
+    options                        the server's settings, for programs that check them or look for
+                                   the local server
+    errors                         the exceptions
+
+`gateway`, `discovery` and `options` load neither gRPC nor protobuf.
 
 The exported names are imported lazily, because importing gRPC is slow.
 """

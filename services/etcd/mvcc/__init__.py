@@ -17,29 +17,30 @@ hash on every replica.
     store.sweep()                               # on every tick: frees memory incrementally
     hub.catch_up()                              # on every tick: serves unsynced watchers
 
-Modules:
+The parts, from top to bottom:
 
-    store           the public API: `Store`
-    txn             write transactions: put, delete, revoke
-    keyspace        owns the index, the version log and the current revision
-    index           the ordered key index
-    versions        the version history of one key
-    version_log     all versions in revision order
-    record          the encoding of one version; `tombstone` marks a deletion
-    ranges, query   range requests and their evaluation
-    view            a key range at a given revision
-    upstream_sort   a sort that orders ties as upstream etcd does
-    compaction      incremental removal of compacted versions
-    sizes           the memory overheads that count towards the quota
-    dump, restore   serialisation of the store for snapshots
-    hashing         HashKV, compatible with etcd 3.5
-    lessor          leases
-    watch_hub       delivers events to watchers
-    watcher         the state of one watcher
-    watcher_groups  looks up watchers by key and range
-    events, fanout  watch events, and their batching for many watchers
-    chunks          splits long-running work into batches
-    errors          exceptions
+    watch_hub          delivers events to watchers
+    store              the public API: `Store`
+    txn                write transactions: put, delete, revoke
+    ranges, query      range requests and their evaluation
+    dump, restore      serialisation of the store for snapshots
+    hashing            HashKV, compatible with etcd 3.5
+    view               a key range at a given revision
+    compaction         incremental removal of compacted versions
+    fanout             batches events for many watchers
+    keyspace           owns the index, the version log and the current revision
+    watcher_groups     looks up watchers by key and range
+    index              the ordered key index
+    watcher            the state of one watcher
+    versions           the version history of one key
+    events             watch events
+    record, tombstone  the encoding of one version; the mark of a deletion
+    version_log        all versions in revision order
+    upstream_sort      a sort that orders ties as upstream etcd does
+    sizes              the memory overheads that count towards the quota
+    lessor             leases
+    chunks             splits long-running work into batches
+    errors             exceptions
 
 A key range's `end` has the same meaning as `range_end` in etcd requests: empty selects the single
 key, and `b"\\0"` selects all keys from the start key on. Keys are never empty.

@@ -1,14 +1,17 @@
 """The peer transport, which connects the members of a cluster.
 
-    wire               the encoding of frames, handshakes and raft messages
-    stream             framed TCP or TLS connections, and dialing
-    rpc_client         an RPC client for one peer, with a connection pool
+The parts, from top to bottom:
+
+    hub                manages the senders and receivers for all peers
     sender             the outgoing connection to one peer
+    rpc_client         an RPC client for one peer, with a connection pool
     receiver           one incoming connection: handshake, then messages, a snapshot or RPCs
+    stream             framed TCP or TLS connections, and dialing
+    wire               the encoding of frames, handshakes and raft messages
     certificate_names  allow lists for the names in peer certificates
     strangers          explains HTTP requests from upstream members and from clients
     append_stats       the number and rate of append messages
-    hub                manages the senders and receivers for all peers
+    mixed_listener     a peer port that accepts connections with and without TLS
 
 Each member dials every peer and sends its raft messages on that connection. Raft responses arrive
 on the connection that the peer dialed. Each frame has a CRC-32C. A connection starts with a

@@ -9,26 +9,28 @@ The behaviour follows etcd-io/raft, including its message type numbers and its r
 flow control, snapshots, leadership transfer, learners, joint consensus, ReadIndex and lease-based
 reads, and asynchronous storage writes.
 
-    node          the public API: `Node`, the equivalent of etcd-io/raft's RawNode
-    config        node settings
-    model         entries, messages, snapshots, hard and soft state, `Ready`
-    status        a read-only copy of a node's state
-    errors        exceptions
-    state         a node's mutable state and its role transitions
-    dispatch      routes ticks and messages to their handlers
-    leader, candidate, follower
-                  message handlers for each role
-    election      campaigns, voting, and messages from other terms
-    replication   sends appends, snapshots and heartbeats
-    commit        advances the leader's commit index
-    membership    applies configuration changes and restores snapshots
-    read_index    handles read requests; `reads` tracks their heartbeat rounds
-    log           the log: `storage` (stable entries) followed by `unstable`
-    sizes         entry sizes and size limits
-    quorum        majority and joint quorum calculations
-    tracker       the leader's replication progress for each follower
-    confchange    configuration changes and their encoding
-    sim           a deterministic cluster simulator with fault injection
+The parts, from top to bottom:
+
+    sim                          a deterministic cluster simulator with fault injection
+    node                         the public API: `Node`, the equivalent of etcd-io/raft's RawNode
+    dispatch                     routes ticks and messages to their handlers
+    leader, candidate, follower  message handlers for each role
+    membership                   applies configuration changes and restores snapshots
+    commit                       advances the leader's commit index
+    election                     campaigns, voting, and messages from other terms
+    read_index                   handles read requests
+    status                       a read-only copy of a node's state
+    replication                  sends appends, snapshots and heartbeats
+    state                        a node's mutable state and its role transitions
+    config                       node settings
+    log, storage, unstable       the log: the stable entries, followed by the unstable ones
+    confchange                   configuration changes and their encoding
+    sizes                        entry sizes and size limits
+    tracker                      the leader's replication progress for each follower
+    reads                        tracks the heartbeat rounds of read requests
+    model                        entries, messages, snapshots, hard and soft state, `Ready`
+    quorum                       majority and joint quorum calculations
+    errors                       exceptions
 
 Import from the modules: `from services.etcd.raft.node import Node`.
 """

@@ -17,13 +17,20 @@ The node must pass each result to the waiter for `result.request_id`, and call
 the revocation of the leases that `machine.store.lessor` reports as expired. The services take care
 of catching up lagging watchers.
 
-Modules:
-- `backend`: the interface that the node must implement. `observer`: the metrics callback.
-- `state_machine`: applies committed Raft entries and returns a `results.Result` for each.
-- `keys`, `transactions`, `auth_entries`: execute key-value, transaction and auth requests.
-- `validation`, `proposal_checks`, `strict_auth`: the checks that run before a proposal.
-- `alarms`, `membership`: the replicated alarms and members.
-- `state_file`: the snapshot format. `wire`: fast protobuf encoding for the hot path.
-- `requests`: parsing with upstream's rules.
-- `lease_ids`, `reserved`: lease IDs that name their owner, and the keys that v2 uses.
+The parts, from top to bottom:
+
+    backend                           the interface that the node must implement
+    strict_auth, proposal_checks      the permission checks that run before a proposal
+    state_machine                     applies committed Raft entries and returns a `results.Result`
+                                      for each
+    keys, transactions, auth_entries  execute key-value, transaction and auth requests
+    validation                        stateless checks of a request, before it is proposed
+    wire                              fast protobuf encoding for the hot path
+    alarms, membership                the replicated alarms and members
+    state_file                        the snapshot format
+    requests                          parsing with upstream's rules
+    lease_ids, reserved               lease IDs that name their owner, and the keys that v2 uses
+    observer                          the callback interface for recording metrics
+    results                           the result of applying a Raft entry, and the callback types
+                                      that wait for results
 """

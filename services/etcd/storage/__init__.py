@@ -1,12 +1,14 @@
 """A member's on-disk state: the write-ahead log (WAL) and snapshot files.
 
+The parts, from top to bottom:
+
+    syncer     the thread that writes and syncs the WAL
+    snapshots  snapshot files: incremental writing, verification and retention
+    wal        the WAL: scan, replay, repair, append and release segments
+    layout     the layout and the lock of the data directory
     entries    the binary encoding of raft entries, used on disk and between peers
     records    the checksummed records of a WAL segment, and torn write detection
     files      the file system interface, limited to operations with known durability
-    wal        the WAL: scan, replay, repair, append and release segments
-    syncer     the thread that writes and syncs the WAL
-    snapshots  snapshot files: incremental writing, verification and retention
-    layout     the layout and the lock of the data directory
     bolt       a reader and writer for upstream etcd's bbolt database files
     errors     the errors of this package
 

@@ -1,14 +1,24 @@
 """fleet's HTTP API v1, served on a Unix socket and on TCP.
 
-- `handler` combines `unit_routes`, `machine_routes` and `monitoring_routes` for a backend that
-  implements `backend.Backend`. `worker_routes` changes shared keys for the workers.
-- `routes` has the types that handlers use, and `router` dispatches requests to them.
-- `gates` decides who may use a route, by the roles in `access` or the users of a secure cluster.
-- `schema`, `pagination` and `discovery` define the wire format.
-- `registry_backend` is the production backend. It uses `events` for the event stream, and
-  `journal_relay` to fetch journals from other machines. `moves` plans drains and rebalancing.
-- `causes` words why a unit is not running.
-- `memory_backend` is a fake backend. `python -m services.fleet.api` serves it for trying clients.
-- `server` opens the sockets, and `inprocess` runs a server in a background thread.
-- `web_page` is the read-only dashboard.
+The parts, from top to bottom:
+
+    handler                        combines the routes for a backend
+    unit_routes, machine_routes, monitoring_routes
+                                   the routes
+    worker_routes                  changes shared keys for the workers
+    gates                          decides who may use a route, by the roles in `access` or the
+                                   users of a secure cluster
+    router                         dispatches requests to handlers
+    discovery, pagination, schema  the wire format
+    registry_backend               the production backend
+    events, journal_relay, moves   its event stream; journals from other machines; plans for drains
+                                   and rebalancing
+    memory_backend                 a fake backend. `python -m services.fleet.api` serves it for
+                                   trying clients
+    inprocess, server              run a server in a background thread; open the sockets
+    routes                         the types that handlers use
+    web_page                       the read-only dashboard
+    causes                         words why a unit is not running
+    access                         role-based access control by bearer token or client certificate
+    backend                        the backend interface of the API, and the types that it exchanges
 """

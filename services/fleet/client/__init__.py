@@ -1,14 +1,21 @@
 """The client of fleet, for fleetctl, for fleetd's workers and for the other services.
 
-- `api` has the calls of the HTTP API, and `endpoint` connects it as `options` say.
-- `submission`, `lifecycle` and `waiting` change units and wait for the result. `units` and
-  `verdicts` interpret the API's objects.
-- `deployment` does the same for a program that has unit files in memory. `drain` moves the units
-  off the local machine.
-- `members` is the asynchronous way to the members of a secure cluster.
-- `fleet_conf` parses fleet.conf, and `settings` is its meaning to fleetd.
-- Below these are `wire`, which encodes every request, `connection`, `event_stream`, `cache`, `ssh`,
-  `labels` and `errors`.
+The parts, from top to bottom:
+
+    deployment                      starts and destroys units, for a program that has unit files in
+                                    memory
+    drain                           moves the units off the local machine
+    lifecycle, submission, waiting  change units, and wait for the result
+    units, verdicts                 interpret the API's objects
+    endpoint                        connects the client as its options say
+    api                             the calls of the HTTP API
+    members                         the asynchronous way to the members of a secure cluster
+    cache, event_stream             the cache of units and their states; server-sent events
+    connection, ssh                 a keep-alive HTTP connection; the system's ssh client
+    wire                            encodes every request
+    options                         how to reach the API: fleetctl's flags and variables
+    settings, fleet_conf            what fleet.conf means to fleetd; its syntax
+    labels, errors                  the short forms of machines and unit hashes; the exceptions
 
 The names of `deployment` can be imported from here. They load on first use, so that fleetctl and
 fleetd do not pay for them.

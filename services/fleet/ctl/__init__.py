@@ -1,15 +1,24 @@
 """`fleetctl`: the commands, flags, output and exit codes of fleet 1.0, plus extensions.
 
-- `command_table` declares the commands, and `flags` parses the command line.
-- `lifecycle`, `lists`, `inspection`, `maintenance`, `metadata`, `health`, `containers`, `remote`
-  and `help` implement the commands.
-- `config*` implement the commands for group configs, and `discovery` that for DNS. `tokens`,
-  `users`, `grants`, `eviction`, `rotation`, `join` and `secure` are those of a secure cluster.
-- `members`, `backups` and `recovery` change and repair a secure cluster. `local` has what the
-  commands for the local machine share, and `expiry` warns of a certificate's end.
-- `unit_sources` finds unit files. `arguments` and `credentials` are shared helpers.
+The parts, from top to bottom:
 
-They reach the cluster through `services.fleet.client`.
+    members, recovery, backups  the commands that change and repair a secure cluster
+    eviction, users, tokens, grants, rotation, join, secure
+                                the commands for access to a secure cluster
+    lifecycle, containers, maintenance, metadata
+                                the commands that change units and machines
+    lists, inspection, health, discovery
+                                the commands that show units, machines, problems and DNS records
+    config, config_arguments, config_progress, config_files
+                                the commands for group configs
+    remote, help                the commands that run on a machine over SSH; `help` and `version`
+    credentials, expiry         renew fleetctl's certificate; warn of its end
+    unit_sources                finds unit files
+    arguments, local            what the commands for a secure cluster, and for the local machine,
+                                share
+    command_table, flags        declare the commands; parse the command line
+
+The commands reach the cluster through `services.fleet.client`.
 
 Commands and slow imports are loaded on demand, because scripts call `fleetctl` many times.
 """

@@ -6,14 +6,18 @@
             ...  # commit it; after a failed commit, feed back AssignmentsObserved
     explain(cluster, "web@1.service")
 
-- `scheduler` turns the `services.fleet.events` into decisions.
-- `state` holds the state and its indexes, and `records` the per-machine and per-unit entries.
-- `machine_index` finds the best machine without a full scan, using the heaps in `ranking`.
-- `patterns` indexes the globs of `Conflicts=` and `Replaces=`.
-- `rollout` tracks rolling updates of global units.
-- `explain` describes placements to users.
-- `leader` runs leader election and connects the core to the registry. It uses `heap_freezer` to
-  shorten garbage collection pauses.
+The parts, from top to bottom:
+
+    leader         runs leader election and connects the core to the registry
+    scheduler      turns the `services.fleet.events` into decisions
+    explain        describes placements to users
+    heap_freezer   shortens garbage collection pauses
+    state          the state and its indexes
+    machine_index  finds the best machine without a full scan, using the heaps in `ranking`
+    records        the per-machine and per-unit entries
+    patterns       indexes the globs of `Conflicts=` and `Replaces=`
+    rollout        tracks rolling updates of global units
+    ranking        a min-heap with lazy updates, for items whose rank changes often
 """
 
 from services.fleet.engine.explain import explain

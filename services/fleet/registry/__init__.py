@@ -1,14 +1,22 @@
 """The registry: the cluster state (units, machines, assignments, unit states) in etcd v3.
 
-- `changes` defines the key layout and builds the transaction for each state change.
-- `registry` offers the high-level operations, and `feed` turns watches into engine events.
-- `store` defines the key-value interface. `fleetd` uses the `gateway` implementation, which talks
-  to etcd's JSON gateway, and `members` discovers the servers to fail over to. `memory` serves tests
-  and the simulator. `retry` paces the attempts to reconnect.
-- `delegation` is the rule by which a member changes shared keys for a worker, and `kept` reads the
-  announcements of kept units. `election` elects one machine for a task.
-- `batches` and `coalescer` combine many operations into few etcd requests.
-- `migration` imports the units of a fleet 1.0 cluster.
+The parts, from top to bottom:
+
+    registry            the high-level operations
+    delegation          the rule by which a member changes shared keys for a worker
+    migration           imports the units of a fleet 1.0 cluster
+    feed                turns watches into engine events
+    gateway             the store that fleetd uses, which talks to etcd's JSON gateway
+    retained_units      the announcements of units that machines keep although the registry
+                        disagrees
+    changes             defines the key layout and builds the transaction for each state change
+    batches, coalescer  combine many operations into few etcd requests
+    election            elects one machine for a task
+    members             discovery of the etcd cluster's members, so that fleetd can fail over to any
+                        of them
+    memory              an in-memory `Store` for tests and the simulator
+    store               the key-value interface
+    retry               paces the attempts to reconnect
 """
 
 from services.fleet.registry.memory import MemoryStore

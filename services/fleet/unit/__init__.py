@@ -4,9 +4,21 @@
     dump(options)                # the normalized unit file, whose SHA-1 is the unit hash
     unit("web@1.service", text)  # a validated Unit, ready for the registry
 
-`text` has the parser and serializer, and `names` validates unit names. `fleet_section` interprets
-`[X-Fleet]`, using the value parsers in `quantities`, and `discovery` its settings for service
-discovery. `service` interprets systemd's settings. `metadata` checks a machine's labels.
+The parts, from top to bottom:
+
+    discovery      the `[X-Fleet]` settings for service discovery: ports with their names, and the
+                   health check
+    fleet_section  interpretation of the `[X-Fleet]` section: constraints, resource requests and
+                   failure policy
+    service        what a unit's own systemd settings say about how it runs: as a job, or with
+                   containers
+    dns_names      the DNS labels of units, by the rules for host names in RFC 1123
+    metadata       what a pair of machine metadata may look like, wherever somebody types one
+    names          systemd unit names: validation, templates and instances, and specifier expansion
+    quantities     parsers for `[X-Fleet]` values: CPU amounts, port lists and booleans
+    text           the unit file parser and serializer, byte-compatible with fleet 1.0 so that unit
+                   hashes match
+    errors         the error raised for invalid units
 """
 
 from __future__ import annotations

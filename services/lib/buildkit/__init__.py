@@ -7,15 +7,21 @@
             progress=PlainProgress(print),
         )
 
-`specs` describes what to build and where the result goes, and `llb` builds graphs without a
-Dockerfile.
+The parts, from top to bottom:
 
-`client` runs a build. `plan` turns the descriptions into a request, `connection` carries it to the
-daemon, `progress` decodes and prints the events, and `failure` explains an error.
-
-During a build the daemon calls back. `session` is the gRPC server for these calls. `send` serves
-directories, as `walk` selects them, and `receive` stores results. `credentials`
-serves secrets, SSH agents and logins, and `content` serves the OCI layouts of `layout`.
+    client               runs a build
+    plan                 turns the descriptions into a request
+    specs, llb           describe what to build and where the result goes; graphs without a
+                         Dockerfile
+    connection           carries the request to the daemon
+    failure, progress    explain an error; decode and print the events
+    send, walk, receive  serve directories; select their files; store results
+    credentials          serves secrets, SSH agents and logins
+    content, layout      serve OCI layouts
+    session              the gRPC server on which the daemon calls those services during a build
+    modes                conversion between Unix file modes and Go's `fs.FileMode`, which BuildKit
+                         sends
+    errors               the errors of the BuildKit client
 """
 
 from services.lib.buildkit import llb

@@ -1,8 +1,10 @@
 """The Omaha 3.0 protocol as CoreOS's update_engine uses it, for both client and server.
 
+The parts, from top to bottom:
+
+    wire      converts messages to and from XML
     messages  requests and responses as immutable values, with our extension attributes
     events    event types, results and error codes, with their names
-    wire      converts messages to and from XML
     paths     the paths of an update server's URLs
 
 The package uses only the standard library and does no I/O. Other clients and servers ignore the

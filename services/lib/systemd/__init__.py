@@ -1,9 +1,11 @@
 """Interfaces of systemd.
 
-- `systemctl` runs the command, and parses `systemctl show`.
-- `bus` makes one call of the D-Bus interface org.freedesktop.systemd1. `manager` builds on it for
-  daemons that control and watch units from an asyncio loop.
-- `unit_file` parses unit files, and `unit_path` says where systemd looks for them.
-- `machine_id` reads machine-id(5).
-- `notify` implements sd_notify(3), and `passed_sockets` sd_listen_fds(3).
+The parts, from top to bottom:
+
+    manager                 for daemons that control and watch units from an asyncio loop
+    bus                     makes one call of the D-Bus interface org.freedesktop.systemd1
+    unit_file, unit_path    parse unit files; say where systemd looks for them
+    notify, passed_sockets  sd_notify(3) and sd_listen_fds(3)
+    systemctl               runs systemctl, and parses `systemctl show`
+    machine_id              reads machine-id(5)
 """

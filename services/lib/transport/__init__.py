@@ -18,21 +18,31 @@ Declare the gRPC methods, pass them to a `Server` along with an HTTP handler, an
     server = Server(table, http=handler)
     await server.listen("127.0.0.1", 2379, tls=TlsConfig("server.crt", "server.key"))
 
-The modules, from the socket up:
+The parts, from top to bottom:
 
-- Sockets: `server` accepts connections on the listeners that `sockets` binds. `link` moves the
-  bytes of one socket. `sniff` detects the protocol. `tls` and `certificate_names` handle TLS, and
-  `peer` describes the client. `incomplete_requests` limits what stalled clients hold in memory.
-- Codecs: `frames`, `hpack`, `huffman`, `grpc`, `websocket`, and `http1` with `http1_head` and
-  `http1_response`.
-- Protocol state machines, which do no I/O: `http1_session` for HTTP/1.1 and `connection` for
-  HTTP/2. A connection delegates output to `sender`, inbound flow control to `receive_windows` and
-  rate limits to `flood_guard`.
-- HTTP/2 streams: `router` maps each request to a subclass of `streams.Stream`. The subclasses are
-  `calls.UnaryCall` and `stream_calls.StreamCall` for gRPC, and `http2_exchange.HttpExchange` for
-  plain HTTP. Streams reach their connection only through `stream_context`.
-- Scheduling: `dispatch` runs the batches of a tick and then writes once per connection. `deadlines`
-  expires calls, and `start_throttle` limits how many handlers start at once.
-- Application interface: `methods`, `http`, `errors`, `call_stats`, and `limits`, which bounds the
-  resources that a client can use.
+    server                     accepts connections
+    link, sniff                move the bytes of one socket; detect the protocol
+    tls, certificate_names     TLS
+    connection, http1_session  the state machines of HTTP/2 and HTTP/1.1, which do no I/O
+    router                     maps each HTTP/2 request to a subclass of `Stream`
+    stream_calls, calls        the subclasses for gRPC: `StreamCall` and `UnaryCall`
+    http2_exchange             the subclass for plain HTTP: `HttpExchange`
+    stream_context             the only way from a stream to its connection
+    fuzz                       a mutation fuzzer for the server
+    receive_windows, sender, flood_guard
+                               a connection's inbound flow control, output and rate limits
+    start_throttle             limits how many handlers start at once
+    dispatch                   runs the batches of a tick, and then writes once per connection
+    deadlines                  expires calls
+    http1, http1_head, http1_response
+                               the codec of HTTP/1.1
+    grpc, websocket            the codecs of gRPC and WebSocket
+    methods, http, call_stats  the application's interface: gRPC methods, HTTP messages and counters
+    request_headers            validation of HTTP/2 request headers (RFC 9113, section 8)
+    frames, hpack, hpack_table, huffman, huffman_table
+                               the codec of HTTP/2
+    streams, peer              the base class `Stream`; the description of a client
+    incomplete_requests        limits what stalled clients hold in memory
+    sockets                    binding of TCP and Unix sockets, separate from serving on them
+    limits, errors             the bounds on a client's resources; status codes and exceptions
 """

@@ -4,16 +4,20 @@ Servers, mirrors and the network are not trusted. Starting from a pinned root, T
 (theupdateframework.io, version 1.0) establishes which metadata is authentic and fresh. That
 metadata lists every target file with its length and SHA-256. python-tuf does the verification.
 
-- `session`: the entry point. It refreshes the metadata and downloads verified targets.
-- `rebuilds`: requires that the owner's rebuilders have reproduced a file. `statements` reads what
-  they have signed.
-- `source`: the location of a repository, and `expiry`: how old its metadata may be.
-- `fetch`: the fetchers for a local directory and for HTTP.
-- `oci_fetch`: the fetcher for an OCI export, in one of the `oci_stores`.
-- `cache`: the local store of trusted metadata.
-- `layout` and `file_names`: the roles, target paths and custom fields of a repository.
-- `vulnerabilities`: the format of a release's list of known vulnerabilities.
-- `errors` and `explain`: the exceptions, and the mapping from python-tuf's exceptions.
+The parts, from top to bottom:
+
+    rebuilds               requires that the owner's rebuilders have reproduced a file
+    vulnerabilities        the format of a release's list of known vulnerabilities
+    session                the entry point. It refreshes the metadata and downloads verified targets
+    source                 the location of a repository
+    oci_fetch, oci_stores  the fetcher for an OCI export, and the places that can hold one
+    explain                maps python-tuf's exceptions to ours
+    fetch                  the fetchers for a local directory and for HTTP
+    cache                  the local store of trusted metadata
+    statements             reads what rebuilders have signed
+    layout, file_names     the roles, target paths and custom fields of a repository
+    expiry                 how old a repository's metadata may be
+    errors                 the exceptions
 
 The package needs python-tuf, securesystemslib and urllib3, which are pure Python, and
 pyca/cryptography.

@@ -1,9 +1,22 @@
 """Command-line clients of the update agent.
 
-`__main__` implements the update commands of `strakectl`, `client` is `update_engine_client`, and
-`rpm_ostree` with `deployments` is `rpm-ostree`. `show` formats the status and history from the
-agent's files, without starting the agent. `log` and `diff` read the repository and the machine's
-releases (`local`). Commands that change the machine call the agent over D-Bus (`call`, `progress`).
-`preview` formats the result of a dry run, and `problems` says what needs the owner.
-`vulnerabilities` shows the vendor's advisories about the running release.
+The parts, from top to bottom:
+
+    __main__         the update commands of `strakectl`
+    client           `update_engine_client`
+    rpm_ostree, deployments, startup
+                     `rpm-ostree`; its output formats; what it puts off loading
+    log, diff        read the repository and the machine's releases
+    vulnerabilities  shows the vendor's advisories about the running release
+    problems         says what needs the owner
+    rollback         `strakectl rollback`, with or without /etc
+    show             formats the status and history from the agent's files, without starting the
+                     agent
+    local            what `log`, `diff` and `rpm-ostree` know about this machine's releases and its
+                     repository
+    progress, call   call the agent over D-Bus, for the commands that change the machine
+    extension        `strakectl extension`: list, enable and disable system extensions
+    preview          formats the agent's preview as the output of `strakectl update --dry-run`
+    update_from      the options `--from` and `--accept-expired` of `strakectl update` and
+                     `extension enable`
 """

@@ -1,10 +1,10 @@
 """The machine that is updated: its disk, its current boot, and what the agent has stored.
 
-From top to bottom:
+The parts, from top to bottom:
 
-    disk            reads the slots and the ESP, and applies steps; writes through `write_behind`
-    slots           pure logic: the next step on the disk
-    status          state.json and status.json
-    system_disk     finds the disk; `space` checks the free space
-    boot, cmdline   the boot ID and the running release; `support` is the end of its support
+    disk, write_behind      read the slots and the ESP, and apply steps; write to a slot
+    slots                   pure logic: the next step on the disk
+    system_disk, space      find the disk; check the free space
+    boot, cmdline, support  the boot ID, the running release, and the end of its support
+    status                  state.json and status.json
 """

@@ -1,8 +1,8 @@
 """The machine's way to its update repository.
 
-From top to bottom:
+The parts, from top to bottom:
 
-    published   opens a verified session, and downloads other artifacts of a release
-    sources     chooses the web server, registry or directory
-    origin      the source that one command names; `media` hands its directory to the agent
+    published      opens a verified session, and downloads other artifacts of a release
+    sources        chooses the web server, registry or directory
+    origin, media  the source that one command names; handing its directory to the agent
 """

@@ -5,14 +5,17 @@ a `RebootRestriction`, which turns automatic reboots off and appears in `strakec
 Everything is read from the running system at each `load`, so it does not matter how a file got
 there.
 
+The parts, from top to bottom:
+
+    portable     rewrites update.conf for releases that cannot ask an update server
     merge        combines the sources below into the `Settings` of `model`
-    demand       the rebuilders who must have reproduced a release
-    update_conf  the syntax and the keys of update.conf
     units        masks, presets, conditions and drop-ins of the units that update and reboot
+    demand       the rebuilders who must have reproduced a release
     unit_files   finds and parses the files of a unit, as systemd does
     zincati      Zincati's TOML fragments
-    portable     rewrites update.conf for releases that cannot ask an update server
+    update_conf  the syntax and the keys of update.conf
     host         the files and the service manager of the machine
+    model        the merged settings, and the limits that turn automatic updates or reboots off
 """
 
 from services.update.settings.merge import from_values, load

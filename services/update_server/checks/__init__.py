@@ -1,9 +1,13 @@
 """The machines' path through the server, and the work that time causes.
 
-- `endpoint`: HTTP and its limits, with `admission` for the rate of new machines.
-- `messages`: between Omaha's messages and the model.
-- `batches`: one transaction for all requests that arrived during the previous one.
-- `transaction`: what that transaction does.
-- `ticker`: moves rollouts along and notices silence. `retention`: removes what is old.
-- `rewind`: repairs the times that a clock wrote while it was ahead.
+The parts, from top to bottom:
+
+    endpoint     HTTP and its limits
+    batches      one transaction for all requests that arrived during the previous one
+    ticker       moves rollouts along and notices silence
+    retention    removes what is old
+    messages     between Omaha's messages and the model
+    transaction  what the transaction of a batch does
+    admission    limits the rate of new machines
+    rewind       repairs the times that a clock wrote while it was ahead
 """

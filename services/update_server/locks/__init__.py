@@ -1,7 +1,9 @@
 """A FleetLock server: reboot slots for Zincati and for the `fleet-lock` reboot strategy.
 
-semaphore  the groups, their holders and the clients that wait, in the database
-protocol   the routes `/v1/pre-reboot` and `/v1/steady-state`
+The parts, from top to bottom:
+
+    protocol   the routes `/v1/pre-reboot` and `/v1/steady-state`
+    semaphore  the groups, their holders and the clients that wait, in the database
 """
 
 from services.update_server.locks.protocol import routes

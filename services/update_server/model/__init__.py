@@ -3,6 +3,15 @@ Only `advisories` is not stored.
 
 Times are seconds since the epoch, and durations are seconds. A record that an operator writes
 raises `InvalidError` when it is created with a value that is not valid.
+
+The parts, from top to bottom:
+
+    catalog     applications with their packages, channels and groups
+    rollout     a rollout: one version on its way to the machines of one group
+    settings    what operators set: a group's policy and a rollout's plan
+    advisories  the repository's lists of known vulnerabilities
+    machine     a machine, what it reports, and its timeline
+    versions    the order of versions, for any application
 """
 
 from services.lib.omaha import OS_APP_ID

@@ -1,11 +1,13 @@
 """Benchmarks of our etcd server against upstream etcd: `./strake bench etcd`.
 
+The parts, from top to bottom:
+
     suite        the entry point, which selects and runs the benchmarks
-    image        our server as the image carries it
     compare      throughput, memory, restart and failover benchmarks, with their limits
-    load         one h2load run, with the servers' CPU time
-    fanout       watch fan-out: many watches on one key
     proxy        10 000 watchers behind grpc-proxy
+    image        our server as the image carries it
+    fanout       watch fan-out: many watches on one key
+    load         one h2load run, with the servers' CPU time
     fill         bulk loading of keys
     certificate  a self-signed certificate for the TLS cases
 

@@ -18,9 +18,27 @@ The samples are too large for the repository. The directory has this layout:
     COMMIT/secure-cluster.tar.xz what a member of a secure cluster stored in /etc and /var
     COMMIT/gear.tar.xz          what gear stored in /etc and /var
 
-`cluster_data` and `etcd_v2_data` check etcd, its client and fleet, and `update_server_data` the
-update server. `release_data` checks repositories, exports and products. `old_agent` runs a released
-update agent against a new export. `lab_data` copies files onto a system in a lab. `machines` boots
-the disks and updates them to this tree's image. Each check returns a one-line summary, or raises an
-error. `recorded` compares outputs.
+Each check returns a one-line summary, or raises an error.
+
+The parts, from top to bottom:
+
+    scenario            opens what released versions stored: their data with this tree, their disks
+                        with the subject
+    suite               finds the samples in a directory, and runs the check for each
+    etcd_v2_data        checks of a released member's v2 keys, users and roles, and of a released
+                        discovery service
+    cluster_data        checks of released etcd data, a released client program and a released fleet
+                        registry
+    lab_data            checks of what a released cluster member and a released gear stored, on a
+                        system in a lab
+    release_data        checks of released TUF repositories and OCI exports, and of a released
+                        product's settings
+    update_server_data  checks of a released update server's databases, tokens and REST routes
+    old_agent           runs a released update agent against a new export
+    architectures       checks that released update agents never read a file for arm64
+    old_publisher       runs this tree's release commands on a released repository and keyring
+    recorded            compares outputs with those that a sample has recorded
+    machines            boots the disks of released versions, updates them to this tree's image, and
+                        checks their data
+    programs            runs this tree's programs as a user would, with `./strake`
 """

@@ -12,4 +12,10 @@ as the client under test. The suite is neither in this tree nor available as a l
 
 The suite needs `faketime`. No test is expected to fail. At revision eec841c186f8 (17 August 2026),
 113 of 113 tests pass, also with Debian 13's pyca/cryptography 43.0.0.
+
+The parts, from top to bottom:
+
+    suite      runs a checkout of the official TUF conformance suite against the update client
+    client     the update client behind the command line that the TUF conformance suite expects
+    simulated  an in-memory TUF repository with an arbitrary layout, and a client for it
 """

@@ -1,4 +1,4 @@
-"""The frame that all scenarios share.
+"""What all scenarios share: their context, assertions, waits and exit statuses.
 
 def run(context: Context) -> None:
     with context.lab() as lab:
@@ -7,13 +7,15 @@ def run(context: Context) -> None:
         wait_until(lambda: is_healthy(system), "etcd is healthy")
         expect_equal(output(system, "hostname"), "one", "the host name")
 
-context     the subject, a work directory, the log, labs and the update repository
-assertions  `expect`, which ends a scenario; `Context.check` records a failure and goes on
-waiting     `wait_until`
-errors      `ScenarioError`, and the exit status of each outcome
-shell       scripts as root, on a lab's system or a virtual machine
-machines    a virtual machine that has an update server
-journals    the journals of a failed scenario, for `STRAKE_EVIDENCE`
+The parts, from top to bottom:
+
+    context     the subject, a work directory, the log, labs and the update repository
+    shell       scripts as root, on a lab's system or a virtual machine
+    machines    a virtual machine that has an update server
+    assertions  `expect`, which ends a scenario; `Context.check` records a failure and goes on
+    waiting     `wait_until`
+    journals    the journals of a failed scenario, for `STRAKE_EVIDENCE`
+    errors      `ScenarioError`, and the exit status of each outcome
 """
 
 from tests.harness.scenario.assertions import expect, expect_equal, expect_in

@@ -4,11 +4,16 @@
 
 Checks name files by the build targets of the default brand, whatever the brand under test.
 
-- `work_tree` builds a target when it is first asked for.
-- `published` lays out the published files of a release like the target's outputs. It is used if
-  `STRAKE_SUBJECT` names a directory with a `subject.json`, which `./strake qualify` writes.
-- `prebuilt` takes some outputs from given directories.
-- `unpublished` derives the outputs that a release does not publish from those that it does.
+The parts, from top to bottom:
+
+    work_tree    builds a target when it is first asked for
+    published    lays out the published files of a release like the target's outputs. It is used if
+                 `STRAKE_SUBJECT` names a directory with a `subject.json`, which `./strake qualify`
+                 writes
+    prebuilt     takes some outputs from given directories
+    base         the interface of a subject
+    unpublished  derives the outputs that a release does not publish from those that it does
+    errors       the errors of `tests.harness.under_test`
 
 A check whose subject does not exist, such as the metal flavor or arm64 of a brand without it,
 gets `NotApplicable`.

@@ -1,6 +1,8 @@
 """The image for arm64, on emulated machines.
 
-machine    one machine: provisioning, a container, an extension, an update, and the installer
-cluster    an arm64 member in a cluster of x86-64 machines
-parts      runs a selection of them
+The parts, from top to bottom:
+
+    parts    runs a selection of the parts below
+    cluster  an arm64 member in a cluster of x86-64 machines
+    machine  one machine: provisioning, a container, an extension, an update, and the installer
 """

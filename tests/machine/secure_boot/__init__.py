@@ -1,5 +1,8 @@
 """Secure Boot on firmware as it is shipped, and in setup mode.
 
-`parts` has the parts of `./strake try secure-boot`. `mok_manager` types into the shim's key
-manager, and `releases` derives releases with another key, or with a newer shim and loader.
+The parts, from top to bottom:
+
+    parts        the parts of `./strake try secure-boot`
+    mok_manager  operates MokManager, the shim's key manager, on a machine's serial console
+    releases     releases with another Secure Boot key, or with a newer shim and boot loader
 """

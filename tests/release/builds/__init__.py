@@ -1,7 +1,12 @@
 """Scenarios that test the source tree by building from it.
 
-`container_build` compares our BuildKit client with buildx. `product_images` cuts and updates the
-product of `product_sources`. `modules` builds and boots a brand with the kernel modules of
-`module_sources`. `remote` builds on a worker that is killed. `vendor_brands` prepares a copy of
-the tree for the example brand.
+The parts, from top to bottom:
+
+    container_build                  compares our BuildKit client with buildx
+    product_images, product_sources  cut and update a product that carries an image; its files
+    modules, module_sources          build and boot a brand with kernel modules; its files
+    remote                           builds on a worker that is killed
+    vendor_brands                    prepares a copy of the tree for the example brand
+    vendor_environment               the environment in which a scenario runs the commands of a
+                                     vendor that it has made up
 """

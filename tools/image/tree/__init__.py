@@ -1,5 +1,10 @@
-"""File trees in memory (`nodes`), and the archives that they are read from and written to.
+"""File trees in memory, and the archives that they are read from and written to.
 
-`tarball` serializes a tree. `debs` and `merge` unpack packages, in place of dpkg. `layers` and
-`oci` are the layers and the archives of container images.
+The parts, from top to bottom:
+
+    oci          container images, and their archives in the OCI image layout
+    debs, merge  unpack packages into one tree, in place of dpkg
+    layers       the layers of container images, as changes to an in-memory tree
+    tarball      reproducible tar archives of a tree, with an index for incremental rebuilds
+    nodes        in-memory model of a file tree
 """

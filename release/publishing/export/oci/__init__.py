@@ -1,10 +1,13 @@
 """Export a release repository as an OCI artifact, to a registry or a directory.
 
-- `contents`: which files of the repository go into the export.
-- `filters`: what is left out of each channel.
-- `run`: the steps of an export. Blobs go first and the tag last, so readers never see half of it.
-- `to_registry` and `to_directory`: the two destinations.
-- `tags`: the tags that keep a registry from collecting an export's manifests.
+The parts, from top to bottom:
+
+    to_registry, to_directory  the two destinations
+    run                        the steps of an export. Blobs go first and the tag last, so readers
+                               never see half of it
+    contents                   which files of the repository go into the export
+    filters                    what is left out of each channel
+    tags                       the tags that keep a registry from collecting an export's manifests
 
 `services.lib.oci.artifact` defines the format, and `services.lib.trust` reads it.
 """

@@ -4,11 +4,14 @@
     vault:MOUNT/NAME?version=1       the transit engine of Vault or OpenBao
     command:PROGRAM?key=NAME         an external command, for every other service
 
-- `uri`: parses these URIs.
-- `key`: `ServiceKey`, which verifies each signature, and the protocol that a backend implements.
-- `aws`, `vault` and `command`: the backends.
-- `identity`: the OpenID Connect token of a CI job.
-- `backends`: opens or creates the key at a URI.
+The parts, from top to bottom:
+
+    backends             opens or creates the key at a URI
+    aws, vault, command  the backends
+    identity             the OpenID Connect token of a CI job
+    key                  `ServiceKey`, which verifies each signature, and the protocol that a
+                         backend implements
+    uri                  parses the URIs above
 """
 
 from release.signing.keys.service.backends import credential_variables, open_key, provide_key

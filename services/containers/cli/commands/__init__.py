@@ -1,1 +1,21 @@
-"""gear's commands. Each one parses its arguments, sends API requests, and prints the responses."""
+"""gear's commands. Each one parses its arguments, sends API requests, and prints the responses.
+
+The parts, from top to bottom:
+
+    repositories  `gear create-repo`, `gear delete-repo` and `gear list-repos`
+    build         `gear build` and `gear list-builds`
+    install       `gear install`
+    backup        `gear backup` and `gear restore`
+    containers    the commands for installed containers and for environments
+    copy          `gear copy`
+    daemon        `gear daemon`
+    deploy        `gear deploy`
+    keys          `gear add-keys`, `gear remove-keys` and `gear list-keys`
+    link          `gear link`
+    one_off       `gear run` and `gear exec`
+    tls           `gear tls`
+    trust         `gear trust`
+    udp_flows     `gear reset-udp`, which the unit of a container with UDP ports runs after each
+                  start
+    version       `gear version`
+"""

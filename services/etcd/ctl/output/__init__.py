@@ -4,8 +4,13 @@ Each format is a module with a `render` function that dispatches on the response
 unsupported type fails with upstream's error message. The output matches etcdctl 3.5 byte for byte,
 including its quirks, because scripts depend on it.
 
-The formats are `simple`, `as_json`, `fields`, `table` and `protobuf`. `results` defines the
-printable results that are not protobuf messages, and `gojson` encodes messages as Go does.
+The parts, from top to bottom:
+
+    simple, as_json, fields, table, protobuf
+             the formats
+    gojson   JSON encoding of protobuf messages as Go's `encoding/json` does it
+    results  printable results that are not protobuf messages, and the context for rendering a
+             response
 """
 
 from __future__ import annotations

@@ -1,8 +1,12 @@
 """Configuration changes (cluster membership changes).
 
-`change` defines the changes, and encodes them as protobuf with the help of `wire`. `changer`
-computes the configuration that results from a change. `restore` rebuilds the configuration stored
-in a snapshot. None of these modules modifies a node; `raft.membership` applies their results.
+The parts, from top to bottom:
+
+    restore       rebuilds the configuration stored in a snapshot
+    changer       computes the configuration that results from a change
+    change, wire  define the changes, and encode them as protobuf
+
+None of these modules modifies a node; `raft.membership` applies their results.
 """
 
 from services.etcd.raft.confchange.change import (

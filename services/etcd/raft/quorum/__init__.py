@@ -1,8 +1,12 @@
 """Quorum calculations: the commit index and the result of a vote.
 
-`majority` handles a single set of voters. `joint` handles the two sets that are active during a
-configuration change. All functions are pure. An empty set of voters agrees with every decision, so
-a joint configuration with one empty half behaves like its other half.
+The parts, from top to bottom:
+
+    joint     the two sets of voters that are active during a configuration change
+    majority  a single set of voters
+
+All functions are pure. An empty set of voters agrees with every decision, so a joint configuration
+with one empty half behaves like its other half.
 """
 
 from services.etcd.raft.quorum.joint import JointConfig

@@ -1,9 +1,11 @@
 """Tracking of the configuration and of each follower's replication progress.
 
-- `config` defines the active set of voters and learners.
-- `inflights` limits the unacknowledged append messages to a follower.
-- `progress` is the replication state machine for a follower (probe, replicate, snapshot).
-- `tracker` holds the configuration, the progress of every node, and the votes of an election.
+The parts, from top to bottom:
+
+    tracker    holds the configuration, the progress of every node, and the votes of an election
+    progress   the replication state machine for a follower (probe, replicate, snapshot)
+    config     defines the active set of voters and learners
+    inflights  limits the unacknowledged append messages to a follower
 """
 
 from services.etcd.raft.tracker.config import TrackerConfig

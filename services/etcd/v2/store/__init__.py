@@ -10,17 +10,17 @@ support therefore compute the same store. `docs/reference/etcd-v2.md` describes 
     store.get(b"/message").node.value
     store.watch(b"/", recursive=True, since=0, stream=True, deliver=send)
 
-Modules:
+The parts, from top to bottom:
 
-    service      the public API: `V2Store`
-    model        requests, nodes and events; `errors` has upstream's error codes
-    layout       the metadata keys under `~etcd-v2/`
-    tree         the v3 keys at one revision, seen as keys and directories
-    plan         turns a write into a transaction, or rejects it
-    transaction  encodes v3 transactions
-    writer       proposes a plan, and plans again if a comparison fails
-    in_order     names the keys that POST creates
-    events       derives v2 events from the changes of a revision
-    watches      delivers events to watches
-    expiry       deletes expired nodes and stale metadata; it runs on every member
+    service        the public API: `V2Store`
+    in_order       names the keys that POST creates
+    writer         proposes a plan, and plans again if a comparison fails
+    watches        delivers events to watches
+    expiry         deletes expired nodes and stale metadata; it runs on every member
+    plan           turns a write into a transaction, or rejects it
+    events         derives v2 events from the changes of a revision
+    tree           the v3 keys at one revision, seen as keys and directories
+    layout         the metadata keys under `~etcd-v2/`
+    model, errors  requests, nodes and events; upstream's error codes
+    transaction    encodes v3 transactions
 """

@@ -1,11 +1,17 @@
 """Backups of a secure cluster, and the way back from a lost quorum or the loss of all members.
 
-- `status` defines what etcd stores about the schedule and the last backups, and judges it.
-  `settings` checks a schedule.
-- On members, `routes` streams a backup's contents, and `scheduler` starts a `job` when one is due.
-  `feature` runs both in fleetd.
-- `archive` is the file format, and `age` its encryption. `saving` writes and verifies a backup, and
-  `destinations` stores it, with `s3` for object stores.
-- `restoring` turns a snapshot into a running member, and `aftercare` prepares the restored registry
-  for the machines that have kept running.
+The parts, from top to bottom:
+
+    feature            runs the routes and the scheduler in a member's fleetd
+    routes             streams a backup's contents
+    job, scheduler     make one scheduled backup; start that job when it is due
+    saving             writes and verifies a backup
+    destinations       stores a backup on a web server or in an object store
+    restoring          turns a snapshot into a running member
+    restored_registry  prepares the restored registry for the machines that have kept running
+    archive, age       the file format, and its encryption
+    settings           checks a schedule
+    status             defines what etcd stores about the schedule and the last backups, and judges
+                       it
+    s3                 requests to an S3 object store, signed with AWS Signature Version 4
 """

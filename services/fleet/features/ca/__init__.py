@@ -1,16 +1,37 @@
 """Who belongs to a secure cluster: join tokens, certificates, eviction and the CA's rotation.
 
-- `records` defines what is stored in etcd, and `directory` keeps a member's copy of it current.
-- On members, `bootstrap` prepares etcd, `admission` answers machines and people who join or renew,
-  and `tokens`, `users`, `grants`, `eviction`, `roles` and `rotation` implement the administrator's
-  commands. `routes` is their HTTP API. `leader` finishes evictions and rotations.
-- On every machine, `renewal` keeps the certificates, the CA bundle and the members' addresses
-  current. `joining` is the client of `admission`, and `proof` identifies the holder of a key.
-  `credentials` obtains the certificates, and `certificates` stores those of a member.
-- `etcd_auth` and `etcd_members` change etcd's users, roles and members. `permissions` lists what a
-  worker may do there. `member_health` finds the members that are out of etcd.
-- `token` and `seed` are the secrets with which a machine joins.
-- `issuer` signs, and `own_ca` derives the CA from the owner's. fleetd does not import them, because
-  they need `cryptography`: `signer` runs `signing` as a child process, and `certificate` reads the
-  few fields that it needs itself.
+The parts, from top to bottom:
+
+    feature, member_feature  the tasks in fleetd, on every machine and on members
+    routes                   the HTTP API of members
+    leader                   finishes evictions and rotations
+    tokens, users, roles     the administrator's commands for join tokens, people and machines'
+                             roles
+    admission                responds to machines and people who join or renew
+    eviction, rotation       the commands that evict a machine and replace the CA
+    bootstrap                prepares etcd on a member
+    renewal                  keeps every machine's certificates, CA bundle and members' addresses
+                             current
+    member                   what the code on members works with
+    grants                   the commands for the keys that applications on workers may use
+    credentials              obtains a machine's certificates
+    signing, own_ca          the child process that signs; derives the CA from the owner's
+    certificates             stores the certificates of a member
+    joining, proof           the client of `admission`; identifying the holder of a key
+    member_health            finds the members that are out of etcd
+    directory                keeps a member's copy of the records current
+    seed                     the secret file with which a machine joins
+    records                  what is stored in etcd
+    etcd_auth, etcd_members  change etcd's users, roles and members
+    permissions              what a worker may do in etcd
+    signer, certificate      run `signing`; read the few fields of a certificate that fleetd needs
+    issuer                   signs, and `own_ca` derives the CA from the owner's. fleetd does not
+                             import them, because they need `cryptography`: `signer` runs `signing`
+                             as a child process, and `certificate` reads the few fields that it
+                             needs itself
+    wire                     numbers and times in the JSON of the routes
+    token                    join tokens: one string with everything that a machine needs to join a
+                             cluster
+
+fleetd does not import `signing`, `own_ca` or `issuer`, because they need `cryptography`.
 """

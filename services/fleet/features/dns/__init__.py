@@ -9,4 +9,17 @@ A unit's address takes three steps. `feature` runs them in fleetd.
    gives the verified ones their names, and it stores them in etcd as `records`.
 3. Every machine keeps a `mirror` of those records. Its `server` answers from that, with `zone` for
    the content and `wire` for the format. `resolver` makes the host and its containers ask it.
+
+The parts, from top to bottom:
+
+    feature, routes                       the tasks in fleetd, and the API
+    publisher, catalog                    write the records; the rules for them, without I/O
+    resolver, server                      point the host and its containers at the DNS server; its
+                                          sockets
+    mirror                                a machine's copy of the records
+    local_units, endpoints, health_check  the health, address and ports of this machine's units
+    container_watch, inspection, docker_events, inotify
+                                          follow this machine's containers without polling
+    zone, wire                            the names and their values; the DNS message format
+    records, pages                        the keys in etcd; reading them a few at a time
 """

@@ -2,13 +2,25 @@
 
 Each machine leases a subnet in etcd, and routes the other subnets to their machines.
 
-- `options`, `network_config` and `leases` parse the flags and the two kinds of values in etcd.
-- `allocation` decides which subnet a machine gets, and `subnets` reads and writes etcd.
-- `controller` follows etcd and keeps a `state`, which also serves while etcd is away.
-- `local` applies a state: `links` and `wireguard` to the kernel, `firewall` to nftables, and
-  `engines` to podman and Docker. `uplink` finds the interface, and `monitor` notices changes.
-- `__main__` is flanneld, and `feature` is fleetd's part. `handover` decides which of the two runs
-  the controller. `restore` applies the saved state early at boot.
+The parts, from top to bottom:
+
+    __main__, feature                    flanneld, and fleetd's part
+    restore                              applies the saved state early at boot
+    session                              one process's turn at running the network
+    handover                             decides whether flanneld or fleetd runs the controller
+    controller                           follows etcd and keeps a state
+    local                                applies a state
+    links, wireguard, firewall, engines  apply it to the kernel's devices and routes, to nftables,
+                                         and to podman and Docker
+    state                                what a machine knows about the network, which also serves
+                                         while etcd is away
+    subnets, allocation                  read and write etcd; decide which subnet a machine gets
+    uplink, monitor                      find the interface; notice changes
+    options, leases, network_config      parse the flags and the two kinds of values in etcd
+    moves                                tells the other parts of fleetd that running containers may
+                                         have new addresses
+    netlink                              requests over generic netlink (see netlink(7) and
+                                         linux/genetlink.h)
 
 networkd does not manage the devices. Whenever it applies a WireGuard netdev it replaces all peers,
 which ends their sessions, and it never deletes a VXLAN forwarding entry.

@@ -4,8 +4,18 @@
 their `facts`, refuses a cluster that fails the `checks`, and runs one step after another over SSH.
 Every step may be repeated, so the procedure resumes by starting again.
 
-On a machine, `services.fleet.closing` runs a step: either one of the `machine_steps`, which use the
-`local` services, or one of the `etcd_steps`, which work on etcd's contents up to the `audit`.
+On a machine, `services.fleet.closing` runs a step.
 
-`feature` is the part of fleetd that warns of an open cluster at login.
+The parts, from top to bottom:
+
+    machine_steps  the steps that examine or change one machine
+    procedure      the order of the steps that secure a cluster
+    etcd_steps     the steps that work on etcd's contents, up to the audit
+    checks         the reasons not to begin securing a cluster
+    local          the services of the machine that runs a step: their settings, their restart, and
+                   its etcd
+    feature        the part of fleetd that warns of an open cluster at login
+    facts          what the machines report before anything is changed
+    audit          what a cluster that has just been secured contains, apart from what the procedure
+                   has added
 """

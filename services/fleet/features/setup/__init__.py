@@ -1,13 +1,18 @@
 """Creating a secure cluster, and turning a machine into one of its members or workers.
 
-- `creation` makes the files of `cluster init`: the `configs`, which carry a seed, and the
-  `env_file`. `lifetimes` parses durations.
-- `boot` is the two services that turn a seed into a `member` or a `worker`, and change `roles`. In
-  fleetd, `feature` runs the `watch` that starts them again. `markers` record their progress.
-- A member finds the others with `discovery` and a `survey`, and is found by its `beacon`. It enters
-  etcd's `membership`, and writes `etcd_settings`, or the `etcd_overrides` in a cluster that was
-  open before.
-- `etcd_api`, `calls` and `system` are the access to etcd, to the members' API and to systemd.
+The parts, from top to bottom:
+
+    boot                           the two services that turn a seed into a place in the cluster
+    roles, worker, member          change a machine's role; make it a worker, or a member
+    feature, watch                 the part of fleetd that starts those services again
+    membership                     enters etcd's membership
+    discovery, survey              find the other members
+    bootstrap_probe                responds to their survey while this founder has no data
+    system, etcd_api, calls        the access to systemd, to etcd and to the members' API
+    etcd_settings, etcd_overrides  a member's etcd settings; those in a cluster that was open before
+    creation                       makes the files of `cluster init`
+    configs, env_file              the configs, which carry a seed; the administrator's shell file
+    markers, lifetimes             record the progress of the two services; parse durations
 
 The result is stored in the files of `services.lib.machine.identity`.
 """

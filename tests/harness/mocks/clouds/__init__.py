@@ -1,11 +1,15 @@
 """Mocks of cloud metadata services and config drives, written from the providers' documentation.
 
-- `instance`: the settings of the mocked instance, such as SSH keys, user data and IP addresses.
-- `service`: the HTTP server on the loopback interface, with fault injection.
-- `azure`, `digitalocean`, `ec2`, `gce`, `hetzner`, `openstack`, `vultr`: its request handlers.
-- `drives`: config drives, whose images `iso` and `udf` build.
-- `vmware`: VMware's guestinfo RPC interface.
-- `guest`: QEMU options that make a virtual machine look like a cloud instance.
+The parts, from top to bottom:
+
+    guest     QEMU options that make a virtual machine look like a cloud instance
+    drives    config drives
+    azure, digitalocean, ec2, gce, hetzner, openstack, vultr
+              the request handlers of each cloud
+    service   the HTTP server on the loopback interface, with fault injection
+    iso, udf  build the images of config drives
+    instance  the settings of the mocked instance, such as SSH keys, user data and IP addresses
+    vmware    VMware's guestinfo RPC interface
 
 A virtual machine reaches the mock at the cloud's usual IP address, and can reach nothing else:
 QEMU's network is isolated (`restrict=on`) and forwards only these addresses (`guestfwd`).

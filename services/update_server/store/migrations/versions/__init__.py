@@ -1,1 +1,8 @@
-"""The steps, which Alembic loads by their paths."""
+"""The steps, which Alembic loads by their paths.
+
+The parts, from top to bottom:
+
+    v0001_first_schema  the first schema
+    v0002_participants  counts machines in place of attempts, and remembers stops beyond their
+                        rollouts
+"""
