@@ -1,3 +1,10 @@
-python_sources(overrides={"table.py": {"dependencies": ["tests:checks"]}})
+python_sources(
+    overrides={
+        "report.py": {"dependencies": [":templates"]},
+        "table.py": {"dependencies": ["tests:checks"]},
+    },
+)
+
+resources(name="templates", sources=["templates/*"])
 
 python_tests(name="tests", batch_compatibility_tag="unit")

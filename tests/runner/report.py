@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import xml.etree.ElementTree as ET
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
-from html import escape
 from pathlib import Path
 from urllib.parse import quote
 
 from release.assurance.qualification.record import Finding, Record, Status
-from release.publishing.frame import banner, document
+from release.publishing.frame import render
 from release.publishing.theme import Theme
 from services.lib import files
 from services.lib.cli.durations import format_age
@@ -19,6 +18,7 @@ from tests.runner.verdict import RETRY_PROPERTY
 
 JUNIT, PAGE = "junit.xml", "report.html"
 
+_TEMPLATES = Path(__file__).with_name("templates")
 _TONES = {Status.PASSED: "good", Status.FAILED: "bad", Status.SKIPPED: "bad"}
 
 
@@ -65,31 +65,25 @@ def junit(title: str, rows: Sequence[Row]) -> bytes:
 def page(directory: Path, title: str, rows: Sequence[Row], theme: Theme) -> str:
     """Return a page with the unmet checks first, and links to the files that each try left."""
     record = Record(tuple(row.finding for row in rows))
-    met = f"{len(rows) - len(record.blocking)} of {len(rows)} checks are met."
-    parts = [
-        banner(theme, escape(title)),
-        f'<main><div class="note {"bad" if record.blocking else "good"}"><p>{met}</p></div>',
-        '<table><thead><tr><th>check</th><th>result</th><th class="size">time</th></tr></thead>',
-        "<tbody>",
-    ]
-    for row in sorted(rows, key=lambda row: row.finding.status.is_met):
-        finding = row.finding
-        links = "".join(_links(directory, finding.name))
-        parts.append(
-            f'<tr><td><code>{escape(finding.name)}</code><br><span class="soft small">'
-            f'{escape(row.summary)}</span></td><td><span class="{_TONES.get(finding.status, "")}">'
-            f'{escape(finding.describe())}</span>{links}</td><td class="size">'
-            f"{format_age(row.seconds, prose=True) if finding.results else ''}</td></tr>"
-        )
-    return document(title, "\n".join([*parts, "</tbody></table></main>"]), theme)
+    return render(
+        _TEMPLATES / "report.html",
+        theme=theme,
+        title=title,
+        rows=rows,
+        unmet=len(record.blocking),
+        tries={row.finding.name: _links(directory, row.finding.name) for row in rows},
+        tones=_TONES,
+        format_age=format_age,
+    )
 
 
-def _links(directory: Path, check: str) -> Iterator[str]:
-    for one in logs.tries(directory, check):
-        links = [
-            f'<a href="{quote(bytes(path.relative_to(directory)))}">{escape(path.name)}</a>'
-            for path in sorted(one.rglob("*"))
+def _links(directory: Path, check: str) -> dict[str, list[tuple[str, str]]]:
+    """Return the name and the URL of each file that a check left, by the number of the try."""
+    return {
+        attempt.name: [
+            (path.name, quote(bytes(path.relative_to(directory))))
+            for path in sorted(attempt.rglob("*"))
             if path.is_file()
         ]
-        if links:
-            yield f'<br><span class="small">try {escape(one.name)}: {", ".join(links)}</span>'
+        for attempt in logs.tries(directory, check)
+    }

@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from html import escape
 from pathlib import Path
 
 from release.assurance.rebuilds.tally import Tally
@@ -27,7 +26,6 @@ from services.lib.text.plural import counted
 from services.lib.trust.layout import Channel, custom_fields, recommended_first
 from tools.formats.table import Format
 
-_AUTO_REFRESH = '<meta http-equiv="refresh" content="2">'
 _compare = functools.lru_cache(maxsize=32)(compare_releases)
 
 
@@ -55,7 +53,7 @@ def render_page(
         newest = site.newest
         old = site.before(newest) if newest else None
         changes = _compare(targets, old, newest, settings.read) if old and newest else None
-        return page.front_page(site, changes, _AUTO_REFRESH if verification.running else "")
+        return page.front_page(site, changes, reloads=verification.running)
     for entry in (entry for releases in site.entries.values() for entry in releases):
         if path == f"/{release_path(entry.channel, entry.version)}":
             return page.release(site, entry)
@@ -136,7 +134,7 @@ def _rebuilds(release: ReleaseReport, found: Tally) -> str:
 def _signature_status(verification: Verification) -> SignatureStatus:
     report = verification.report
     if verification.error:
-        return SignatureStatus(f"Verification failed: {escape(verification.error)}", "bad")
+        return SignatureStatus(f"Verification failed: {verification.error}", "bad")
     if report is None:
         total = verification.total
         percent = 100 * verification.done // total if total else 0

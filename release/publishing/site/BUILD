@@ -1,4 +1,9 @@
-python_sources(sources=["*.py", "!*_test.py", "!testkit.py"])
+python_sources(
+    sources=["*.py", "!*_test.py", "!testkit.py"],
+    overrides={"page.py": {"dependencies": [":templates"]}},
+)
+
+resources(name="templates", sources=["templates/*"])
 
 python_test_utils(name="kit", sources=["testkit.py"])
 

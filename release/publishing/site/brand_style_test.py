@@ -11,7 +11,8 @@ from starlette.applications import Starlette
 from starlette.testclient import TestClient
 
 from release.manual import project
-from release.publishing import frame, theme
+from release.publishing import diff, theme
+from release.publishing.site.page import SignatureStatus, Site, front_page
 from services.fleet.api import web_page
 from services.lib.release.version import Version
 from services.lib.web import style_sheet
@@ -39,13 +40,14 @@ def brand(tmp_path):
 
 
 def test_download_and_diff_pages(brand):
-    page = frame.document("title", "", theme.load(brand.directory), style="p { color: red; }")
+    page = diff.render_page(diff.ReleaseDiff("1", "2", ()), theme.load(brand.directory))
     assert re.findall("(?s)<style.*?>(.*?)</style>", page)[-1] == RULES
 
 
 def test_update_server_copies_the_download_page_unless_a_flag_is_given(brand, tmp_path):
     look = theme.load(brand.directory)
-    (tmp_path / "index.html").write_text(frame.document("", frame.banner(look, ""), look), "utf-8")
+    site = Site(look, {}, (), {}, SignatureStatus(""))
+    (tmp_path / "index.html").write_text(front_page(site), "utf-8")
     (tmp_path / "own.css").write_text("p {}")
     for flag, expected in ((None, RULES), (tmp_path / "own.css", "p {}")):
         routes = serving.routes(server_brand.Brand.load(tmp_path, css_path=flag))

@@ -171,8 +171,8 @@ def _signature_status(state: State) -> SignatureStatus:
         return SignatureStatus("For testing only: signed with test keys, which are public.", "bad")
     expires = state.timestamp.signed.expires.replace(tzinfo=datetime.UTC)
     return SignatureStatus(
-        f"Signed. The signature is due for renewal by {expires.day} {expires:%B, %H:%M} UTC. "
-        '<a href="#check">How to verify it</a>'
+        f"Signed. The signature is due for renewal by {expires.day} {expires:%B, %H:%M} UTC.",
+        links_to_check=True,
     )
 
 

@@ -11,7 +11,6 @@ written in the cache and then uploaded, the page last.
 from __future__ import annotations
 
 import hashlib
-import html
 import json
 import shutil
 import tempfile
@@ -21,11 +20,11 @@ from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote
 
 from release.assurance.rebuilds.published import PublishedRelease
 from release.contents.artifacts import BRANDS
 from release.errors import ReleaseError
+from release.publishing.frame import render
 from release.repository import Repository, Store
 from release.repository.bucket import BucketPath, contents
 from release.repository.bucket.client import TRANSFERS, in_parallel
@@ -44,23 +43,7 @@ DIRECTORY = "sources"
 """The directory of a repository in which sources are published."""
 INDEX = "sources.json"
 
-_PAGE = """\
-<!doctype html>
-<html lang="en">
-<meta charset="utf-8">
-<meta name="viewport" content="width=device-width, initial-scale=1">
-<meta name="color-scheme" content="light dark">
-<title>{title}</title>
-<h1>{title}</h1>
-<p>{tree} has the build scripts and the system's own programs. kernel/config is the configuration
-of the kernel that was compiled from the source package linux. Unpack a Debian source package with
-<code>dpkg-source -x NAME.dsc</code>. The hashes are in <a href="SHA256SUMS">SHA256SUMS</a> and
-<a href="sources.json">sources.json</a>.</p>
-{gaps}<h2>Files</h2>
-<ul>
-{files}</ul>
-</html>
-"""
+_TEMPLATES = Path(__file__).with_name("templates")
 
 
 class SourcesError(ReleaseError):
@@ -209,18 +192,7 @@ def _index(
 
 
 def _page(title: str, index: Mapping[str, Any], gaps: tuple[Gap, ...]) -> str:
-    missing = "".join(f"<li>{html.escape(str(gap))}</li>\n" for gap in gaps)
-    links = (
-        f'<li><a href="{quote(row["path"])}">{html.escape(row["path"])}</a>'
-        f" ({row['size']:,} bytes)</li>\n"
-        for row in index["files"]
-    )
-    return _PAGE.format(
-        title=html.escape(title),
-        tree=html.escape(index["files"][0]["path"]),
-        gaps=f"<h2>Missing</h2>\n<ul>\n{missing}</ul>\n" if gaps else "",
-        files="".join(links),
-    )
+    return render(_TEMPLATES / "index.html", title=title, files=index["files"], gaps=gaps)
 
 
 def _link(out: Store, target: Path, index: Mapping[str, Any], page: str) -> None:
