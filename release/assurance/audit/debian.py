@@ -66,7 +66,7 @@ def parse(path: Path, latest: float) -> Digest:
     for member in feed_files.members(path, is_feed_file):
         stream = JsonStream(member.read)
         builder.saw_date(member.date)
-        if _TRACKER_START.match(stream.peek(1024)):
+        if _TRACKER_START.match(stream.start):
             _read_tracker(stream, builder)
         else:
             for record in stream.records():
@@ -121,7 +121,7 @@ def _read_tracker(stream: JsonStream, builder: Builder) -> None:
             except MalformedError as error:
                 raise MalformedError(f"{source}: {name}: {error}") from None
             builder.count(TRACKER)
-    if stream.peek():
+    if not stream.is_at_end():
         raise MalformedError("it has further text after the tracker's data")
 
 

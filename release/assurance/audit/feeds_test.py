@@ -115,6 +115,9 @@ BAD = {
     "deep": (b'{"id": "CVE-1-1", "x": ' + b"[" * 40 + b"]" * 40 + b"}", "nested"),
     "very-deep": (b"[" * 100_000, "nested"),
     "long": (gzip.compress(b'{"id": "' + b"x" * (17 << 20), 1), "larger than 8 MiB"),
+    "many-items": (gzip.compress(b'{"id": [' + b'"%s",' % (b"x" * 1024) * 9000, 1), "than 8 MiB"),
+    "long-number": (b'{"id": ' + b"1" * 5000 + b"}", "not JSON"),
+    "huge-exponent": (b'{"id": 1e' + b"9" * 30 + b"}", "not JSON"),
     "blank": (gzip.compress(b" " * (9 << 20), 1), "blanks"),
     "id": (TRACKER.replace(b"CVE-2026", b"CVE\\u001b[2J"), r"'CVE\\x1b.* is not the ID"),
     "type": (TRACKER.replace(b'"open"', b"[]"), f"openssl: {CVE}: the field status"),
@@ -148,6 +151,19 @@ def test_a_record_may_lie_across_any_number_of_chunks():
     values = [{"ä" * at: [at, "😀"]} for at in range(40)]
     source = io.BytesIO(json.dumps(values, ensure_ascii=False, indent=1).encode())
     assert list(json_stream.JsonStream(lambda _: source.read(7)).records()) == values
+
+
+@pytest.mark.parametrize("size", [1, 5, 7, 5000])
+def test_half_a_character_does_not_spoil_a_feed(size):
+    source = io.BytesIO(json.dumps(["a\udc00b\ud800c😀\\ud800"] * 60).encode())
+    records = json_stream.JsonStream(lambda _: source.read(size)).records()
+    assert list(records) == ["a\ufffdb\ufffdc😀\\ud800"] * 60
+
+
+def test_the_size_limit_is_for_each_record():
+    values = ["x" * (1 << 20)] * 9
+    source = io.BytesIO(json.dumps(values).encode())
+    assert list(json_stream.JsonStream(source.read).records()) == values
 
 
 def test_any_field_of_any_type_gives_findings_or_one_error(load):

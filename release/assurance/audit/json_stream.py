@@ -1,21 +1,29 @@
-"""Read large, untrusted JSON piece by piece, with limits on size and nesting."""
+"""Read large, untrusted JSON record by record with ijson, within limits on size and nesting."""
 
 from __future__ import annotations
 
 import codecs
-import json
 import re
+import string
 from collections.abc import Callable, Iterator
+from itertools import chain
 from typing import Any
 
+import ijson
+
+from services.lib.text.controls import excerpt
+from services.lib.text.sizes import mebibytes
+
 MAX_VALUE = 8 << 20
-"""The most characters of one record."""
+"""The most characters of one record. It is checked before each further chunk is read."""
 MAX_DEPTH = 32
 
-_CHUNK = 1 << 18
-_SPACE = re.compile(r"[ \t\r\n]*")
-_DECODER = json.JSONDecoder()
+_CHUNK = 1 << 16
+_START_LENGTH = 1024
 _WIDE_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+_ESCAPE = re.compile(r"(?i)\\(?:\\|ud[89ab]\w\w\\ud[c-f]\w\w|(?P<lone>ud[89a-f][0-9a-f]{2}))")
+
+_Event = tuple[str, Any]
 
 
 class MalformedError(ValueError):
@@ -23,113 +31,122 @@ class MalformedError(ValueError):
 
 
 class JsonStream:
-    """A cursor in JSON text, which `read` returns in chunks. Methods raise MalformedError."""
+    """A cursor in JSON text, which `read` returns in chunks. Methods raise MalformedError.
+
+    Attributes:
+        start: the beginning of the text, without leading blanks, by which to recognise a format.
+    """
 
     def __init__(self, read: Callable[[int], bytes]) -> None:
-        first = read(_CHUNK)
-        encoding = "utf-16" if first.startswith(_WIDE_MARKS) else "utf-8-sig"
-        self._read, self._decoder = read, codecs.getincrementaldecoder(encoding)()
-        self._text, self._at, self._ended = self._decode(first), 0, not first
-
-    def peek(self, length: int = 1) -> str:
-        """Skip white space, and return the next characters. At the end there are none."""
-        skipped = 0
-        while True:
-            space = _SPACE.match(self._text, self._at)
-            assert space is not None
-            skipped, self._at = skipped + space.end() - self._at, space.end()
-            if self._at + length <= len(self._text) or self._ended:
-                return self._text[self._at : self._at + length]
-            if skipped > MAX_VALUE:
-                raise MalformedError(f"it has more than {MAX_VALUE >> 20} MiB of blanks in a row")
-            self._more()
+        self._record_length = 0
+        chunks = self._limited(_decoded(read))
+        head = ""
+        for chunk in chunks:
+            head = (head + chunk).lstrip(" \t\r\n")
+            if len(head) >= _START_LENGTH:
+                break
+        self.start = head[:_START_LENGTH]
+        self._events = _parsed(chain([head], chunks)) if head else iter(())
 
     def value(self) -> Any:
         """Return the next value as a whole."""
-        self.peek()
-        while True:
-            try:
-                value, end = _DECODER.raw_decode(self._text, self._at)
-            except RecursionError:
-                raise _too_deep() from None
-            except ValueError as error:
-                if self._ended:
-                    problem = getattr(error, "msg", "a number is too long")
-                    raise MalformedError(f"it is not JSON, or is cut short: {problem}") from None
-                if len(self._text) - self._at > MAX_VALUE:
-                    raise _too_large() from None
-                self._more()
-                continue
-            if end - self._at > MAX_VALUE:
-                raise _too_large()
-            brackets = self._text.count("{", self._at, end) + self._text.count("[", self._at, end)
-            if brackets > MAX_DEPTH:
-                _check_depth(value)
-            self._at = end
-            return value
+        return self._record(next(self._events))
 
     def keys(self) -> Iterator[str]:
         """Yield the keys of the next object. The caller must read the value after each."""
-        for _ in self._members("{", "}"):
-            if not isinstance(key := self.value(), str):
-                raise MalformedError("it is not JSON: a key is not a string")
-            self._expect(":")
+        if next(self._events)[0] != "start_map":
+            raise MalformedError("expected an object")
+        for kind, key in self._events:
+            if kind == "end_map":
+                return
+            self._record_length = 0
             yield key
 
     def records(self) -> Iterator[Any]:
         """Yield all further values. The items of an array count as values of their own."""
-        while start := self.peek():
-            if start == "[":
-                yield from (self.value() for _ in self._members("[", "]"))
+        for event in self._events:
+            if event[0] == "start_array":
+                while (item := next(self._events))[0] != "end_array":
+                    yield self._record(item)
             else:
-                yield self.value()
+                yield self._record(event)
 
-    def _members(self, opening: str, closing: str) -> Iterator[None]:
-        self._expect(opening)
-        if self.peek() != closing:
-            yield None
-            while self.peek() == ",":
-                self._at += 1
-                yield None
-        self._expect(closing)
-
-    def _expect(self, char: str) -> None:
-        if (found := self.peek()) != char:
-            raise MalformedError(
-                f"expected {char} but got {found!r}" if found else "it is cut short"
-            )
-        self._at += 1
-
-    def _more(self) -> None:
-        """At least double the unread text, so that a long value is parsed only a few times."""
-        data = self._read(max(_CHUNK, len(self._text) - self._at))
-        self._text, self._at, self._ended = self._text[self._at :] + self._decode(data), 0, not data
-
-    def _decode(self, data: bytes) -> str:
+    def is_at_end(self) -> bool:
+        """Return whether only blanks follow. The stream cannot be used afterwards."""
         try:
-            return self._decoder.decode(data, final=not data)
-        except UnicodeError:
-            raise MalformedError("it is not JSON: it is not text in UTF-8") from None
+            return next(self._events, None) is None
+        except _SyntaxError:
+            return False
+
+    def _record(self, first: _Event) -> Any:
+        record = self._build(first, MAX_DEPTH)
+        self._record_length = 0
+        return record
+
+    def _build(self, first: _Event, levels_left: int) -> Any:
+        """Return the value that begins with an event. ijson's own builder has no depth limit."""
+        kind, scalar = first
+        if kind not in ("start_map", "start_array"):
+            return scalar
+        if not levels_left:
+            raise MalformedError(f"a record is nested more than {MAX_DEPTH} levels deep")
+        if kind == "start_array":
+            items = []
+            while (item := next(self._events))[0] != "end_array":
+                items.append(self._build(item, levels_left - 1))
+            return items
+        members = {}
+        while (key := next(self._events))[0] != "end_map":
+            members[key[1]] = self._build(next(self._events), levels_left - 1)
+        return members
+
+    def _limited(self, chunks: Iterator[str]) -> Iterator[str]:
+        for chunk in chunks:
+            self._record_length += len(chunk)
+            yield chunk
+            if self._record_length > MAX_VALUE:
+                limit = mebibytes(MAX_VALUE)
+                raise MalformedError(f"a record or a run of blanks is larger than {limit}")
 
 
-def _check_depth(value: object) -> None:
-    level = [value]
-    for _ in range(MAX_DEPTH + 1):
-        level = [each for each in level if isinstance(each, dict | list)]
-        if not level:
-            return
-        level = [
-            child
-            for each in level
-            if isinstance(each, dict | list)
-            for child in (each.values() if isinstance(each, dict) else each)
-        ]
-    raise _too_deep()
+class _SyntaxError(MalformedError):
+    """The parser has rejected the text."""
 
 
-def _too_deep() -> MalformedError:
-    return MalformedError(f"a record is nested more than {MAX_DEPTH} levels deep")
+def _decoded(read: Callable[[int], bytes]) -> Iterator[str]:
+    first = read(_CHUNK)
+    encoding = "utf-16" if first.startswith(_WIDE_MARKS) else "utf-8-sig"
+    try:
+        yield from codecs.iterdecode(chain([first], iter(lambda: read(_CHUNK), b"")), encoding)
+    except UnicodeError:
+        raise MalformedError("it is not JSON: it is not text in UTF-8") from None
 
 
-def _too_large() -> MalformedError:
-    return MalformedError(f"it is not JSON, or a record is larger than {MAX_VALUE >> 20} MiB")
+def _parsed(chunks: Iterator[str]) -> Iterator[_Event]:
+    """Yield ijson's events. Those before a syntax error come before the exception."""
+    events = ijson.sendable_list()
+    # `use_float` limits numbers to 64 bits. Without it, thousands of digits raise a SystemError.
+    parser = ijson.basic_parse_coro(events, multiple_values=True, use_float=True)
+    try:
+        for chunk in filter(None, _without_lone_surrogates(chunks)):
+            parser.send(chunk.encode())
+            yield from events
+            events.clear()
+        parser.close()
+    except ijson.JSONError as error:
+        yield from events
+        problem = excerpt(str(error).partition("\n")[0])
+        raise _SyntaxError(f"it is not JSON, or is cut short: {problem}") from None
+    yield from events
+
+
+def _without_lone_surrogates(chunks: Iterator[str]) -> Iterator[str]:
+    """Replace escapes of half a character, which JSON allows and ijson rejects or misreads."""
+    unfinished = ""
+    for chunk in chunks:
+        text = unfinished + chunk
+        # Escapes at the end may continue in the next chunk.
+        cut = text.find("\\", len(text.rstrip(f"\\u{string.hexdigits}")))
+        text, unfinished = (text, "") if cut < 0 else (text[:cut], text[cut:])
+        yield _ESCAPE.sub(lambda match: "\ufffd" if match["lone"] else match[0], text)
+    yield unfinished
