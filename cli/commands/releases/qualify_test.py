@@ -212,25 +212,48 @@ def test_a_changed_command_needs_a_new_pass_but_hides_no_failure(tree, tmp_path)
     assert "passed after a retry: till" in _ok("promote", FIRST, "alpha", "beta").stderr
 
 
-def test_shares_that_are_empty_or_have_failed_can_be_added(tree, tmp_path):
+def test_an_empty_share_can_be_added(tree, tmp_path):
+    _add_check(tree, "till", "exit 1")
+    _ok("cut", "alpha")
+    share = str(tmp_path / "share")
+    done = _ok("qualify", FIRST, "--only", "till", "--shard", "2/2", "--output", share)
+    assert "this share is empty" in done.stderr
+    _ok("qualify", FIRST, "--add", share)
+
+
+@pytest.fixture
+def failed_share(tree, tmp_path):
+    """The directory of a share whose check has printed markup and binary data, and failed."""
     _add_check(tree, "till", r"printf 'no <drawer>\001\377'; exit 1")
     _ok("cut", "alpha")
-    empty, failed = (
-        ("--only", "till", "--shard", f"{host}/2", "--output", f"{tmp_path}/{host}")
-        for host in "21"
-    )
-    assert "this share is empty" in _ok("qualify", FIRST, *empty).stderr
-    _ok("qualify", FIRST, "--add", empty[-1])
-    assert "--only till --shard 1/2 --output " in _refused("qualify", FIRST, *failed)
-    assert "no <drawer>" in ET.parse(tmp_path / "1/junit.xml").findtext(".//failure")
-    (tmp_path / "1/checks/till/1/key").symlink_to(tmp_path / "keys/private/beta-1.pem")
-    (tmp_path / "1/checks/till/2").symlink_to(tmp_path / "keys/private")
+    share = tmp_path / "share"
+    error = _refused("qualify", FIRST, "--only", "till", "--shard", "1/2", "--output", str(share))
+    assert "--only till --shard 1/2 --output " in error
+    return share
+
+
+def _linked_files(output):
+    return re.findall(r'href="checks/(.*?)"', (output / "report.html").read_text())
+
+
+def test_the_output_of_a_failed_check_is_escaped_in_junit_xml(failed_share):
+    assert "no <drawer>" in ET.parse(failed_share / "junit.xml").findtext(".//failure")
+
+
+def test_symbolic_links_in_an_added_share_are_not_followed(tree, failed_share, tmp_path):
+    (failed_share / "checks/till/1/key").symlink_to(tmp_path / "keys/private/beta-1.pem")
+    (failed_share / "checks/till/2").symlink_to(tmp_path / "keys/private")
+    assert "failed: till" in _refused("qualify", FIRST, "--add", str(failed_share))
     output = tree.root / f"dist/qualification/strake_{FIRST}"
-    for added in (failed[-1], failed[-1], output, *(tmp_path / "1/results").glob("*")):
+    assert _linked_files(output) == ["till/1/failure.txt", "till/1/output.log"]
+
+
+def test_a_failure_that_is_added_repeatedly_is_reported_once(tree, failed_share):
+    output = tree.root / f"dist/qualification/strake_{FIRST}"
+    for added in (failed_share, failed_share, output, *(failed_share / "results").glob("*")):
         assert "failed: till" in _refused("qualify", FIRST, "--add", str(added))
     assert "no <drawer>" in ET.parse(output / "junit.xml").findtext(".//failure")
-    links = re.findall(r'href="checks/(.*?)"', (output / "report.html").read_text())
-    assert links == ["till/1/failure.txt", "till/1/output.log"]
+    assert _linked_files(output) == ["till/1/failure.txt", "till/1/output.log"]
 
 
 def test_a_failure_is_not_shown_with_the_output_of_a_host_that_passed(tree, tmp_path):

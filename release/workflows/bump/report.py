@@ -170,54 +170,74 @@ def _compare(
     controls: Mapping[LockedPackage, Mapping[str, str]],
     required: str,
 ) -> PackageChange:
-    source, shipped = origins.source(controls[now]), bool(sources.shipped_sets(now))
+    """Describe an added or updated package. `paths` has the available .deb files, by SHA-256."""
+    source = origins.source(controls[now])
     new_in = tuple(name for name in now.sets if was is None or name not in was.sets)
-    names = {now.name, *closure.names(controls[now].get("provides", ""))}
-    needed_by = tuple(
-        package.name
-        for package, fields in controls.items()
-        if set(new_in).intersection(package.sets)
-        and names.intersection(
-            closure.names(f"{fields.get('pre-depends', '')}, {fields.get('depends', '')}")
-        )
-    )
-    scripts: dict[str, str] | None = {}
-    fixes: tuple[str, ...] = ()
-    moved: list[tuple[str, str, str]] = []
-    if shipped:
-        old = Deb(paths[was.sha256]) if was and was.sha256 in paths else None
-        own = Deb(paths[now.sha256]).scripts()
-        if was and not old:
-            scripts = None if own else {}
-        else:
-            is_known = was and sources.shipped_sets(was)
-            scripts = _diffs(now.name, old.scripts() if old and is_known else {}, own)
-        if was and was.version != now.version:
-            control = old.control() if old else {"package": source.name, "version": was.version}
-            since = origins.source(control).version
-            before = {each.name: each.version for each in origins.embedded(control)}
-            moved = [
-                (each.name, version, each.version)
-                for each in (source, *origins.embedded(controls[now]))
-                for version in [since if each is source else before.get(each.name, each.version)]
-                if version != each.version
-            ]
-            entries = debs.describe({now.name: paths[now.sha256]}, 1)[now.name].changes
-            fixes = fixed_between(entries, since, source.version)
-    return PackageChange(
+    change = PackageChange(
         name=now.name,
         source=source.name,
         before=was.version if was else "",
         after=now.version,
         sets=now.sets,
-        shipped=shipped,
+        shipped=bool(sources.shipped_sets(now)),
         new_in=new_in,
-        needed_by=needed_by,
+        needed_by=tuple(_dependents(now, new_in, controls)),
         required=required,
-        sources=tuple(moved),
-        fixes=fixes,
-        scripts=scripts,
     )
+    if not change.shipped:
+        return change
+    change = replace(change, scripts=_script_diffs(was, now, paths))
+    if was is None or was.version == now.version:
+        return change
+    old_control: Mapping[str, str] = {"package": source.name, "version": was.version}
+    if was.sha256 in paths:
+        old_control = Deb(paths[was.sha256]).control()
+    changelog = debs.describe({now.name: paths[now.sha256]}, 1)[now.name].changes
+    return replace(
+        change,
+        sources=tuple(_changed_sources(old_control, controls[now])),
+        fixes=fixed_between(changelog, origins.source(old_control).version, source.version),
+    )
+
+
+def _dependents(
+    package: LockedPackage,
+    sets: tuple[str, ...],
+    controls: Mapping[LockedPackage, Mapping[str, str]],
+) -> Iterator[str]:
+    """Yield the packages in `sets` that depend on a package, or on a name that it provides."""
+    provided = {package.name, *closure.names(controls[package].get("provides", ""))}
+    for other, control in controls.items():
+        if set(sets).isdisjoint(other.sets):
+            continue
+        needed = closure.names(f"{control.get('pre-depends', '')}, {control.get('depends', '')}")
+        if provided.intersection(needed):
+            yield other.name
+
+
+def _script_diffs(
+    was: LockedPackage | None, now: LockedPackage, paths: Mapping[str, Path]
+) -> dict[str, str] | None:
+    """Return the diffs of the maintainer scripts, or None if they need an old .deb that is gone."""
+    new_scripts = Deb(paths[now.sha256]).scripts()
+    if was and was.sha256 not in paths:
+        return None if new_scripts else {}
+    # Nobody has reviewed the scripts of a package that was not shipped, so they count as new.
+    old_scripts = Deb(paths[was.sha256]).scripts() if was and sources.shipped_sets(was) else {}
+    return _diffs(now.name, old_scripts, new_scripts)
+
+
+def _changed_sources(
+    old_control: Mapping[str, str], new_control: Mapping[str, str]
+) -> Iterator[tuple[str, str, str]]:
+    """Yield the name, old and new version of each changed source: its own, and those linked in."""
+    old, new = origins.source(old_control), origins.source(new_control)
+    if old.version != new.version:
+        yield new.name, old.version, new.version
+    old_versions = {source.name: source.version for source in origins.embedded(old_control)}
+    for source in origins.embedded(new_control):
+        if source.name in old_versions and old_versions[source.name] != source.version:
+            yield source.name, old_versions[source.name], source.version
 
 
 def _diffs(package: str, old: Mapping[str, str], new: Mapping[str, str]) -> dict[str, str]:
