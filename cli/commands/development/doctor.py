@@ -7,6 +7,7 @@ import sys
 
 import click
 
+from services.lib.cli.table import table_row
 from tools.buildsystem.doctor import CHECKS, BuildDirs, State
 from tools.workspace import cache_dir, repo_root, store_dir
 
@@ -35,8 +36,9 @@ def doctor(as_json: bool) -> None:
         finding = found[subject] = check(dirs)
         if as_json:
             continue
-        state = click.style(f"{finding.state:<8}", _COLOURS[finding.state])
-        click.echo(f"{state}{subject:<16} {finding.detail}")
+        line = table_row((finding.state, subject, finding.detail), (7, 16), gap=1)
+        state, _, rest = line.partition(" ")
+        click.echo(f"{click.style(state, _COLOURS[finding.state])} {rest}")
         if finding.hint:
             click.echo(f"{'':8}hint: {finding.hint}")
     if as_json:

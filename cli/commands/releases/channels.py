@@ -42,6 +42,7 @@ from release.workflows.cut.cut import refuse_committed_key
 from release.workflows.cut.promotion import Promotion, approve
 from release.workflows.hotfix.guard import Guard, Lack
 from release.workflows.hotfix.regressions import listing
+from services.lib.cli.table import table_lines
 from services.lib.errors import StrakeError
 from services.lib.release.version import Version, parse_version
 from services.lib.text.plural import counted
@@ -90,11 +91,11 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
         }
         click.echo(json.dumps(document, indent=2))
         return
-    width = max(8, *(len(name) for name, _ in entries))
-    headings = f"{'version':<12}  {'since':<17}  {'rollout':>7}  {'held':>4}  expires"
-    click.echo(f"{'channel':<{width}}  {headings}")
-    for name, channel in entries:
-        click.echo(_row(name.ljust(width), channel))
+    table = [
+        ("channel", "version", "since", "rollout", "held", "expires"),
+        *(_row(name, channel) for name, channel in entries),
+    ]
+    click.echo("\n".join(table_lines(table, min_widths=(8, 12, 17), right=(3, 4))))
     currents = [(name, each.current) for name, each in entries if each and each.current]
     if any(offer.architectures for _, offer in currents):
         for name, offer in currents:
@@ -440,16 +441,13 @@ def _state(repo: Repository) -> State:
     return state
 
 
-def _row(name: str, channel: Channel | None) -> str:
+def _row(name: str, channel: Channel | None) -> tuple[object, ...]:
     current = channel.current if channel else None
     if channel is None or current is None:
-        return f"{name:<8}  {'nothing':<12}"
+        return name, "nothing", "", "", "", ""
     since = f"{current.since:%Y-%m-%d %H:%M}"
     rollout = f"{current.rollout} %"
-    return (
-        f"{name:<8}  {current.version!s:<12}  {since:<17}  {rollout:>7}  "
-        f"{len(channel.offers):>4}  {_time_left(channel.expires)}"
-    )
+    return name, current.version, since, rollout, len(channel.offers), _time_left(channel.expires)
 
 
 def _lack_as_json(lack: Lack) -> dict[str, object]:

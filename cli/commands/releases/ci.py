@@ -22,7 +22,7 @@ from release.vendor.pipelines import generated, github, gitlab
 from release.vendor.pipelines.errors import PipelineError
 from release.vendor.pipelines.identities import BrandKeys
 from release.vendor.pipelines.plan import Job, Pipeline, Settings, jobs_of, make_plan
-from services.lib.cli.table import format_table
+from services.lib.cli.table import format_table, table_row
 from tools.brand import load_brand
 from tools.workspace import repo_root
 
@@ -103,7 +103,7 @@ def _add_platform(platform: str, what: str) -> None:
             click.echo(json.dumps({"files": outcomes, "jobs": jobs}, indent=2))
         else:
             for name, outcome in outcomes.items():
-                click.echo(f"{outcome:<9}  {shell_path(root / name)}")
+                click.echo(table_row((outcome, shell_path(root / name)), (9,)))
             _print_setup(platform, pipelines, settings)
         _warn(jobs_of(pipelines), settings)
 

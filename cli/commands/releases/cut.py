@@ -46,6 +46,7 @@ from release.workflows.hotfix import contents
 from release.workflows.hotfix.checkout import Checkout
 from release.workflows.hotfix.guard import Guard
 from release.workflows.sources import archive
+from services.lib.cli.table import table_lines
 from services.lib.errors import StrakeError
 from services.lib.release.version import parse_version
 from services.lib.text.sizes import megabytes
@@ -178,15 +179,14 @@ def cut(
 
 def render(result: cuts.Result, tally: Tally) -> str:
     """Format the artifacts and checks as a table. Digests are left to the manifest."""
-    rows = sorted(result.manifest.artifacts)
-    width = max(len(each.name) for each in rows)
-    lines = [f"{'artifact':<{width}}  {'bytes':>12}"]
-    for each in rows:
-        count = tally.count(each.name)
-        mark = f"  reproduced by {count}" if count else ""
-        if each.name in tally.mismatched:
-            mark = "  NOT REPRODUCED by a rebuilder"
-        lines.append(f"{each.name:<{width}}  {each.size:>12}{mark}")
+    rows = [("artifact", "bytes", "")]
+    for artifact in sorted(result.manifest.artifacts):
+        count = tally.count(artifact.name)
+        mark = f"reproduced by {count}" if count else ""
+        if artifact.name in tally.mismatched:
+            mark = "NOT REPRODUCED by a rebuilder"
+        rows.append((artifact.name, str(artifact.size), mark))
+    lines = table_lines(rows, min_widths=(0, 12), right=(1,))
     passed = [v.check.name for v in result.check_results if not v.skipped]
     skipped = [v.check.name for v in result.check_results if v.skipped]
     lines += textwrap.wrap(f"checks passed: {', '.join(passed)}", 80, subsequent_indent="  ")

@@ -13,6 +13,7 @@ from cli.options.release_options import CHANNEL, keys_option, pinned_root
 from cli.options.repository_reader import history_session, location_option, root_option
 from cli.paths import CallerPath, resolve_from_caller
 from release.publishing.export import tree_image
+from services.lib.cli.table import table_row
 from services.lib.oci import reference
 from services.lib.oci.endpoints import Places
 from services.lib.release import architectures
@@ -75,8 +76,8 @@ def image(
     if as_json:
         click.echo(json.dumps({"images": list(map(asdict, images))}, indent=2))
         return
-    for each in images:
-        click.echo(f"{each.version:<12}{each.id[:12]}  {' '.join(each.tags)}")
+    for image in images:
+        click.echo(table_row((image.version, image.id[:12], " ".join(image.tags)), (11, 13), gap=1))
 
 
 def _report(line: str) -> None:

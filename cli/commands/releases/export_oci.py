@@ -25,6 +25,7 @@ from cli.progress.byte_bar import DelayedProgressBar
 from release.publishing.export import oci as exports
 from release.repository.bucket import source_at
 from services.lib import trust
+from services.lib.cli.table import table_row
 from services.lib.oci import reference
 from services.lib.oci.artifact import File
 from services.lib.oci.endpoints import Places
@@ -127,7 +128,8 @@ def oci(
     for name, versions in summary.releases.items():
         older = f" and {len(versions) - 1} older" if len(versions) > 1 else ""
         options = f" ({text})" if (text := str(summary.filters[name])) else ""
-        click.echo(f"{name:<7} {versions[0] if versions else 'no release'}{older}{options}")
+        newest = versions[0] if versions else "no release"
+        click.echo(table_row((name, f"{newest}{older}{options}"), (7,), gap=1))
     click.echo(
         f"copied {len(summary.copied)} of {len(summary.blobs)} blobs to {target}"
         f" ({megabytes_of(_bytes(summary.copied), _bytes(summary.blobs))})"

@@ -12,6 +12,7 @@ from cli.options.release_options import CHANNEL, keys_option, pinned_root
 from cli.options.repository_reader import history_session, location_option, root_option
 from cli.paths import CallerPath
 from release.publishing.export.ostree import export
+from services.lib.cli.table import table_row
 
 
 @click.command()
@@ -54,11 +55,12 @@ def ostree(
         listed = {name: list(map(asdict, commits)) for name, commits in channels.items()}
         click.echo(json.dumps({"directory": str(directory), "channels": listed}, indent=2))
         return
-    width = max([8, *(len(name) + 2 for name in channels)])
+    width = max([7, *(len(name) + 1 for name in channels)])
     for name, commits in channels.items():
         if commits:
             counts = f"{sum(each.new for each in commits)} of {len(commits)} commits are new"
-            click.echo(f"{name:<{width}}{commits[0].version:<12}{commits[0].commit}  {counts}")
+            cells = (name, commits[0].version, f"{commits[0].commit}  {counts}")
+            click.echo(table_row(cells, (width, 11), gap=1))
             if withdrawn := [each.version for each in commits if each.withdrawn]:
                 click.echo(
                     f"note: the history of {name} keeps the withdrawn {', '.join(withdrawn)}, so a"
@@ -66,4 +68,4 @@ def ostree(
                     err=True,
                 )
         else:
-            click.echo(f"{name:<{width}}no release")
+            click.echo(table_row((name, "no release"), (width,), gap=1))

@@ -35,6 +35,7 @@ from release.signing.keys.policy import LISTS, LONG, SHORT, QualificationPolicy
 from release.signing.keys.replacement import online_keys, provide_online_keys, replace_keys
 from release.signing.keys.service import ServiceUri
 from release.signing.keys.setup import add_policy
+from services.lib.cli.table import table_row
 from services.lib.trust.layout import labelled_keys
 from tools.brand import load_brand
 
@@ -327,7 +328,7 @@ def show(directory: Path, as_json: bool) -> None:
     for entry in key_directory.keyring.keys:
         mark = "  TEST KEY" if entry.name in test_keys else ""
         roles = ", ".join(entry.roles)
-        click.echo(f"{entry.name:<{width}}  {roles:<22}  {entry.uri or entry.public}{mark}")
+        click.echo(table_row((entry.name, roles, entry.uri or entry.public), (width, 22)) + mark)
     _print_drafts(drafts)
 
 

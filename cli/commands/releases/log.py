@@ -13,6 +13,7 @@ import click
 from cli.options.release_options import CHANNEL, keys_option, pinned_root
 from cli.options.repository_reader import history_session, location_option, root_option
 from release.repository import channel_log
+from services.lib.cli.table import table_row
 from services.lib.trust import Withdrawal
 from services.lib.trust.layout import format_time
 
@@ -72,7 +73,8 @@ def log(
 
 
 def _one_line(entry: channel_log.Entry) -> str:
-    return f"{entry.channel:<7} {entry.version!s:<12}{entry.since:%Y-%m-%d}  {entry.title}"
+    cells = (entry.channel, entry.version, f"{entry.since:%Y-%m-%d}", entry.title)
+    return table_row(cells, (7, 11, 11), gap=1)
 
 
 def _paragraphs(entry: channel_log.Entry) -> Iterator[str]:

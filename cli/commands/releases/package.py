@@ -15,6 +15,7 @@ from release.contents.wheel import contents
 from release.contents.wheel.names import installed_name
 from release.contents.wheel.tree import source_archive
 from services.etcd.compiled_modules import MODULES
+from services.lib.cli.table import table_row
 from services.lib.files import sha256, write
 from tools.buildsystem.cache import content_key, create_once
 from tools.native import compiler
@@ -47,7 +48,7 @@ def package(pure: bool, directory: Path | None, python: Path | None) -> None:
     """
     interpreter = installed_interpreter(str(python)) if python else None
     for path in make_packages(directory, pure=pure, python=interpreter):
-        click.echo(f"{sha256(path)}  {path.stat().st_size:>12}  {path}")
+        click.echo(table_row((sha256(path), path.stat().st_size, path), (0, 12), right=(1,)))
 
 
 def make_packages(

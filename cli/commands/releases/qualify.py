@@ -39,6 +39,7 @@ from release.signing.keys import open_signer
 from release.signing.keys.keyring import QUALIFIERS
 from release.signing.keys.policy import GATED, LONG, SHORT, QualificationPolicy
 from release.source_tree.git import WorkTree
+from services.lib.cli.table import table_lines
 from services.lib.release.version import parse_version
 from services.lib.trust import Session, is_url
 from services.lib.trust.layout import CHANNELS, previous_channel
@@ -322,10 +323,15 @@ def _print(
         checks = replace(run, jobs=jobs).record().as_json()["checks"]
         click.echo(json.dumps({"version": version, "channel": channel, "checks": checks}, indent=2))
     else:
-        width = max((len(job.name) for job in jobs), default=0)
-        for job in jobs:
-            minutes = f"{job.row.cpu_minutes:>3} min  " if choice.list_only else ""
-            click.echo(f"{job.name:<{width}}  {minutes}{run.finding(job).describe()}")
+        rows = [
+            (job.name, f"{job.row.cpu_minutes} min", run.finding(job).describe()) for job in jobs
+        ]
+        if choice.list_only:
+            lines = table_lines(rows, min_widths=(0, 7), right=(1,))
+        else:
+            lines = table_lines((name, result) for name, _, result in rows)
+        for line in lines:
+            click.echo(line)
     if not choice.list_only:
         click.echo(f"report: {shell_path(run.directory / report.PAGE)}", err=True)
 

@@ -27,6 +27,7 @@ from cli.progress.build_monitor import monitor_build
 from cli.progress.builds import Durations
 from cli.remote import stay_local
 from services.lib import trust
+from services.lib.cli.table import table_lines
 from services.lib.release.version import parse_version
 from tools import reproduce as builds
 from tools.debian import lock, toolstree
@@ -144,11 +145,11 @@ def _build(target: str, variation: builds.Variation, root: Path, work: Path) -> 
 
 
 def _print_table(rows: tuple[builds.Comparison, ...]) -> None:
-    width = max((len(row.path) for row in rows), default=8)
-    click.echo(f"{'artifact':<{width}}  {'bytes':>12}  {'sha256':<64}  reproduced")
+    table: list[tuple[object, ...]] = [("artifact", "bytes", "sha256", "reproduced")]
     for row in rows:
         mark = "yes" if row.same else f"NO: {row.second or 'missing'}"
-        click.echo(f"{row.path:<{width}}  {row.size:>12}  {row.first or 'missing':<64}  {mark}")
+        table.append((row.path, row.size, row.first or "missing", mark))
+    click.echo("\n".join(table_lines(table, min_widths=(0, 12, 64), right=(1,))))
 
 
 def _explain(

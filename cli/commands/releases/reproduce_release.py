@@ -44,6 +44,7 @@ from release.signing.sigstore.bundle import Envelope
 from release.source_tree.git import WorkTree
 from release.workflows.sources import archive
 from services.lib import files
+from services.lib.cli.table import format_table
 from services.lib.release.version import Version
 from services.lib.text.plural import counted
 from tools.brand import load_brand
@@ -237,13 +238,13 @@ def _show(
             json.dumps({"version": str(published.manifest.version), "artifacts": rows}, indent=2)
         )
         return
-    width = max(len(each.name) for each in published.manifest.artifacts)
-    click.echo(f"{'artifact':<{width}}  rebuilders")
+    table = [("artifact", "rebuilders")]
     for each in published.manifest.artifacts:
         mark = f"{tally.count(each.name)} of {options.threshold} required"
         if tally.mismatched.get(each.name) or now_same.get(each.name) is False:
             mark += ", NOT reproduced by a rebuilder"
-        click.echo(f"{each.name:<{width}}  {mark}")
+        table.append((each.name, mark))
+    click.echo(format_table(table))
     if tally.untrusted:
         click.echo(f"{tally.untrusted} more statements by unknown keys: see --rebuilders", err=True)
     for text in tally.rejected:

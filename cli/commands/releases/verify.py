@@ -39,6 +39,7 @@ from release.publishing.export.oci import filters
 from release.publishing.export.oci.contents import source_catalog
 from release.repository.bucket import source_at
 from services.lib import trust
+from services.lib.cli.table import table_lines, table_row
 from services.lib.release.version import parse_version
 from services.lib.text.plural import counted
 from services.lib.text.sizes import megabytes
@@ -192,10 +193,9 @@ def _print(report: Report, with_files: bool) -> None:
         size = sum(file.size for file in release.files)
         count = len(release.files)
         state = "broken" if release.problems else "verified"
-        click.echo(
-            f"{release.channel:<7} {release.version!s:<12}{count:>4} files {_size(size)}  {state}"
-            f"{_reproduction_summary(release)}"
-        )
+        cells = (release.channel, release.version, f"{count} files", _size(size))
+        line = table_row(cells, (7, 11, 10), right=(2,), gap=1)
+        click.echo(f"{line}  {state}{_reproduction_summary(release)}")
         if release.pruned:
             click.echo(f"  retention has removed {counted(len(release.pruned), 'file')}")
         if release.left_out:
@@ -203,13 +203,12 @@ def _print(report: Report, with_files: bool) -> None:
         for line in _qualification(release, with_files):
             click.echo(f"  {line}")
         if with_files:
-            width = max((len(file.name) for file in release.files), default=0)
-            for file in release.files:
-                click.echo(f"  {file.name:<{width}}  {_size(file.size)}  {file.sha256}")
-            for old, size in release.deltas:
-                click.echo(f"  {f'delta from {old}':<{width}}  {_size(size)}")
+            rows = [(file.name, _size(file.size), file.sha256) for file in release.files]
+            rows += [(f"delta from {old}", _size(size), "") for old, size in release.deltas]
+            for line in table_lines(rows):
+                click.echo(f"  {line}")
     for channel, version in report.left_out:
-        click.echo(f"{channel:<8}{version!s:<12}left out of the export")
+        click.echo(table_row((channel, version, "left out of the export"), (7, 11), gap=1))
     if not report.releases:
         click.echo("no release is offered")
     if report.supplements:

@@ -20,6 +20,7 @@ from cli.commands.system.build import (
 )
 from cli.paths import CallerPath
 from cli.progress.builds import log, spinner
+from services.lib.cli.table import table_lines
 from services.lib.proc import Output, run
 from services.lib.release import architectures, flavors
 from services.lib.release.architectures import Architecture
@@ -242,7 +243,7 @@ def render(report: BootReport) -> str:
         ("failed units", ", ".join(report.failed_units) or "none"),
         ("console", report.log),
     )
-    lines = [f"{name:<13} {value}" for name, value in rows]
+    lines = table_lines(rows, min_widths=(13,), gap=1)
     lines += [f"problem       {problem}" for problem in report.problems]
     return "\n".join([*lines, "healthy" if report.ok else "NOT healthy"])
 

@@ -19,6 +19,7 @@ from cli.options.architectures import ARCHITECTURE
 from cli.options.completers import complete_brands, complete_targets
 from cli.paths import assembled_product
 from cli.progress.builds import Durations, Progress
+from services.lib.cli.table import table_row
 from services.lib.files import sha256
 from services.lib.release import architectures, flavors, variants
 from services.lib.release.architectures import Architecture
@@ -196,4 +197,4 @@ def build(target: str | None, brand: str, architecture: Architecture, as_json: b
         click.echo(json.dumps({"target": target, "artifacts": rows}, indent=2))
         return
     for row in rows:
-        click.echo(f"{row['sha256']}  {row['size']:>12}  {row['path']}")
+        click.echo(table_row((row["sha256"], row["size"], row["path"]), (0, 12), right=(1,)))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import click
 
 from cli.commands.testing import try_builds, try_clusters, try_containers, try_machine, try_updates
+from services.lib.cli.table import table_row
 from tests.runner import table
 
 _HEADINGS = {"machine": "One machine", "releases": "Builds and releases"}
@@ -20,7 +21,7 @@ class ScenarioGroup(click.Group):
         width = max(map(len, self.commands))
         for name, command in self.commands.items():
             check = _usual_check(name)
-            label = f"{name:<{width}} {check.cpu_minutes:>3} min"
+            label = table_row((name, f"{check.cpu_minutes} min"), (width, 7), right=(1,), gap=1)
             heading = _HEADINGS.get(check.group, check.group.capitalize())
             sections.setdefault(heading, []).append((label, command.get_short_help_str(500)))
         for heading, rows in sections.items():

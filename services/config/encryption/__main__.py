@@ -18,6 +18,7 @@ from services.config.encryption.recovery import DataVolume
 from services.config.encryption.state import State
 from services.config.errors import ConfigError
 from services.lib.cli.exits import report_errors
+from services.lib.cli.table import table_row
 from services.lib.disk import luks
 from services.lib.secureboot import pcr7
 
@@ -159,7 +160,7 @@ def _render_state(facts: dict[str, Any]) -> str:
         ),
         ("Recovery key", "enrolled" if facts["recovery_key"] else "none"),
     ]
-    lines = (f"{name + ':':<14}{value}" for name, value in rows)
+    lines = (table_row((f"{name}:", value), (13,), gap=1) for name, value in rows)
     return "\n".join((f"STATE ({facts['device']}) is encrypted with LUKS2.", *lines))
 
 

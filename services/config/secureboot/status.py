@@ -8,6 +8,7 @@ from typing import Any
 from services.config.secureboot import enrollment, updates
 from services.config.secureboot.host import Host
 from services.lib.certificates import der
+from services.lib.cli.table import table_row
 from services.lib.secureboot import pcr7
 from services.lib.secureboot.esp import loader_version, shim_version
 from services.lib.secureboot.firmware import LOADER, SHIM, Firmware
@@ -73,7 +74,7 @@ def render(facts: dict[str, Any]) -> str:
     rows += [("Update", text) for text in facts["updates"]]
     rows += [("Warning", text) for text in facts["warnings"]]
     rows.append(("Next step", facts["next_step"] or "none"))
-    return "\n".join(f"{name + ':':<14}{value}" for name, value in rows)
+    return "\n".join(table_row((f"{name}:", value), (13,), gap=1) for name, value in rows)
 
 
 def warnings(host: Host) -> list[str]:
