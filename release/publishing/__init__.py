@@ -6,7 +6,7 @@ The parts, from top to bottom:
     site    generates the download pages of a release repository
     diff    compares two releases: security fixes, packages, kernel options, ELF files, units and
             sizes
-    frame   the stylesheet and the HTML skeleton that all pages share
+    frame   renders Jinja2 templates, with the stylesheet and the skeleton that all pages share
     export  copies releases to OCI registries, directories and OSTree repositories
     theme   a brand's name, logo, colour and links
 """
