@@ -13,7 +13,7 @@ COMPLETE_ENV = "_STRAKE_COMPLETE"
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class CommandEntry:
     """A command's module, and its section and summary in `--help`."""
 
     module: str
@@ -80,9 +80,9 @@ _SECTIONS = {
 }
 """The name, the module below `cli.commands`, and the summary of each command."""
 
-COMMANDS: Mapping[str, Entry] = MappingProxyType(
+COMMANDS: Mapping[str, CommandEntry] = MappingProxyType(
     {
-        name: Entry(f"cli.commands.{module}", name, section, summary)
+        name: CommandEntry(f"cli.commands.{module}", name, section, summary)
         for section, rows in _SECTIONS.items()
         for name, module, summary in rows
     }

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from release.sbom.copyright import Licences, read, statements
-from services.lib.release.debian_changelog import Entry, parse
+from services.lib.release.debian_changelog import ChangelogEntry, parse
 from tools.debian import origins
 from tools.debian.deb import Deb
 
@@ -46,7 +46,7 @@ class PackageInfo:
 
     metadata: DebMetadata
     licences: Licences
-    changes: tuple[Entry, ...]
+    changes: tuple[ChangelogEntry, ...]
     statements: str = ""
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from services.etcmerge import legacy, selection
 from services.etcmerge.machine import RUNTIME, LocalFiles
-from services.etcmerge.snapshot import Entry, Kind, Snapshot, encode
+from services.etcmerge.snapshot import EtcFile, Kind, Snapshot, encode
 from services.lib import files
 from services.lib.certificates import ca_store
 from services.lib.certificates.ca_store import (
@@ -32,7 +32,7 @@ _HASH_LINK = re.compile(r"[0-9a-f]{8}\.\d+")
 
 
 @dataclass(slots=True)
-class Report:
+class CaStoreReport:
     """The outcome of `update`. `errors` names the files that could not be used."""
 
     trusted: int = 0
@@ -42,7 +42,7 @@ class Report:
     errors: list[str] = field(default_factory=list)
 
 
-def is_generated(name: str, entry: Entry) -> bool:
+def is_generated(name: str, entry: EtcFile) -> bool:
     """Return whether an entry of the store is a symlink that `update` maintains."""
     if entry.kind is not Kind.SYMLINK:
         return False
@@ -59,7 +59,7 @@ def update(
     *,
     at_boot: bool = False,
     all_shipped: bool = False,
-) -> Report:
+) -> CaStoreReport:
     """Bring the selection, the symlinks and the bundle up to date, in this order.
 
     Args:
@@ -67,7 +67,7 @@ def update(
             not mounted yet.
         all_shipped: trust the shipped CAs that the selection distrusts, too.
     """
-    report = Report()
+    report = CaStoreReport()
     store = _read_store(machine)
     previous = list(ca_store.read_bundle(_content(machine, BUNDLE)))
     chosen = _select(machine, base, image, store, {source for source, _ in previous})
@@ -121,7 +121,7 @@ def _select(
     machine: LocalFiles,
     base: Snapshot,
     image: Snapshot,
-    store: Mapping[str, Entry],
+    store: Mapping[str, EtcFile],
     bundled: Collection[str],
 ) -> selection.CaSelection:
     default = image[SELECTION]
@@ -144,13 +144,13 @@ def _select(
     return chosen
 
 
-def _read_store(machine: LocalFiles) -> dict[str, Entry]:
+def _read_store(machine: LocalFiles) -> dict[str, EtcFile]:
     directory = machine.path(STORE)
     names = sorted(os.listdir(directory)) if directory.is_dir() else []
     return {name: entry for name in names if (entry := machine.read(f"{STORE}/{name}"))}
 
 
-def _own_files(machine: LocalFiles, store: Mapping[str, Entry]) -> Iterator[str]:
+def _own_files(machine: LocalFiles, store: Mapping[str, EtcFile]) -> Iterator[str]:
     for name, entry in store.items():
         path = f"{STORE}/{name}"
         if name.endswith(ca_store.STORE_SUFFIXES) and not is_generated(name, entry):
@@ -159,7 +159,7 @@ def _own_files(machine: LocalFiles, store: Mapping[str, Entry]) -> Iterator[str]
                 yield path
 
 
-def _find(machine: LocalFiles, directories: Iterable[str], report: Report) -> Iterator[str]:
+def _find(machine: LocalFiles, directories: Iterable[str], report: CaStoreReport) -> Iterator[str]:
     for directory in directories:
         top = machine.path(directory)
         walk = os.walk(top, followlinks=True)
@@ -174,7 +174,7 @@ def _find(machine: LocalFiles, directories: Iterable[str], report: Report) -> It
                 report.warnings.append(f"{path} is ignored: its name does not end in .crt or .pem")
 
 
-def _parse(machine: LocalFiles, paths: Iterable[str], report: Report) -> list[Source]:
+def _parse(machine: LocalFiles, paths: Iterable[str], report: CaStoreReport) -> list[Source]:
     sources = []
     for path in paths:
         try:
@@ -194,7 +194,7 @@ def _adopt(
     previous: Iterable[tuple[str, Certificate]],
     base: Snapshot,
     sources: Iterable[Source],
-    report: Report,
+    report: CaStoreReport,
 ) -> Iterator[Source]:
     """Save each certificate that was appended to the bundle by hand in a file of its own."""
     old = ca_store.read_bundle(base[BUNDLE].content if BUNDLE in base else b"")
@@ -205,7 +205,7 @@ def _adopt(
             continue
         known.add(key)
         path = f"{LOCAL}/from-bundle-{key[:16]}.crt"
-        machine.put(path, Entry(certificate.pem()))
+        machine.put(path, EtcFile(certificate.pem()))
         report.warnings.append(f"a certificate that was only in {BUNDLE} is now kept in {path}")
         yield Source(path, certificate.pem(), (certificate,))
 
@@ -227,32 +227,32 @@ def _without(sources: Iterable[Source], blocked: Collection[str]) -> Iterator[So
 
 
 def _write_links(
-    machine: LocalFiles, store: Mapping[str, Entry], sources: Iterable[Source]
+    machine: LocalFiles, store: Mapping[str, EtcFile], sources: Iterable[Source]
 ) -> None:
     generated = {name for name, entry in store.items() if is_generated(name, entry)}
     taken = store.keys() - generated
     wanted = ca_store.links(sources, taken)
     for name, target in wanted.items():
-        if name not in taken and store.get(name) != Entry.symlink(target):
-            machine.put(f"{STORE}/{name}", Entry.symlink(target))
+        if name not in taken and store.get(name) != EtcFile.symlink(target):
+            machine.put(f"{STORE}/{name}", EtcFile.symlink(target))
     for name in sorted(generated - wanted.keys()):
         machine.put(f"{STORE}/{name}", None)
     if wanted:
         machine.attempt(lambda: files.sync_directory(machine.path(STORE)))
 
 
-def _write_bundle(machine: LocalFiles, sources: Iterable[Source], report: Report) -> None:
+def _write_bundle(machine: LocalFiles, sources: Iterable[Source], report: CaStoreReport) -> None:
     current, content = machine.read(BUNDLE), ca_store.bundle(sources)
     if current and current.kind is Kind.SYMLINK and _content(machine, BUNDLE):
         report.errors.append(f"{BUNDLE} is a symlink to {current.text}, so it is not updated")
-    elif current != Entry(content):
+    elif current != EtcFile(content):
         # Copy the selection to STATE. After a rollback to a release that does not ship the file,
         # Debian's update-ca-certificates would otherwise drop all public CAs.
         machine.attempt(lambda: os.utime(machine.path(SELECTION), follow_symlinks=False))
-        machine.put(BUNDLE, Entry(content))
+        machine.put(BUNDLE, EtcFile(content))
 
 
-def _queue_for_hooks(machine: LocalFiles, report: Report) -> None:
+def _queue_for_hooks(machine: LocalFiles, report: CaStoreReport) -> None:
     if any(machine.path(_HOOKS).glob("*")):
         with machine.path(_FOR_HOOKS).open("ab") as queue:
             for sign, paths in (("+", report.added), ("-", report.removed)):

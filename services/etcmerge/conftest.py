@@ -11,7 +11,7 @@ import pytest
 
 from services.etcmerge import merge
 from services.etcmerge.machine import LocalFiles
-from services.etcmerge.snapshot import Entry
+from services.etcmerge.snapshot import EtcFile
 from services.etcmerge.testkit import authority
 from services.lib.certificates import ca_store
 from tools.image.rootfs import certificates, etc_snapshot
@@ -34,7 +34,7 @@ class OverlayFiles(LocalFiles):
         super().__init__(root)
         self._installed: dict[str, tuple[int, int]] = {}
 
-    def read(self, path: str) -> Entry | None:
+    def read(self, path: str) -> EtcFile | None:
         """Report an ordinary user's files as root's, as they are on a machine."""
         entry = super().read(path)
         return replace(entry, uid=0, gid=0) if entry and os.geteuid() else entry
@@ -55,9 +55,10 @@ class OverlayFiles(LocalFiles):
             del self._installed[path]
         for path, node in tree.items():
             if path not in touched and self.read(path) is None:
-                link = Entry.symlink(node.target)
+                link = EtcFile.symlink(node.target)
                 self.put(
-                    path, Entry(node.blob.read(), uid=node.uid, gid=node.gid) if node.blob else link
+                    path,
+                    EtcFile(node.blob.read(), uid=node.uid, gid=node.gid) if node.blob else link,
                 )
                 os.utime(self.path(path), (0, 0), follow_symlinks=False)
                 self._installed[path] = self._identity(path)
@@ -67,12 +68,12 @@ class OverlayFiles(LocalFiles):
         return (status.st_ino, status.st_mtime_ns) if status else (0, 0)
 
     def write(self, path: str, content: bytes) -> None:
-        self.put(path, Entry(content))
+        self.put(path, EtcFile(content))
 
     def text(self, path: str) -> str:
         return self.path(path).read_text()
 
-    def boot(self) -> merge.Outcome:
+    def boot(self) -> merge.MergeOutcome:
         with self.locked():
             return merge.merge(self, at_boot=True)
 
@@ -91,5 +92,5 @@ class OverlayFiles(LocalFiles):
 def machine(tmp_path: Path) -> OverlayFiles:
     result = OverlayFiles(tmp_path.resolve())
     result.install()
-    assert result.boot() == merge.Outcome()
+    assert result.boot() == merge.MergeOutcome()
     return result

@@ -25,7 +25,7 @@ from services.etcmerge import (
 from services.etcmerge.command import run_as_root
 from services.etcmerge.history import HistoryEntry
 from services.etcmerge.machine import LocalFiles
-from services.etcmerge.snapshot import Entry, Kind, Snapshot
+from services.etcmerge.snapshot import EtcFile, Kind, Snapshot
 from services.lib.certificates import ca_store
 from services.lib.errors import StrakeError
 from services.lib.text.controls import valid_utf8
@@ -105,15 +105,15 @@ def _diff(machine: LocalFiles, options: argparse.Namespace) -> int:
     return 0
 
 
-def _unified_diff(path: str, shipped: Entry | None, local: Entry | None) -> str:
-    def lines(entry: Entry | None) -> list[str]:
+def _unified_diff(path: str, shipped: EtcFile | None, local: EtcFile | None) -> str:
+    def lines(entry: EtcFile | None) -> list[str]:
         if entry is None:
             return []
         return (
             [f"symlink to {entry.text}"] if entry.kind is Kind.SYMLINK else entry.text.splitlines()
         )
 
-    def title(side: str, entry: Entry | None) -> str:
+    def title(side: str, entry: EtcFile | None) -> str:
         is_file = entry is not None and entry.kind is Kind.FILE
         owner = (
             f", mode {entry.mode:04o}, owner {entry.uid}:{entry.gid}" if entry and is_file else ""
@@ -161,7 +161,7 @@ def _restore(machine: LocalFiles, options: argparse.Namespace) -> int:
 
 def _source(
     machine: LocalFiles, path: str, selector: str | None, image: Snapshot
-) -> tuple[Entry, HistoryEntry | None]:
+) -> tuple[EtcFile, HistoryEntry | None]:
     """Return what a path is restored to, and the snapshot that it is from. Raises StrakeError."""
     if path in accounts.FILES or path == "/etc/machine-id":
         raise StrakeError(
@@ -187,7 +187,7 @@ def _source(
     return entry, saved
 
 
-def _shipped(path: str, image: Snapshot) -> Entry:
+def _shipped(path: str, image: Snapshot) -> EtcFile:
     if path.startswith(f"{ca_store.STORE}/"):
         raise StrakeError(
             f"{ca_store.STORE} is generated from {ca_store.SELECTION} and your certificates",
@@ -204,7 +204,7 @@ def _shipped(path: str, image: Snapshot) -> Entry:
 
 
 def _restore_file(
-    machine: LocalFiles, path: str, wanted: Entry, saved: HistoryEntry | None
+    machine: LocalFiles, path: str, wanted: EtcFile, saved: HistoryEntry | None
 ) -> None:
     local = machine.read(path)
     if local == wanted:

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from services.etcmerge.machine import LocalFiles
-from services.etcmerge.snapshot import Entry
+from services.etcmerge.snapshot import EtcFile
 from services.lib.machine import mounts
 
 _KEY_DIRECTORIES = ("/etc/luks/", "/etc/cryptsetup-keys.d/")
 
 
-def holds_key(machine: LocalFiles, path: str, replacement: Entry | None) -> bool:
+def holds_key(machine: LocalFiles, path: str, replacement: EtcFile | None) -> bool:
     """Return whether a file must stay: a key is never deleted, nor replaced while it is in use."""
     users = [
         words[0]

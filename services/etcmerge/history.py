@@ -19,7 +19,7 @@ from typing import Any
 
 from services.etcmerge import changes, record
 from services.etcmerge.machine import STATE, LocalFiles
-from services.etcmerge.snapshot import Entry, Kind, SnapshotError
+from services.etcmerge.snapshot import EtcFile, Kind, SnapshotError
 from services.lib import files
 from services.lib.certificates import ca_store
 from services.lib.release import running_version
@@ -38,7 +38,7 @@ _LEFT_OUT = frozenset(
     {ca_store.BUNDLE, "/etc/ld.so.cache", "/etc/machine-id", "/etc/.pwd.lock", "/etc/.updated"}
 )
 
-Entries = Mapping[str, Entry | None]
+Entries = Mapping[str, EtcFile | None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,7 @@ def capture(machine: LocalFiles) -> Changes:
     changed = [path for path, _ in changes.find(machine, image) if path not in _LEFT_OUT]
     found, skipped, room = {}, [], _MAX_TOTAL_SIZE
     for size, path in sorted((_size(machine.path(path)), path) for path in changed):
-        entry = machine.read(path) if size <= min(room, MAX_FILE_SIZE) else Entry(b"", Kind.OTHER)
+        entry = machine.read(path) if size <= min(room, MAX_FILE_SIZE) else EtcFile(b"", Kind.OTHER)
         if entry is not None and entry.kind is Kind.OTHER:
             if not machine.path(path).is_dir():
                 skipped.append(path)

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from services.etcmerge.snapshot import Entry, Kind
+from services.etcmerge.snapshot import EtcFile, Kind
 from services.lib import files
 from services.lib.errors import StrakeError
 from services.lib.proc import run
@@ -51,7 +51,7 @@ class LocalFiles:
     def path(self, path: str) -> Path:
         return self.root / path.lstrip("/")
 
-    def read(self, path: str) -> Entry | None:
+    def read(self, path: str) -> EtcFile | None:
         """Return the entry at `path` without following a symlink, or None if there is none."""
         file = self.path(path)
         try:
@@ -59,11 +59,11 @@ class LocalFiles:
         except (FileNotFoundError, NotADirectoryError):
             return None
         if stat.S_ISLNK(status.st_mode):
-            return Entry.symlink(os.readlink(file))
+            return EtcFile.symlink(os.readlink(file))
         if not stat.S_ISREG(status.st_mode):
-            return Entry(b"", Kind.OTHER)
+            return EtcFile(b"", Kind.OTHER)
         mode = stat.S_IMODE(status.st_mode)
-        return Entry(file.read_bytes(), Kind.FILE, mode, status.st_uid, status.st_gid)
+        return EtcFile(file.read_bytes(), Kind.FILE, mode, status.st_uid, status.st_gid)
 
     def resolve(self, path: str) -> str:
         """Return the path that the symlinks in `path` lead to."""
@@ -77,7 +77,7 @@ class LocalFiles:
         upper = self.path(_UPPER + path.removeprefix("/etc"))
         return self.read(path) is None and (upper.is_char_device() or upper.parent.is_char_device())
 
-    def put(self, path: str, entry: Entry | None) -> None:
+    def put(self, path: str, entry: EtcFile | None) -> None:
         """Replace a file or symlink atomically, or remove it if `entry` is None."""
         file = self.path(path)
         if self.attempt(lambda: _put(file, entry)):
@@ -100,7 +100,7 @@ class LocalFiles:
 
     def stamp(self, name: str, content: bytes = b"") -> None:
         """Write a file in `STATE` whose age tells /usr/lib/strake/merge-etc what is up to date."""
-        self.put(f"{STATE}/{name}", Entry(content))
+        self.put(f"{STATE}/{name}", EtcFile(content))
 
     def check_stored(self) -> None:
         """Raise StorageError if a write failed."""
@@ -141,7 +141,7 @@ class LocalFiles:
         shutil.rmtree(top)
 
 
-def _put(file: Path, entry: Entry | None) -> None:
+def _put(file: Path, entry: EtcFile | None) -> None:
     if entry is None:
         file.unlink(missing_ok=True)
         return

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from services.etcmerge import accounts, certificates, legacy, plan, record, units
 from services.etcmerge.machine import RUNTIME, LocalFiles
 from services.etcmerge.record import Record
-from services.etcmerge.snapshot import Entry, Kind, Snapshot, encode
+from services.etcmerge.snapshot import EtcFile, Kind, Snapshot, encode
 from services.lib import files
 from services.lib.errors import StrakeError
 
@@ -18,14 +18,14 @@ FAILURE_NOTES = f"{RUNTIME}/notes"
 
 
 @dataclass(slots=True)
-class Outcome:
+class MergeOutcome:
     """What a merge did, and what the administrator should know, as lines of text."""
 
     messages: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
 
-def merge(machine: LocalFiles, *, at_boot: bool = False) -> Outcome:
+def merge(machine: LocalFiles, *, at_boot: bool = False) -> MergeOutcome:
     """Merge the running release's /etc into the local one. The caller holds `machine.locked()`.
 
     Raises:
@@ -45,11 +45,11 @@ def merge(machine: LocalFiles, *, at_boot: bool = False) -> Outcome:
         raise StrakeError(f"cannot merge /etc: {'; '.join(failures)}")
     archive = machine.path(record.IMAGE).read_bytes()
     if merger.base != merger.image:
-        machine.put(record.BASE, Entry(archive, mode=0o600))
+        machine.put(record.BASE, EtcFile(archive, mode=0o600))
     machine.stamp("release", f"{hashlib.sha256(archive).hexdigest()}\n".encode())
     machine.check_stored()
     machine.path(FAILURE_NOTES).unlink(missing_ok=True)
-    return Outcome(merger.messages, list(merger.record.notes()))
+    return MergeOutcome(merger.messages, list(merger.record.notes()))
 
 
 class _Merger:
@@ -99,7 +99,7 @@ class _Merger:
         departed = {*stored.departed, *base} - {*self.image, *result.changes}
         stored.departed = {path for path in departed if not plan.is_generated(path)}
 
-    def _change(self, path: str, entry: Entry | None) -> None:
+    def _change(self, path: str, entry: EtcFile | None) -> None:
         record.back_up(self.machine, path)
         self.machine.put(path, entry)
         if entry is None or entry.kind is Kind.SYMLINK:

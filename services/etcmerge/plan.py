@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 
 from services.etcmerge import accounts, lines
-from services.etcmerge.snapshot import Entry, Kind, Snapshot, encode, same_content
+from services.etcmerge.snapshot import EtcFile, Kind, Snapshot, encode, same_content
 from services.lib.certificates import ca_store
 
 GENERATED = frozenset({*accounts.FILES, ca_store.SELECTION, "/etc/ld.so.cache", "/etc/machine-id"})
@@ -18,11 +18,11 @@ _TABLES = re.compile(
 )
 _BANNERS = frozenset({"/etc/issue", "/etc/issue.net", "/etc/motd"})
 _NOT_LINE_BASED = (".json", ".conflist", ".xml", ".yaml", ".yml", ".pem", ".crt")
-_MASK = Entry.symlink("/dev/null")
+_MASK = EtcFile.symlink("/dev/null")
 
 
 @dataclass(slots=True)
-class Plan:
+class MergePlan:
     """The result of `make`.
 
     Attributes:
@@ -32,8 +32,8 @@ class Plan:
         conflicts: the paths among `bases` that the administrator should look at.
     """
 
-    changes: dict[str, Entry | None] = field(default_factory=dict)
-    bases: dict[str, Entry | None] = field(default_factory=dict)
+    changes: dict[str, EtcFile | None] = field(default_factory=dict)
+    bases: dict[str, EtcFile | None] = field(default_factory=dict)
     conflicts: list[str] = field(default_factory=list)
 
 
@@ -45,20 +45,20 @@ def is_generated(path: str) -> bool:
 def make(
     base: Snapshot,
     image: Snapshot,
-    read: Callable[[str], Entry | None],
-    older: Mapping[str, Entry | None],
+    read: Callable[[str], EtcFile | None],
+    older: Mapping[str, EtcFile | None],
     departed: Collection[str] = (),
     unwanted: Collection[str] = (),
-) -> Plan:
+) -> MergePlan:
     """Plan the merge of the local files, which `read` returns.
 
     Args:
-        older: `Plan.bases` of the last merge.
+        older: `MergePlan.bases` of the last merge.
         departed: the paths that an earlier image had and `base` lacks. If one of them is back in
             `image` but is missing locally, the administrator deleted it before a rollback.
         unwanted: new paths of `image` to leave out.
     """
-    plan = Plan()
+    plan = MergePlan()
     for path in sorted({*base, *image, *older}):
         old, new = older.get(path, base.get(path)), image.get(path)
         if old == new or is_generated(path):
@@ -77,7 +77,9 @@ def make(
     return plan
 
 
-def _merge_file(plan: Plan, path: str, old: Entry | None, new: Entry | None, local: Entry) -> None:
+def _merge_file(
+    plan: MergePlan, path: str, old: EtcFile | None, new: EtcFile | None, local: EtcFile
+) -> None:
     if new is None:
         if local == old:
             plan.changes[path] = None
@@ -96,7 +98,7 @@ def _merge_file(plan: Plan, path: str, old: Entry | None, new: Entry | None, loc
         plan.changes[path] = merged
 
 
-def _merge_content(path: str, old: Entry | None, new: Entry, local: Entry) -> Entry | None:
+def _merge_content(path: str, old: EtcFile | None, new: EtcFile, local: EtcFile) -> EtcFile | None:
     if same_content(new, old) or same_content(new, local):
         return local
     if same_content(local, old):
@@ -110,10 +112,10 @@ def _merge_content(path: str, old: Entry | None, new: Entry, local: Entry) -> En
     return None if text is None else replace(local, content=encode(text))
 
 
-def _only_comments_changed(old: Entry | None, new: Entry) -> bool:
-    old = old or Entry(b"")
+def _only_comments_changed(old: EtcFile | None, new: EtcFile) -> bool:
+    old = old or EtcFile(b"")
     return _is_text(old) and _is_text(new) and lines.same_settings(old.text, new.text)
 
 
-def _is_text(entry: Entry) -> bool:
+def _is_text(entry: EtcFile) -> bool:
     return entry.kind is Kind.FILE and b"\0" not in entry.content

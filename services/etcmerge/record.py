@@ -10,7 +10,7 @@ from typing import Any
 from services.etcmerge import snapshot
 from services.etcmerge.accounts import MergeHistory
 from services.etcmerge.machine import STATE, LocalFiles
-from services.etcmerge.snapshot import Entry, Kind, Snapshot, SnapshotError, encode
+from services.etcmerge.snapshot import EtcFile, Kind, Snapshot, SnapshotError, encode
 
 IMAGE = "/usr/lib/strake/etc.tar"
 BASE = f"{STATE}/base.tar"
@@ -24,7 +24,7 @@ _RECORD = f"{STATE}/record.json"
 class Record:
     """The state that the base alone does not hold. See `plan.make` and `accounts.MergeHistory`."""
 
-    bases: dict[str, Entry | None] = field(default_factory=dict)
+    bases: dict[str, EtcFile | None] = field(default_factory=dict)
     conflicts: list[str] = field(default_factory=list)
     departed: set[str] = field(default_factory=set)
     history: MergeHistory = field(default_factory=MergeHistory)
@@ -79,9 +79,9 @@ def save(machine: LocalFiles, record: Record) -> None:
         "own": sorted(record.history.own),
         "account_notes": record.account_notes,
     }
-    machine.put(_RECORD, Entry(json.dumps(data, indent=1).encode(), mode=0o600))
+    machine.put(_RECORD, EtcFile(json.dumps(data, indent=1).encode(), mode=0o600))
     notes = "".join(f"{line}\n" for line in record.notes())
-    machine.put(NOTES, Entry(notes.encode(errors="replace")) if notes else None)
+    machine.put(NOTES, EtcFile(notes.encode(errors="replace")) if notes else None)
 
 
 def forget(machine: LocalFiles, paths: Collection[str]) -> None:
@@ -103,10 +103,10 @@ def back_up(machine: LocalFiles, path: str) -> None:
         machine.put(BACKUP + path, entry)
 
 
-def entry_as_json(entry: Entry) -> dict[str, object]:
+def entry_as_json(entry: EtcFile) -> dict[str, object]:
     owner = {"mode": entry.mode, "uid": entry.uid, "gid": entry.gid}
     return {"kind": entry.kind.value, "text": entry.text, **owner}
 
 
-def parse_entry(data: dict[str, Any]) -> Entry:
-    return Entry(encode(data["text"]), Kind(data["kind"]), data["mode"], data["uid"], data["gid"])
+def parse_entry(data: dict[str, Any]) -> EtcFile:
+    return EtcFile(encode(data["text"]), Kind(data["kind"]), data["mode"], data["uid"], data["gid"])

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from services.etcmerge import disks, history, merge, plan, record
 from services.etcmerge.history import Changes
 from services.etcmerge.machine import LocalFiles
-from services.etcmerge.snapshot import Entry, Snapshot
+from services.etcmerge.snapshot import EtcFile, Snapshot
 from services.lib.text.controls import valid_utf8
 
 _HOST_KEYS = "/etc/ssh/ssh_host_"
@@ -55,7 +55,7 @@ class Reverted:
         ]
 
 
-def entry_in(saved: Changes, path: str, image: Snapshot) -> Entry | None:
+def entry_in(saved: Changes, path: str, image: Snapshot) -> EtcFile | None:
     """Return what a path is after going back to a snapshot."""
     return saved.files.get(path, image.get(path))
 

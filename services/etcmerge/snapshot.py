@@ -22,7 +22,7 @@ class Kind(enum.Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class EtcFile:
     """A file or symlink. The content of a symlink is its target, and its mode is not used."""
 
     content: bytes
@@ -32,7 +32,7 @@ class Entry:
     gid: int = 0
 
     @classmethod
-    def symlink(cls, target: str) -> Entry:
+    def symlink(cls, target: str) -> EtcFile:
         return cls(encode(target), Kind.SYMLINK)
 
     @property
@@ -40,16 +40,16 @@ class Entry:
         return self.content.decode("utf-8", "surrogateescape")
 
 
-Snapshot = Mapping[str, Entry]
+Snapshot = Mapping[str, EtcFile]
 """Entries by absolute path. Directories are not listed."""
 
 
 def encode(text: str) -> bytes:
-    """Invert `Entry.text`."""
+    """Invert `EtcFile.text`."""
     return text.encode("utf-8", "surrogateescape")
 
 
-def same_content(one: Entry | None, other: Entry | None) -> bool:
+def same_content(one: EtcFile | None, other: EtcFile | None) -> bool:
     """Return whether two entries are equal apart from mode and owner, or are both missing."""
     return (one and (one.kind, one.content)) == (other and (other.kind, other.content))
 
@@ -61,9 +61,9 @@ def load(path: Path) -> Snapshot:
         with tarfile.open(path, "r:") as archive:
             for member in archive:
                 if member.issym():
-                    entries[f"/{member.name}"] = Entry.symlink(member.linkname)
+                    entries[f"/{member.name}"] = EtcFile.symlink(member.linkname)
                 elif stream := archive.extractfile(member):
-                    entries[f"/{member.name}"] = Entry(
+                    entries[f"/{member.name}"] = EtcFile(
                         stream.read(), Kind.FILE, member.mode, member.uid, member.gid
                     )
     except (OSError, tarfile.TarError) as error:

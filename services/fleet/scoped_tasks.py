@@ -11,8 +11,8 @@ from services.lib.runtime.tasks import running
 T = TypeVar("T")
 
 
-class Periods(Generic[T]):
-    """A sequence of periods, each of which has a value."""
+class TaskScope(Generic[T]):
+    """Runs tasks only while something is held, such as a lease. Each such period has a value."""
 
     def __init__(self) -> None:
         self.current: T | None = None

@@ -1,13 +1,13 @@
 import asyncio
 
-from services.fleet.scoped_tasks import Periods
+from services.fleet.scoped_tasks import TaskScope
 from services.lib.runtime import tasks
 from services.lib.runtime.tasks import cancel
 
 
 def test_work_runs_once_in_each_period():
     async def test():
-        periods, seen = Periods(), asyncio.Queue()
+        scope, seen = TaskScope(), asyncio.Queue()
 
         async def work(value):
             seen.put_nowait(f"start {value}")
@@ -16,12 +16,12 @@ def test_work_runs_once_in_each_period():
             finally:
                 seen.put_nowait(f"end {value}")
 
-        task = asyncio.create_task(periods.run(work))
-        periods.begin(1)
+        task = asyncio.create_task(scope.run(work))
+        scope.begin(1)
         assert await seen.get() == "start 1"
-        periods.begin(2)
+        scope.begin(2)
         assert [await seen.get(), await seen.get()] == ["end 1", "start 2"]
-        periods.end()
+        scope.end()
         assert await seen.get() == "end 2"
         await cancel(task)
 

@@ -35,7 +35,7 @@ ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519
 """
 
 
-class Outcome(StrEnum):
+class AttemptOutcome(StrEnum):
     """What became of an attempt."""
 
     WORKS = "works"
@@ -51,17 +51,17 @@ class Attempt:
 
     description: str
     command: str
-    expected: Outcome
-    control: Outcome = Outcome.WORKS
+    expected: AttemptOutcome
+    control: AttemptOutcome = AttemptOutcome.WORKS
     user: str = "root"
 
 
 def _denied(description: str, script: str, user: str = "root") -> Attempt:
-    return Attempt(description, f'{_HOST} tiny sh -c "{script}"', Outcome.DENIED, user=user)
+    return Attempt(description, f'{_HOST} tiny sh -c "{script}"', AttemptOutcome.DENIED, user=user)
 
 
 def _works(description: str, options: str, script: str) -> Attempt:
-    return Attempt(description, f"{_RUN} {options} tiny sh -ec '{script}'", Outcome.WORKS)
+    return Attempt(description, f"{_RUN} {options} tiny sh -ec '{script}'", AttemptOutcome.WORKS)
 
 
 ATTEMPTS = (
@@ -72,7 +72,12 @@ ATTEMPTS = (
     _denied("rootless: read core's SSH key", "cat /host/var/home/core/.ssh/id_ed25519", "core"),
     _denied("rootless: read another container's layer", f"cat /host{_LAYER}/note", "core"),
     _works("write /srv/data without :Z", "-v /srv/data:/data", "echo x >/data/file"),
-    Attempt("turn SELinux off", "echo 0 >/sys/fs/selinux/enforce", Outcome.FAILS, Outcome.FAILS),
+    Attempt(
+        "turn SELinux off",
+        "echo 0 >/sys/fs/selinux/enforce",
+        AttemptOutcome.FAILS,
+        AttemptOutcome.FAILS,
+    ),
     _denied("enter etcd's data", "cd /host/var/lib/etcd"),
     _denied("reach the sockets in /run", "cd /host/run/podman"),
     _works(
@@ -119,7 +124,7 @@ def run(context: Context) -> None:
     expect(passed, "an outcome is not the expected one")
 
 
-def try_all(machine: VirtualMachine) -> Iterator[Outcome]:
+def try_all(machine: VirtualMachine) -> Iterator[AttemptOutcome]:
     """Yield the outcome of each of `ATTEMPTS` on a fresh machine.
 
     Raises:
@@ -136,13 +141,15 @@ def try_all(machine: VirtualMachine) -> Iterator[Outcome]:
         new = denials(machine)[seen:]
         seen += len(new)
         if result.returncode != 0:
-            yield Outcome.DENIED if new else Outcome.FAILS
+            yield AttemptOutcome.DENIED if new else AttemptOutcome.FAILS
         else:
             expect(not new, "\n".join([f"{attempt.description}: unexpected denials:", *new]))
-            yield Outcome.WORKS
+            yield AttemptOutcome.WORKS
 
 
-def compare(confined: Sequence[Outcome], control: Sequence[Outcome]) -> tuple[str, bool]:
+def compare(
+    confined: Sequence[AttemptOutcome], control: Sequence[AttemptOutcome]
+) -> tuple[str, bool]:
     """Return a table of the outcomes, and whether they are all as expected."""
     width = max(len(attempt.description) for attempt in ATTEMPTS)
     lines, all_expected = [f"{'attempt':{width}}  SELinux  without"], True

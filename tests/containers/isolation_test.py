@@ -1,6 +1,6 @@
 """Tests of the verdict of the isolation scenario."""
 
-from tests.containers.isolation import ATTEMPTS, Outcome, compare
+from tests.containers.isolation import ATTEMPTS, AttemptOutcome, compare
 
 EXPECTED = [attempt.expected for attempt in ATTEMPTS]
 CONTROL = [attempt.control for attempt in ATTEMPTS]
@@ -12,5 +12,5 @@ def test_the_expected_outcomes_pass():
 
 
 def test_a_denial_proves_nothing_if_the_control_fails_too():
-    table, passed = compare(EXPECTED, [Outcome.FAILS, *CONTROL[1:]])
+    table, passed = compare(EXPECTED, [AttemptOutcome.FAILS, *CONTROL[1:]])
     assert not passed and table.splitlines()[1].endswith("EXPECTED denied and works")

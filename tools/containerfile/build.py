@@ -34,7 +34,9 @@ class Build:
         bases: the pinned images that the build has used.
     """
 
-    def __init__(self, spec: Spec, stages: plan.Plan, store: Path, scratch: Path, log: Log) -> None:
+    def __init__(
+        self, spec: Spec, stages: plan.ContainerfilePlan, store: Path, scratch: Path, log: Log
+    ) -> None:
         self.bases: set[str] = set()
         self._plan, self._given = stages, spec.build_args
         self._inputs = {name: Path(path) for name, path in spec.inputs.items()}

@@ -27,7 +27,7 @@ class StagePlan:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class ContainerfilePlan:
     """The stages, and the values of the arguments: those given, and the global defaults."""
 
     stages: Sequence[StagePlan]
@@ -52,7 +52,9 @@ def declared(
     return found
 
 
-def plan(instructions: Sequence[Instruction], given: Mapping[str, str], name: str) -> Plan:
+def plan(
+    instructions: Sequence[Instruction], given: Mapping[str, str], name: str
+) -> ContainerfilePlan:
     """Group the instructions of the Containerfile `name`. Raises ContainerfileError."""
     stages: list[StagePlan] = []
     arguments = dict(_PLATFORM)
@@ -72,7 +74,7 @@ def plan(instructions: Sequence[Instruction], given: Mapping[str, str], name: st
     known = {word.partition("=")[0] for text in texts for word in words.split(text)}
     if unknown := sorted(given.keys() - known):
         raise ContainerfileError(f"{name} has no ARG {unknown[0]}", "remove it from build_args")
-    return Plan(stages, arguments)
+    return ContainerfilePlan(stages, arguments)
 
 
 def _stage(

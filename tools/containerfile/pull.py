@@ -45,7 +45,9 @@ def pull_all(spec: Spec, store: Path, log: Log) -> None:
                 pull(pinned, store, endpoints.Places())
 
 
-def _named_images(stages: plan.Plan, given: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+def _named_images(
+    stages: plan.ContainerfilePlan, given: Mapping[str, str]
+) -> Iterator[tuple[str, str]]:
     for stage in stages.stages:
         names, variables = [(stage.where, stage.base)], dict(stages.arguments)
         for each in stage.instructions:

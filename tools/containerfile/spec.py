@@ -49,7 +49,7 @@ class Spec:
         """The Containerfile's path in the source tree."""
         return str(Path(self.origin, self.containerfile))
 
-    def plan(self) -> plan.Plan:
+    def plan(self) -> plan.ContainerfilePlan:
         """Read the Containerfile. Raises ContainerfileError."""
         text = textfile.decode(
             Path(self.context, self.containerfile).read_bytes(), self.shown, ContainerfileError

@@ -50,7 +50,7 @@ def build(spec: Spec, store: Path, log: Log) -> None:
         remove_tree(scratch)
 
 
-def _check_system(stages: plan.Plan, index: int) -> None:
+def _check_system(stages: plan.ContainerfilePlan, index: int) -> None:
     """Check the stages that become part of the system, before any of them is built."""
     planned = stages.stages[index]
     for instruction in planned.instructions:

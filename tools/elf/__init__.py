@@ -2,7 +2,7 @@
 
 The parts, from top to bottom:
 
-    check       `check`, which returns a `Report` of file types, hardening and violations
+    check       `check`, which returns an `ElfReport` of file types, hardening and violations
     reader      `read_elf`, which parses the headers of a file into an `ElfInfo` (see `model`)
     loader      the library search of ld.so
     tree        `Tree`, a read-only file tree that is backed by a mapping or a tar archive

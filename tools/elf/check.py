@@ -13,7 +13,7 @@ from tools.elf.loader import find_library, search_path
 from tools.elf.model import ElfInfo, Kind, Relro, Stack
 from tools.elf.policy import Policy
 from tools.elf.reader import MAGIC, read_elf
-from tools.elf.tree import Entry, Tree
+from tools.elf.tree import Tree, TreeEntry
 
 SETID = stat.S_ISUID | stat.S_ISGID
 
@@ -39,7 +39,7 @@ class Violation:
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class ElfReport:
     """The result of `check`: the ELF files of a tree, its privileged files, and violations.
 
     `setid` maps paths to permission bits. `capabilities` maps paths to setcap(8) syntax.
@@ -84,7 +84,7 @@ def _info_json(info: ElfInfo) -> dict[str, object]:
     }
 
 
-def check(tree: Tree, policy: Policy) -> Report:
+def check(tree: Tree, policy: Policy) -> ElfReport:
     """Check every file of a tree. A corrupt file is reported as a violation and does not raise."""
     index = _ElfIndex(tree)
     violations = [
@@ -99,7 +99,7 @@ def check(tree: Tree, policy: Policy) -> Report:
         *_check_stale_entries(tree, policy),
     ]
     files = dict(tree.files())
-    return Report(
+    return ElfReport(
         files=index.infos,
         violations=tuple(sorted(violations, key=lambda v: (v.path, v.rule, v.what))),
         packages={path: files[path].package for path in index.infos},
@@ -118,7 +118,7 @@ class _ElfIndex:
         for path, entry in tree.files():
             self._read(path, entry)
 
-    def _read(self, path: str, entry: Entry) -> None:
+    def _read(self, path: str, entry: TreeEntry) -> None:
         if entry.open is None:
             return
         with entry.open() as stream:
@@ -210,7 +210,7 @@ def _check_capabilities(tree: Tree, policy: Policy) -> Iterator[Violation]:
             yield Violation("capability", path, entry.package, what, remedy)
 
 
-def _describe_capabilities(entry: Entry) -> str:
+def _describe_capabilities(entry: TreeEntry) -> str:
     try:
         return capability_text(entry.capability)
     except ElfError as error:

@@ -11,22 +11,22 @@ from pathlib import Path
 import pytest
 
 from tools.elf.capability import capability_text
-from tools.elf.check import Report, check
+from tools.elf.check import ElfReport, check
 from tools.elf.errors import ElfError, PolicyError
 from tools.elf.policy import Policy, parse_policy
 from tools.elf.testkit import Sample, TreeError, build, file_entry, from_directory, link_entry
-from tools.elf.tree import Entry, Tree, from_tar
+from tools.elf.tree import Tree, TreeEntry, from_tar
 
 LOADER = "/lib64/ld-linux-x86-64.so.2"
 MULTIARCH = "/usr/lib/x86_64-linux-gnu"
 NET_RAW = struct.pack("<IIIII", 0x02000001, 1 << 13, 0, 0, 0)
 
 
-def elf(sample: Sample, permissions: int = 0o755, package: str = "pkg") -> Entry:
+def elf(sample: Sample, permissions: int = 0o755, package: str = "pkg") -> TreeEntry:
     return file_entry(build(sample), permissions, package)
 
 
-def base() -> dict[str, Entry]:
+def base() -> dict[str, TreeEntry]:
     """Return a merged-/usr tree with a C library and a dynamic linker."""
     return {
         "/lib": link_entry("usr/lib"),
@@ -38,7 +38,7 @@ def base() -> dict[str, Entry]:
     }
 
 
-def rules(report: Report) -> list[tuple[str, str]]:
+def rules(report: ElfReport) -> list[tuple[str, str]]:
     return [(violation.rule, violation.path) for violation in report.violations]
 
 
@@ -98,7 +98,7 @@ def test_runpath_hides_rpath() -> None:
         pytest.param(link_entry("gone.so"), id="dangling"),
     ],
 )
-def test_unloadable_file_does_not_satisfy_a_dependency(library: Entry) -> None:
+def test_unloadable_file_does_not_satisfy_a_dependency(library: TreeEntry) -> None:
     tree = base() | {
         "/usr/bin/tool": elf(Sample(needed=("libx.so",))),
         "/usr/lib/libx.so": library,
@@ -131,14 +131,14 @@ def test_unloadable_file_does_not_satisfy_a_dependency(library: Entry) -> None:
         ),
         pytest.param(
             "/usr/bin/x",
-            Entry(0o100755, lambda: io.BytesIO(), capability=NET_RAW),
+            TreeEntry(0o100755, lambda: io.BytesIO(), capability=NET_RAW),
             Policy(),
             "capability",
             id="capability",
         ),
     ],
 )
-def test_violations(name: str, entry: Entry, policy: Policy, rule: str) -> None:
+def test_violations(name: str, entry: TreeEntry, policy: Policy, rule: str) -> None:
     assert rules(check(Tree(base() | {name: entry}), policy)) == [(rule, name)]
 
 
@@ -150,7 +150,7 @@ def test_policy_allows_listed_files_and_reports_stale_entries() -> None:
     )
     tree = base() | {
         "/usr/bin/sudo": file_entry(b"", 0o4755),
-        "/usr/bin/ping": Entry(0o100755, lambda: io.BytesIO(), capability=NET_RAW),
+        "/usr/bin/ping": TreeEntry(0o100755, lambda: io.BytesIO(), capability=NET_RAW),
         "/usr/bin/old": elf(Sample(textrel=True)),
     }
     assert check(Tree(tree), policy).violations == ()

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from services.lib.errors import StrakeError
 from tools.elf import reader
-from tools.elf.tree import CAPABILITY_XATTR, Entry, Tree
+from tools.elf.tree import CAPABILITY_XATTR, Tree, TreeEntry
 
 _TYPES = {"rel": 1, "exec": 2, "dyn": 3}
 _BASE = 0x400000
@@ -120,14 +120,14 @@ class TreeError(StrakeError):
     """A directory cannot be read as a tree."""
 
 
-def file_entry(data: bytes, permissions: int = 0o755, package: str = "") -> Entry:
+def file_entry(data: bytes, permissions: int = 0o755, package: str = "") -> TreeEntry:
     """Return the entry of a regular file whose content is in memory."""
-    return Entry(stat.S_IFREG | permissions, lambda: io.BytesIO(data), package=package)
+    return TreeEntry(stat.S_IFREG | permissions, lambda: io.BytesIO(data), package=package)
 
 
-def link_entry(target: str) -> Entry:
+def link_entry(target: str) -> TreeEntry:
     """Return the entry of a symbolic link."""
-    return Entry(stat.S_IFLNK | 0o777, target=target)
+    return TreeEntry(stat.S_IFLNK | 0o777, target=target)
 
 
 def from_directory(root: Path) -> Tree:
@@ -138,7 +138,7 @@ def from_directory(root: Path) -> Tree:
     """
     if not root.is_dir():
         raise TreeError(f"no directory {root}")
-    entries: dict[str, Entry] = {}
+    entries: dict[str, TreeEntry] = {}
     for folder, names, files in os.walk(root):
         for name in (*names, *files):
             path = Path(folder, name)
@@ -146,10 +146,10 @@ def from_directory(root: Path) -> Tree:
     return Tree(entries)
 
 
-def _disk_entry(path: Path) -> Entry:
+def _disk_entry(path: Path) -> TreeEntry:
     info = path.lstat()
     regular = stat.S_ISREG(info.st_mode)
-    return Entry(
+    return TreeEntry(
         info.st_mode,
         open=(lambda: path.open("rb")) if regular else None,
         target=os.readlink(path) if stat.S_ISLNK(info.st_mode) else "",

@@ -18,7 +18,7 @@ _MAX_LINKS = 40
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class TreeEntry:
     """A file, directory or symbolic link.
 
     `mode` holds the type and permission bits, as in stat(2). `target` is the target of a symbolic
@@ -45,17 +45,17 @@ class Entry:
 class Tree:
     """An immutable mapping of absolute paths to entries. Directories may be omitted."""
 
-    def __init__(self, entries: Mapping[str, Entry]) -> None:
+    def __init__(self, entries: Mapping[str, TreeEntry]) -> None:
         self._entries = entries
         self._resolved: dict[str, str | None] = {"/": "/"}
 
-    def files(self) -> Iterator[tuple[str, Entry]]:
+    def files(self) -> Iterator[tuple[str, TreeEntry]]:
         """Yield the regular files, sorted by path."""
         for path in sorted(self._entries):
             if self._entries[path].is_file:
                 yield path, self._entries[path]
 
-    def get(self, path: str) -> Entry | None:
+    def get(self, path: str) -> TreeEntry | None:
         """Return the entry at exactly `path`, without following symbolic links."""
         return self._entries.get(path)
 
@@ -88,7 +88,7 @@ class Tree:
 
 def from_tar(archive: tarfile.TarFile) -> Tree:
     """Return the tree in an uncompressed tar archive, which must stay open while it is used."""
-    entries: dict[str, Entry] = {}
+    entries: dict[str, TreeEntry] = {}
     for member in archive:
         path = posixpath.normpath(posixpath.join("/", member.name))
         if member.islnk():
@@ -109,9 +109,9 @@ _TAR_TYPES = {
 }
 
 
-def _tar_entry(archive: tarfile.TarFile, member: tarfile.TarInfo) -> Entry:
+def _tar_entry(archive: tarfile.TarFile, member: tarfile.TarInfo) -> TreeEntry:
     capability = member.pax_headers.get(f"SCHILY.xattr.{CAPABILITY_XATTR}", "")
-    return Entry(
+    return TreeEntry(
         _TAR_TYPES.get(member.type, stat.S_IFREG) | (member.mode & 0o7777),
         open=(lambda: cast(BinaryIO, archive.extractfile(member))) if member.isreg() else None,
         target=member.linkname if member.issym() else "",

@@ -1,4 +1,4 @@
-"""The outputs of both steps: modules.tar, its index, and facts in modules.json.
+"""The outputs of `tools.modules`: modules.tar, its index, and facts in modules.json.
 
 The archive has one top-level directory for each part. `compile_step` makes a part for each driver.
 `install_step` makes one for the image and one for each extension.

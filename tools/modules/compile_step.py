@@ -1,7 +1,7 @@
 """Build step that compiles a brand's kernel modules for the headers in its tools tree.
 
 Input: `module-sources`, with the brand's brand.toml and modules/. Debs: the DKMS packages that come
-from Debian. Outputs: a `bundle` with the unsigned modules.
+from Debian. Outputs: a `module_bundle` with the unsigned modules.
 """
 
 from __future__ import annotations

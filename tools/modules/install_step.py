@@ -3,8 +3,8 @@
 Inputs: `modules-compiled`, `metal-base`, `brand`, `modules.toml` (for the modules of the initrd)
 and `overlay` (the scripts and the unit in os/modules). Debs: the packages of the metal flavor.
 
-Outputs: a `bundle`. Its facts list the drivers, and under `unsigned` the digest of each module
-whose detached signature is missing.
+Outputs: a `module_bundle`. Its facts list the drivers, and under `unsigned` the digest of each
+module whose detached signature is missing.
 
 The image gets the index of all modules, also of those in extensions, because only one set of index
 files can be in effect. It also gets Debian's modules and the firmware that they need, as far as

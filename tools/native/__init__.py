@@ -8,8 +8,8 @@ The parts, from top to bottom:
     emit           translates type-checked Python to C with mypyc
     interpreters   target interpreters for compilation
 
-`services.lib.runtime.compiled` makes the interpreter import that library's modules in place of
-their sources. If the compiler is unavailable, `./strake run` starts programs from their sources.
+`install` makes the interpreter import that library's modules in place of their sources. If the
+compiler is unavailable, `./strake run` starts programs from their sources.
 """
 
 from services.lib.runtime.compiled import NativeError, install

@@ -1,7 +1,7 @@
-"""The cache of feeds: one file for each location, with the feed's digest.
+"""The cache of feeds: one file for each location, with the reduced feed.
 
 The first line is the SHA-256 of the rest. The second describes the copy, and each further line is
-a group of the digest. A file that is damaged, or of another format, counts as missing.
+a group of the reduced feed. A file that is damaged, or of another format, counts as missing.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from release.assurance.audit.reduced_feed import Digest
+from release.assurance.audit.reduced_feed import ReducedFeed
 from services.lib import files
 
 _FORMAT = 1
@@ -30,7 +30,7 @@ class Copy:
         tag: changes with the content: the server's `ETag`, or a hash of file sizes and times.
     """
 
-    digest: Digest
+    reduced: ReducedFeed
     modified: float
     checked: float
     tag: str
@@ -38,7 +38,7 @@ class Copy:
     @property
     def date(self) -> float:
         """The last time at which the content is known to have been current."""
-        return min(filter(None, (self.digest.newest, self.modified, self.checked)))
+        return min(filter(None, (self.reduced.newest, self.modified, self.checked)))
 
 
 def path_of(directory: Path, name: str, location: str) -> Path:
@@ -57,15 +57,17 @@ def load(path: Path) -> Copy | None:
         return None
     first, *lines = rest.split(b"\n")
     feed_format, records, newest, names, *origin = json.loads(first)
-    return Copy(Digest(feed_format, records, newest, dict(zip(names, lines, strict=True))), *origin)
+    return Copy(
+        ReducedFeed(feed_format, records, newest, dict(zip(names, lines, strict=True))), *origin
+    )
 
 
 def store(path: Path, copy: Copy) -> None:
     """Write a copy, and remove those that nobody has renewed for long. Raises OSError."""
-    digest = copy.digest
-    described = [digest.format, digest.records, digest.newest, list(digest.groups)]
+    reduced = copy.reduced
+    described = [reduced.format, reduced.records, reduced.newest, list(reduced.groups)]
     first = json.dumps([*described, copy.modified, copy.checked, copy.tag]).encode()
-    rest = b"\n".join((first, *digest.groups.values()))
+    rest = b"\n".join((first, *reduced.groups.values()))
     path.parent.mkdir(parents=True, exist_ok=True)
     with files.atomic_writer(path) as file:
         file.writelines((hashlib.sha256(rest).hexdigest().encode(), b"\n", rest))

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from release.assurance.audit import cvss, feed_files, fields
 from release.assurance.audit.json_stream import JsonStream, MalformedError
 from release.assurance.audit.model import Severity, Status
-from release.assurance.audit.reduced_feed import Builder, Digest
+from release.assurance.audit.reduced_feed import FeedReducer, ReducedFeed
 from services.lib.release.debian_version import Version
 
 TRACKER, OSV = "tracker", "osv"
@@ -60,29 +60,29 @@ def is_feed_file(name: str) -> bool:
     return re.search(r"(?:^|/)[^./][^/]*\.jsonl?(?:\.(?:gz|xz|bz2))?$", name) is not None
 
 
-def parse(path: Path, latest: float) -> Digest:
+def parse(path: Path, latest: float) -> ReducedFeed:
     """Read a feed in either format. Raises MalformedError, OSError."""
-    builder = Builder(latest)
+    reducer = FeedReducer(latest)
     for member in feed_files.members(path, is_feed_file):
         stream = JsonStream(member.read)
-        builder.saw_date(member.date)
+        reducer.saw_date(member.date)
         if _TRACKER_START.match(stream.start):
-            _read_tracker(stream, builder)
+            _read_tracker(stream, reducer)
         else:
             for record in stream.records():
-                _read_osv(record, builder)
-    return builder.finish()
+                _read_osv(record, reducer)
+    return reducer.finish()
 
 
-def releases(digest: Digest) -> frozenset[str]:
+def releases(reduced: ReducedFeed) -> frozenset[str]:
     """Return the numbers of the Debian releases that a feed has entries for."""
-    return frozenset(name.partition(" ")[0] for name in digest.groups)
+    return frozenset(name.partition(" ")[0] for name in reduced.groups)
 
 
-def entries(digest: Digest, release: str, source: str) -> list[Entry]:
+def entries(reduced: ReducedFeed, release: str, source: str) -> list[Entry]:
     """Return the entries of a source package. Several entries with one ID become one."""
     found: dict[str, Entry] = {}
-    for entry in map(Entry._make, digest.rows(f"{release} {source}")):
+    for entry in map(Entry._make, reduced.rows(f"{release} {source}")):
         if (first := found.get(entry.id)) is not None:
             found[entry.id] = first._replace(ranges=[*first.ranges, *entry.ranges])
         else:
@@ -106,7 +106,7 @@ def judge(entry: Entry, version: str) -> Verdict:
 _version = functools.lru_cache(maxsize=1 << 15)(Version)
 
 
-def _read_tracker(stream: JsonStream, builder: Builder) -> None:
+def _read_tracker(stream: JsonStream, reducer: FeedReducer) -> None:
     for source in map(fields.checked_name, stream.keys()):
         for name in map(fields.identifier, stream.keys()):
             record = stream.value()
@@ -117,10 +117,10 @@ def _read_tracker(stream: JsonStream, builder: Builder) -> None:
                 summary = fields.text(record, "description")
                 for codename in RELEASES.keys() & states.keys():
                     entry = _tracker_entry(name, summary, states[codename])
-                    builder.add(f"{RELEASES[codename]} {source}", entry)
+                    reducer.add(f"{RELEASES[codename]} {source}", entry)
             except MalformedError as error:
                 raise MalformedError(f"{source}: {name}: {error}") from None
-            builder.count(TRACKER)
+            reducer.count(TRACKER)
     if not stream.is_at_end():
         raise MalformedError("it has further text after the tracker's data")
 
@@ -146,12 +146,12 @@ def _tracker_entry(name: str, summary: str, state: Any) -> Entry:
     return _with_valid_versions(entry)
 
 
-def _read_osv(record: Any, builder: Builder) -> None:
+def _read_osv(record: Any, reducer: FeedReducer) -> None:
     if not isinstance(record, dict) or "id" not in record:
         raise MalformedError("it is neither the JSON of Debian's security tracker nor OSV records")
     name = fields.identifier(record["id"])
-    builder.count(OSV)
-    builder.saw_date(fields.timestamp(record, "modified"))
+    reducer.count(OSV)
+    reducer.saw_date(fields.timestamp(record, "modified"))
     # An advisory only repeats the fixes that the records of its CVEs have.
     if record.get("withdrawn") or name.startswith(("DSA-", "DLA-", "DTSA-")):
         return
@@ -168,7 +168,7 @@ def _read_osv(record: Any, builder: Builder) -> None:
             severity = urgency.rstrip("*") if urgency.rstrip("*") in _URGENCIES else rating.value
             ranges = list(_osv_ranges(affected)) or [("", "", "")]
             entry = Entry(name.removeprefix("DEBIAN-"), ranges, severity, summary)
-            builder.add(f"{release[1]} {fields.name(package, 'name')}", _with_valid_versions(entry))
+            reducer.add(f"{release[1]} {fields.name(package, 'name')}", _with_valid_versions(entry))
     except MalformedError as error:
         raise MalformedError(f"{name}: {error}") from None
 

@@ -17,7 +17,7 @@ from release.assurance.audit import cache, debian, feed_files, kernel
 from release.assurance.audit.cache import Copy
 from release.assurance.audit.json_stream import MalformedError
 from release.assurance.audit.model import AuditError, FeedInfo
-from release.assurance.audit.reduced_feed import Digest
+from release.assurance.audit.reduced_feed import ReducedFeed
 from release.assurance.audit.settings import FeedSettings
 from services.lib.cli.durations import format_age
 from services.lib.http import body
@@ -44,7 +44,7 @@ class _Kind:
     name: str
     title: str
     option: str
-    parse: Callable[[Path, float], Digest]
+    parse: Callable[[Path, float], ReducedFeed]
     is_feed_file: Callable[[str], bool]
 
 
@@ -60,8 +60,8 @@ class Feeds:
 
     def __init__(
         self,
-        of_debian: Digest,
-        of_kernel: Digest,
+        of_debian: ReducedFeed,
+        of_kernel: ReducedFeed,
         info: tuple[FeedInfo, ...] = (),
         rejected: frozenset[str] = frozenset(),
     ) -> None:
@@ -95,7 +95,7 @@ def load(
         AuditError: a feed is missing, unreadable or stale.
     """
     getter = _Getter(settings, now.timestamp(), log, directory or cache_dir() / "audit")
-    digests, info = [], []
+    reduced, info = [], []
     for kind, location in ((_DEBIAN, settings.debian), (_KERNEL, settings.kernel)):
         copy = getter.get(kind, location)
         date = datetime.datetime.fromtimestamp(int(copy.date), datetime.UTC)
@@ -106,13 +106,13 @@ def load(
                 f"{_age(age)} ago, and the limit is {_age(settings.max_age)}",
                 f"{remedy}, or accept its age with --max-age {int(age // 86400) + 1}d",
             )
-        digests.append(copy.digest)
-        found = copy.digest
+        reduced.append(copy.reduced)
+        found = copy.reduced
         info.append(FeedInfo(kind.name, found.format, _shown(location), date, found.records))
     rejected: frozenset[str] = frozenset()
     if settings.kernel_rejected:
-        rejected = kernel.rejected(getter.get(_REJECTED, settings.kernel_rejected).digest)
-    return Feeds(digests[0], digests[1], tuple(info), rejected)
+        rejected = kernel.rejected(getter.get(_REJECTED, settings.kernel_rejected).reduced)
+    return Feeds(reduced[0], reduced[1], tuple(info), rejected)
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,8 +165,8 @@ class _Getter:
         if cached and cached.tag == tag and not self.settings.refresh:
             return cached
         self.log(f"read {kind.title} {path}")
-        digest = kind.parse(path, self.now + _CLOCK_SKEW_S)
-        return Copy(digest, max(1.0, *(each.st_mtime for each in states)), self.now, tag)
+        reduced = kind.parse(path, self.now + _CLOCK_SKEW_S)
+        return Copy(reduced, max(1.0, *(each.st_mtime for each in states)), self.now, tag)
 
     def _of_url(self, kind: _Kind, url: str, cached: Copy | None) -> Copy:
         if self.settings.offline:
@@ -205,10 +205,10 @@ class _Getter:
             with Client(_TIMEOUT_S).open(url, headers=headers, progress=progress) as response:
                 self._save(url, response, file.write)
             file.flush()
-            digest = kind.parse(Path(file.name), self.now + _CLOCK_SKEW_S)
+            reduced = kind.parse(Path(file.name), self.now + _CLOCK_SKEW_S)
         tag = response.getheader("ETag", "")
         tag = tag if tag.isascii() and tag.isprintable() and len(tag) < 256 else ""
-        return Copy(digest, _last_modified(response), self.now, tag)
+        return Copy(reduced, _last_modified(response), self.now, tag)
 
     def _save(self, url: str, response: Response, write: Callable[[bytes], object]) -> None:
         too_large = TooLargeError(url, f"it is larger than {mebibytes(feed_files.MAX_SIZE)}")

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from release.assurance.audit import cvss, feed_files, fields
 from release.assurance.audit.json_stream import MAX_VALUE, JsonStream, MalformedError
 from release.assurance.audit.model import Severity, Status
-from release.assurance.audit.reduced_feed import Builder, Digest
+from release.assurance.audit.reduced_feed import FeedReducer, ReducedFeed
 from services.lib.text import textfile
 from services.lib.text.sizes import mebibytes
 
@@ -64,20 +64,20 @@ def is_feed_file(name: str) -> bool:
     return _FILE.search(name) is not None and "cve/testing/" not in name
 
 
-def parse(path: Path, latest: float) -> Digest:
+def parse(path: Path, latest: float) -> ReducedFeed:
     """Read CVE records. Raises MalformedError, OSError."""
-    builder = Builder(latest)
+    reducer = FeedReducer(latest)
     for member in feed_files.members(path, is_feed_file):
-        builder.saw_date(member.date)
+        reducer.saw_date(member.date)
         is_rejected = "rejected" in member.name.split("/")
         for record in JsonStream(member.read).records():
-            _read_record(record, is_rejected, builder)
-    return builder.finish()
+            _read_record(record, is_rejected, reducer)
+    return reducer.finish()
 
 
-def parse_rejected(path: Path, latest: float) -> Digest:
+def parse_rejected(path: Path, latest: float) -> ReducedFeed:
     """Read a list of rejected IDs, one on each line. Raises MalformedError, OSError."""
-    builder = Builder(latest)
+    reducer = FeedReducer(latest)
     for member in feed_files.members(path, lambda name: True):
         if len(data := member.read(MAX_VALUE + 1)) > MAX_VALUE:
             raise MalformedError(f"it is larger than {mebibytes(MAX_VALUE)}")
@@ -88,19 +88,19 @@ def parse_rejected(path: Path, latest: float) -> Digest:
         for word in words:
             if not _CVE.fullmatch(word):
                 raise MalformedError(f"{word[:40]!a} is not a CVE ID")
-            builder.count("list")
-            builder.add(_REJECTED, word)
-    return builder.finish()
+            reducer.count("list")
+            reducer.add(_REJECTED, word)
+    return reducer.finish()
 
 
-def records(digest: Digest) -> dict[str, Record]:
+def records(reduced: ReducedFeed) -> dict[str, Record]:
     """Return the records of a feed by ID."""
-    return {row[0]: Record._make(row) for row in digest.rows(_RECORDS)}
+    return {row[0]: Record._make(row) for row in reduced.rows(_RECORDS)}
 
 
-def rejected(digest: Digest) -> frozenset[str]:
+def rejected(reduced: ReducedFeed) -> frozenset[str]:
     """Return the IDs that a feed or a list rejects."""
-    return frozenset(digest.rows(_REJECTED))
+    return frozenset(reduced.rows(_REJECTED))
 
 
 def upstream_version(debian_version: str) -> str:
@@ -151,14 +151,14 @@ def judge(record: Record, version: str) -> Verdict:
     return Verdict(Status.NOT_AFFECTED)
 
 
-def _read_record(record: Any, is_rejected: bool, builder: Builder) -> None:
+def _read_record(record: Any, is_rejected: bool, reducer: FeedReducer) -> None:
     if not isinstance(record, dict) or "cveMetadata" not in record:
         raise MalformedError("it is not in the CVE Record Format 5")
     metadata = fields.get(record, "cveMetadata", dict)
     name = fields.identifier(metadata.get("cveId") or metadata.get("cveID"))
-    builder.saw_date(fields.timestamp(metadata, "dateUpdated"))
+    reducer.saw_date(fields.timestamp(metadata, "dateUpdated"))
     if is_rejected or metadata.get("state") == "REJECTED":
-        builder.add(_REJECTED, name)
+        reducer.add(_REJECTED, name)
         return
     try:
         cna = fields.get(fields.get(record, "containers", dict), "cna", dict)
@@ -172,8 +172,8 @@ def _read_record(record: Any, is_rejected: bool, builder: Builder) -> None:
         row = Record(name, fields.text(cna, "title"), _severity(cna), names, entries)
     except MalformedError as error:
         raise MalformedError(f"{name}: {error}") from None
-    builder.count(FORMAT)
-    builder.add(_RECORDS, row)
+    reducer.count(FORMAT)
+    reducer.add(_RECORDS, row)
 
 
 def _is_linux(affected: Any) -> bool:

@@ -21,7 +21,7 @@ _ENCODER = json.JSONEncoder(separators=(",", ":"))
 
 
 @dataclass(frozen=True, slots=True)
-class Digest:
+class ReducedFeed:
     """The groups of a feed, each as a JSON array.
 
     `newest` is the Unix time of the newest record, or 0 if the records have no dates.
@@ -38,8 +38,8 @@ class Digest:
         return rows
 
 
-class Builder:
-    """Collects the rows of a digest. Dates after `latest` are wrong, and are ignored."""
+class FeedReducer:
+    """Collects the rows of a reduced feed. Dates after `latest` are wrong, and are ignored."""
 
     def __init__(self, latest: float) -> None:
         self.format, self.records = "", 0
@@ -53,7 +53,7 @@ class Builder:
             raise MalformedError(f"it has more than {MAX_ROWS:,} records")
 
     def add(self, group: str, row: object) -> None:
-        """Add a row. Raises MalformedError if the digest would grow too large."""
+        """Add a row. Raises MalformedError if the reduced feed would grow too large."""
         encoded = _ENCODER.encode(row)
         self._groups[group].append(encoded)
         self._rows, self._bytes = self._rows + 1, self._bytes + len(group) + len(encoded)
@@ -65,12 +65,12 @@ class Builder:
         if self._newest < when <= self._latest:
             self._newest = when
 
-    def finish(self) -> Digest:
-        """Return the digest. Raises MalformedError if the feed had no record."""
+    def finish(self) -> ReducedFeed:
+        """Return the reduced feed. Raises MalformedError if the feed had no record."""
         if not self.records:
             raise MalformedError("it has no records")
         groups = {}
         while self._groups:
             name, rows = self._groups.popitem()
             groups[name] = f"[{','.join(rows)}]".encode()
-        return Digest(self.format, self.records, self._newest, groups)
+        return ReducedFeed(self.format, self.records, self._newest, groups)

@@ -10,7 +10,7 @@ from services.config.predict.accounts import is_number
 from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
 from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.units import OwnFile
-from services.lib.systemd.unit_file import Entry
+from services.lib.systemd.unit_file import UnitFileLine
 
 _PATH = ("/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin")
 """Where systemd looks for a program that is given without a directory."""
@@ -45,7 +45,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
             yield about_file(path, f"{path} cannot run: {reason}")
 
 
-def _problem(entry: Entry, file: OwnFile, setup: ProvisionedMachine) -> str:
+def _problem(entry: UnitFileLine, file: OwnFile, setup: ProvisionedMachine) -> str:
     fails = f"{file.unit} fails"
     if _EXEC.fullmatch(entry.key):
         match = _PROGRAM.match(entry.value)
@@ -68,7 +68,7 @@ def _problem(entry: Entry, file: OwnFile, setup: ProvisionedMachine) -> str:
     return f"{file.unit} needs {path}, which this config does not write"
 
 
-def _account_problem(entry: Entry, setup: ProvisionedMachine) -> str:
+def _account_problem(entry: UnitFileLine, setup: ProvisionedMachine) -> str:
     kind = "user" if "User" in entry.key else "group"
     known = setup.machine.accounts.names(kind)
     for name in entry.value.split():

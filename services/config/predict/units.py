@@ -43,7 +43,7 @@ class OwnFile:
     path: str
     unit: str
     is_drop_in: bool
-    entries: tuple[unit_file.Entry, ...]
+    entries: tuple[unit_file.UnitFileLine, ...]
 
     def notice(self, text: str, detail: str = "", level: Level = Level.WARNING) -> Notice:
         """Return a notice at the line that contains `detail`."""

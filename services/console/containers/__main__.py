@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import asdict
 
 from services.console.containers import cgroups, change, inventory, limits
-from services.console.containers.inventory import Entry
+from services.console.containers.inventory import Workload
 from services.console.containers.limits import LimitError, Limits
 from services.lib.cli.exits import report_errors
 
@@ -33,7 +33,7 @@ def _list(_: argparse.Namespace) -> object:
     entries, errors = inventory.read()
     running = cgroups.find_units(cgroups.ROOT)
 
-    def row(entry: Entry) -> dict[str, object]:
+    def row(entry: Workload) -> dict[str, object]:
         usage = cgroups.usage(running.get(entry.cgroup or ""))
         return asdict(entry) | {"usage": usage and asdict(usage)}
 

@@ -9,7 +9,7 @@ from typing import cast
 
 from services.console.containers import cgroups, podman
 from services.console.containers.cgroups import Usage
-from services.console.containers.inventory import Entry
+from services.console.containers.inventory import Workload
 from services.console.containers.limits import MIB, LimitError, Limits
 from services.lib.systemd import manager, systemctl
 from services.lib.text.sizes import nearest_mebibytes
@@ -20,14 +20,14 @@ _LEAST_MEMORY = {"podman": 6 * MIB, "unit": 32 * MIB}
 """A unit's limit also covers the podman process that starts the container."""
 
 
-def stored(entry: Entry) -> Limits:
+def stored(entry: Workload) -> Limits:
     """Return the limits that are stored for an entry. Raises StrakeError."""
     if _place(entry) == "unit":
         return asyncio.run(_unit_limits(entry.key))
     return podman.limits(str(entry.container))
 
 
-def apply(entry: Entry, wanted: Limits, *, force: bool) -> list[str]:
+def apply(entry: Workload, wanted: Limits, *, force: bool) -> list[str]:
     """Store limits and apply them at once. Return warnings. Raises StrakeError."""
     before = _usage(entry)
     check(entry, wanted, before, force=force)
@@ -42,7 +42,7 @@ def apply(entry: Entry, wanted: Limits, *, force: bool) -> list[str]:
     return list(warnings(entry, wanted, _usage(entry)))
 
 
-def check(entry: Entry, wanted: Limits, usage: Usage | None, *, force: bool) -> None:
+def check(entry: Workload, wanted: Limits, usage: Usage | None, *, force: bool) -> None:
     """Raise LimitError if a memory limit would keep the container from running."""
     if (size := wanted.get("memory")) is None:
         return
@@ -59,7 +59,7 @@ def check(entry: Entry, wanted: Limits, usage: Usage | None, *, force: bool) -> 
         )
 
 
-def warnings(entry: Entry, wanted: Limits, usage: Usage | None) -> Iterator[str]:
+def warnings(entry: Workload, wanted: Limits, usage: Usage | None) -> Iterator[str]:
     """Yield the reasons why the stored limits are not the ones that count."""
     enforced = usage is None or usage.limits == usage.limits | wanted
     if entry.lasting and entry.quadlet and entry.quadlet.sets_limits:
@@ -73,7 +73,7 @@ def warnings(entry: Entry, wanted: Limits, usage: Usage | None) -> Iterator[str]
         yield "The container is removed when it stops, and these limits with it."
 
 
-def _place(entry: Entry) -> str:
+def _place(entry: Workload) -> str:
     if entry.limits_in is None:
         raise LimitError(
             f"{entry.unit} runs its container outside the unit's cgroup",
@@ -82,7 +82,7 @@ def _place(entry: Entry) -> str:
     return entry.limits_in
 
 
-def _usage(entry: Entry) -> Usage | None:
+def _usage(entry: Workload) -> Usage | None:
     return cgroups.usage(cgroups.find_units(cgroups.ROOT).get(entry.cgroup or ""))
 
 

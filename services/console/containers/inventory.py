@@ -23,7 +23,7 @@ _CONTAINER_STATES = {"exited": "stopped", "created": "stopped", "configured": "s
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class Workload:
     """A service or a container.
 
     Attributes:
@@ -50,7 +50,7 @@ class Entry:
     ports: tuple[str, ...] = ()
 
 
-def read() -> tuple[list[Entry], list[StrakeError]]:
+def read() -> tuple[list[Workload], list[StrakeError]]:
     """Return the entries, and the errors of the sources that could not be read."""
     services = list(quadlets.find(quadlets.GENERATED))
     errors = []
@@ -75,7 +75,7 @@ def combine(
     states: Mapping[str, tuple[str, str]],
     containers: Sequence[Mapping[str, Any]],
     gear: Iterable[Mapping[str, Any]],
-) -> Iterator[Entry]:
+) -> Iterator[Workload]:
     """Join the services, their ActiveState and SubState, and the lists of podman and gear."""
     others = {it["Id"]: it for it in containers if not it.get("IsInfra")}
     by_unit = {_unit_of(it): it for it in others.values()}
@@ -87,7 +87,7 @@ def combine(
         # gear reports the state of the socket while a socket-activated service waits.
         state = (geared["ActiveState"], geared["SubState"]) if geared else states[service.unit]
         ports = geared["Ports"] if geared else ()
-        yield Entry(
+        yield Workload(
             key=service.unit,
             name=geared["Id"] if geared else service.unit.removesuffix(".service"),
             manager="gear" if geared else "Quadlet",
@@ -102,7 +102,7 @@ def combine(
             ports=tuple(f"{port['External']} → {port['Internal']}" for port in ports),
         )
     for container in others.values():
-        yield Entry(
+        yield Workload(
             key=container["Id"],
             name=container["Names"][0],
             manager="podman",

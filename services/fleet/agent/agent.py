@@ -33,7 +33,7 @@ from services.fleet.agent.unit_files import now
 from services.fleet.model import CutOff, FleetMachine, JobState, Outcome, Unit, UnitState
 from services.fleet.registry import Registry, StoreError, changes
 from services.fleet.registry.retry import Retry, is_denial
-from services.fleet.scoped_tasks import Periods
+from services.fleet.scoped_tasks import TaskScope
 from services.lib.runtime.tasks import until_first_error
 from services.lib.systemd.manager import SystemdError
 
@@ -110,7 +110,7 @@ class Agent:
         self._registered = machine()
         self._wakeup = asyncio.Event()
         self._lease = 0
-        self.leases = Periods[int]()
+        self.leases = TaskScope[int]()
         """The leases with which the machine has registered."""
         self.start_barrier: list[Callable[[], Awaitable[None]]] = []
         """What has to return before the first unit is loaded."""

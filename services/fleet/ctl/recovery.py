@@ -18,7 +18,7 @@ from services.fleet.ctl.flags import Arguments, UsageError
 from services.fleet.ctl.local import say
 from services.fleet.features.backup import archive, restoring
 from services.fleet.features.backup.archive import BackupError, Manifest
-from services.fleet.features.backup.restored_registry import Findings
+from services.fleet.features.backup.restored_registry import RestoredCluster
 from services.fleet.features.ca.seed import MemberSeed
 from services.fleet.features.setup import member, system
 from services.fleet.features.setup.etcd_api import LOOPBACK
@@ -225,7 +225,7 @@ def _require_lost_quorum(found: MemberSeed, address: str, force: bool) -> tuple[
     return alive
 
 
-def _advise(findings: Findings, address: str, grace: str) -> None:
+def _advise(findings: RestoredCluster, address: str, grace: str) -> None:
     if findings.stranded:
         say(f"Within {grace}, or their units move, run this on {', '.join(findings.stranded)}:")
         say(f"    sudo fleetctl member refresh {address}")

@@ -32,7 +32,7 @@ from services.fleet.model import FleetMachine
 from services.fleet.registry import Registry
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.members import Members
-from services.fleet.scoped_tasks import Periods
+from services.fleet.scoped_tasks import TaskScope
 from services.lib.errors import StrakeError
 from services.lib.machine import identity
 from services.lib.systemd import machine_id
@@ -153,7 +153,7 @@ class Daemon:
             systemd=systemd,
             units=units,
             identity=self._identity,
-            leadership=Periods(),
+            leadership=TaskScope(),
             lease=agent.leases,
             retire=agent.retire,
             join_error=lambda: agent.join_error,

@@ -21,7 +21,7 @@ from services.fleet.model import MIN_HEALTHY_S, Placement, Removal
 from services.fleet.registry import Guard, Registry, StoreError
 from services.fleet.registry.election import campaign
 from services.fleet.registry.retry import Retry
-from services.fleet.scoped_tasks import Periods
+from services.fleet.scoped_tasks import TaskScope
 
 log = logging.getLogger("strake.fleet.engine")
 
@@ -45,13 +45,13 @@ class Engine:
         machine_id: str,
         ttl: int = TTL_S,
         metrics: Metrics | None = None,
-        leadership: Periods[Guard] | None = None,
+        leadership: TaskScope[Guard] | None = None,
     ) -> None:
         self.cluster: ClusterState | None = None
         """The scheduler's state, or None if this engine is not the leader."""
         self._registry, self._machine_id, self._ttl = registry, machine_id, ttl
         self._metrics = metrics or Metrics()
-        self._leadership = leadership or Periods()
+        self._leadership = leadership or TaskScope()
 
     async def run(self) -> None:
         """Campaign for leadership and lead, repeatedly, until cancelled."""

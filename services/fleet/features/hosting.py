@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from services.fleet.metrics import Metrics
     from services.fleet.model import FleetMachine
     from services.fleet.registry import Guard, Registry
-    from services.fleet.scoped_tasks import Periods
+    from services.fleet.scoped_tasks import TaskScope
     from services.lib.machine.identity import Identity
     from services.lib.systemd.manager import Systemd
 
@@ -36,10 +36,10 @@ class FeatureHost:
     units: UnitManager
     identity: Identity | None
     """This machine's place in a secure cluster when fleetd started, or None in an open one."""
-    leadership: Periods[Guard]
+    leadership: TaskScope[Guard]
     """The periods in which this machine's engine leads. A leader notices late that it has been
     replaced, so it must add the period's guard to its transactions."""
-    lease: Periods[int]
+    lease: TaskScope[int]
     """The leases to which this machine's registration is attached, one after another."""
     retire: Callable[[], Awaitable[None]]
     """Stops and unloads all units of fleet, because the machine has been evicted."""

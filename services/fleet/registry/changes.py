@@ -10,7 +10,8 @@
     states/MACHINE/NAME   {hash, load, active, sub, ...}: a unit state, on the machine's lease
     seen/MACHINE          a marker by which the machine recognizes a new or restored registry
     kept/NAME/MACHINE     {text, desired, discard}: a unit that the machine keeps although such a
-                          registry disagrees; on the machine's lease. See `kept` for a worker's
+                          registry disagrees; on the machine's lease. For a worker's, see
+                          `retained_units`
     engine                the leader's machine ID and lease ID, attached to that lease
     services, publisher   service discovery; see `services.fleet.features.dns.records`
     taken                 a marker that the units of fleet 1.0 have been migrated

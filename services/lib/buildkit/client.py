@@ -14,7 +14,7 @@ from services.lib.buildkit import content, credentials, failure, receive, send
 from services.lib.buildkit.connection import CONTROL, Connection, Tls, find_daemon
 from services.lib.buildkit.errors import BuildError, BuildKitError, DaemonError
 from services.lib.buildkit.llb import State
-from services.lib.buildkit.plan import Daemon, Plan
+from services.lib.buildkit.plan import Daemon, SolvePlan
 from services.lib.buildkit.progress import Event, Notice, events
 from services.lib.buildkit.session import Session, file_error
 from services.lib.buildkit.specs import Cache, Dockerfile, Graph, Output, Result
@@ -103,7 +103,7 @@ class Client:
         """
         report = progress or (lambda _: None)
         with _resources() as resources:
-            plan = Plan(self.daemon, resources)
+            plan = SolvePlan(self.daemon, resources)
             _guarded(lambda: _fill(plan, source, outputs, allow, deny))
             _guarded(lambda: plan.add_caches(cache_from, cache_to))
             delivered: set[int] = set()
@@ -153,7 +153,7 @@ class Client:
 
     def _run(
         self,
-        plan: Plan,
+        plan: SolvePlan,
         session: Session,
         report: Callable[[Event], object],
         timeout: float | None,
@@ -209,7 +209,11 @@ class Client:
                 stream.cancel()
 
     def _explain(
-        self, error: grpc.RpcError, plan: Plan, recorder: failure.Recorder, timeout: float | None
+        self,
+        error: grpc.RpcError,
+        plan: SolvePlan,
+        recorder: failure.Recorder,
+        timeout: float | None,
     ) -> BuildKitError:
         trailers: Any = error.trailing_metadata() or ()
         details = dict(trailers).get("grpc-status-details-bin", b"")
@@ -223,7 +227,7 @@ class Client:
 
 
 def _fill(
-    plan: Plan,
+    plan: SolvePlan,
     source: Dockerfile | Graph | State,
     outputs: Sequence[Output],
     allow: Sequence[str],

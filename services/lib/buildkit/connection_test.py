@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from services.lib.buildkit import Client, DaemonError, MissingFeature, Output, find_daemon
-from services.lib.buildkit.plan import Daemon, Plan
+from services.lib.buildkit.plan import Daemon, SolvePlan
 
 
 @pytest.mark.parametrize(
@@ -49,6 +49,6 @@ def test_addresses_that_lead_nowhere(tmp_path, monkeypatch):
     "output", [Output("oci", Path("a")), Output("registry", None, {"name": "a"})]
 )
 def test_what_dockerd_would_drop_or_refuse_is_named_before_the_build(output):
-    plan = Plan(Daemon(("linux/amd64",), is_docker=True, is_limited=True), ExitStack())
+    plan = SolvePlan(Daemon(("linux/amd64",), is_docker=True, is_limited=True), ExitStack())
     with pytest.raises(MissingFeature, match="without the containerd image store"):
         plan.add_output(output)

@@ -59,7 +59,7 @@ def is_url(context: str) -> bool:
     return bool(_URL.match(context))
 
 
-class Plan:
+class SolvePlan:
     """Collects a build's Solve request, and the local files that its session serves and receives.
 
     Its methods raise BuildKitError, and OSError for local files. An output archive is written under

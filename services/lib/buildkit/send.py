@@ -17,7 +17,7 @@ from pathlib import Path
 from services.lib.buildkit import modes
 from services.lib.buildkit.errors import BuildKitError
 from services.lib.buildkit.session import header, method
-from services.lib.buildkit.walk import Entry, walk
+from services.lib.buildkit.walk import WalkedFile, walk
 from services.lib.buildkit_api.session_pb2 import Packet
 from services.lib.runtime import tasks
 from services.lib.transport.errors import GrpcError, Status
@@ -49,7 +49,7 @@ class _Sender:
         self._first_links: dict[tuple[int, int], bytes] = {}
         self._sent = 0
 
-    async def run(self, entries: Iterator[Entry]) -> None:
+    async def run(self, entries: Iterator[WalkedFile]) -> None:
         await tasks.until_first_error(self._list(entries), self._answer())
 
     async def _send(self, packet: Packet) -> None:
@@ -58,7 +58,7 @@ class _Sender:
         if not self._sent % _BATCH:
             await asyncio.sleep(0)
 
-    async def _list(self, entries: Iterator[Entry]) -> None:
+    async def _list(self, entries: Iterator[WalkedFile]) -> None:
         number = 0
         for path, entry in entries:
             try:

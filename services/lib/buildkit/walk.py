@@ -12,13 +12,13 @@ from services.lib.oci.ignore import Matcher, PatternError, compile_pattern, has_
 
 _MAX_LINKS = 255
 
-Entry = tuple[str, os.DirEntry[str]]
+WalkedFile = tuple[str, os.DirEntry[str]]
 """A path relative to the top, and its directory entry."""
 
 
 def walk(
     top: str, include: Sequence[str] = (), exclude: Sequence[str] = (), follow: Sequence[str] = ()
-) -> Iterator[Entry]:
+) -> Iterator[WalkedFile]:
     """Yield the selected entries depth first, with names in the order of their bytes.
 
     The directories above a selected entry are yielded too. Symbolic links are not followed, but a
@@ -34,7 +34,7 @@ def walk(
         excluded = Matcher(exclude)
     except PatternError as error:
         raise BuildKitError(error.message, error.hint) from None
-    pending: list[Entry] = []
+    pending: list[WalkedFile] = []
     """The skipped directories above the current entry."""
     stack = [("", _listing(top), 0, 0)]
     while stack:

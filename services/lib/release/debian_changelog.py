@@ -16,28 +16,28 @@ MAX_ENTRIES = 40
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class ChangelogEntry:
     """A changelog entry: a version and the CVE IDs that the entry mentions."""
 
     version: str
     fixes: tuple[str, ...]
 
 
-def parse(text: str) -> tuple[Entry, ...]:
+def parse(text: str) -> tuple[ChangelogEntry, ...]:
     """Return the first `MAX_ENTRIES` entries of a changelog, newest first."""
     return tuple(entry for _, entry in zip(range(MAX_ENTRIES), _entries(text), strict=False))
 
 
-def _entries(text: str) -> Iterator[Entry]:
+def _entries(text: str) -> Iterator[ChangelogEntry]:
     headers = list(_HEADER.finditer(text))
     ends = [header.start() for header in headers[1:]] + [len(text)]
     for header, end in zip(headers, ends, strict=False):
         body = text[header.end() : end]
         found = {match[0]: (int(match[1]), int(match[2])) for match in _CVE.finditer(body)}
-        yield Entry(header[1], tuple(sorted(found, key=lambda cve: found[cve])))
+        yield ChangelogEntry(header[1], tuple(sorted(found, key=lambda cve: found[cve])))
 
 
-def fixed_between(entries: tuple[Entry, ...], old: str, new: str) -> tuple[str, ...]:
+def fixed_between(entries: tuple[ChangelogEntry, ...], old: str, new: str) -> tuple[str, ...]:
     """Return the CVE IDs of the versions after `old`, up to and including `new`."""
     low, high = Version(old), Version(new)
     found = {
@@ -54,5 +54,5 @@ def fixed_cves(old: Mapping[str, Any], new: Mapping[str, Any]) -> tuple[str, ...
     """
     if Version(old["version"]) >= Version(new["version"]):
         return ()
-    entries = tuple(Entry(version, tuple(fixes)) for version, fixes in new["changes"])
+    entries = tuple(ChangelogEntry(version, tuple(fixes)) for version, fixes in new["changes"])
     return fixed_between(entries, old["source_version"], new["source_version"])

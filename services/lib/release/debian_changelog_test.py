@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from services.lib.release.debian_changelog import MAX_ENTRIES, Entry, fixed_between, parse
+from services.lib.release.debian_changelog import MAX_ENTRIES, ChangelogEntry, fixed_between, parse
 
 TEXT = """\
 openssl (3.5.4-1~deb13u2) trixie-security; urgency=medium
@@ -26,9 +26,9 @@ openssl (3.5.3-1) unstable; urgency=medium
 
 def test_entries() -> None:
     assert parse(TEXT) == (
-        Entry("3.5.4-1~deb13u2", ("CVE-2026-2000", "CVE-2026-10000")),
-        Entry("3.5.4-1~deb13u1", ()),
-        Entry("3.5.3-1", ("CVE-2025-1111",)),
+        ChangelogEntry("3.5.4-1~deb13u2", ("CVE-2026-2000", "CVE-2026-10000")),
+        ChangelogEntry("3.5.4-1~deb13u1", ()),
+        ChangelogEntry("3.5.3-1", ("CVE-2025-1111",)),
     )
 
 

@@ -24,7 +24,7 @@ class Kind(Enum):
     """The line has no `=`."""
 
 
-class Entry(NamedTuple):
+class UnitFileLine(NamedTuple):
     """A logical line: continuation lines are joined, and surrounding whitespace is removed."""
 
     kind: Kind
@@ -37,7 +37,7 @@ class Entry(NamedTuple):
     value: str = ""
 
 
-def entries(contents: str) -> Iterator[Entry]:
+def entries(contents: str) -> Iterator[UnitFileLine]:
     """Yield the logical lines of a unit file, without comments and empty lines."""
     section = ""
     for line_number, line in _logical_lines(contents):
@@ -45,11 +45,13 @@ def entries(contents: str) -> Iterator[Entry]:
         if line.startswith("["):
             section = line.strip("[]")
             kind = Kind.SECTION if line.endswith("]") else Kind.BAD_SECTION
-            yield Entry(kind, line_number, line, section)
+            yield UnitFileLine(kind, line_number, line, section)
         elif equals:
-            yield Entry(Kind.ASSIGNMENT, line_number, line, section, key.strip(), value.strip())
+            yield UnitFileLine(
+                Kind.ASSIGNMENT, line_number, line, section, key.strip(), value.strip()
+            )
         else:
-            yield Entry(Kind.BAD_ASSIGNMENT, line_number, line, section)
+            yield UnitFileLine(Kind.BAD_ASSIGNMENT, line_number, line, section)
 
 
 def settings(contents: str) -> dict[str, dict[str, str]]:

@@ -8,8 +8,12 @@ import gc
 from services.lib.runtime.deferred import defer
 
 _OF_THE_SERVICES = (
-    *("fleet.unit", "lib.files", "lib.oci.reference", "lib.omaha", "lib.reboot_windows"),
-    "lib.toml",
+    "fleet.unit",
+    "lib.files",
+    "lib.machine.reboot_windows",
+    "lib.oci.reference",
+    "lib.omaha",
+    "lib.text.toml",
 )
 _OF_PYTHON = ("ast", "difflib", "tomllib", "zoneinfo")
 

@@ -5,7 +5,7 @@ import stat
 import pytest
 
 from tools.elf.testkit import Sample, build, file_entry, link_entry
-from tools.elf.tree import Entry, Tree
+from tools.elf.tree import Tree, TreeEntry
 from tools.image.boot import initrd
 from tools.image.boot.cpio import Member, directory, encode
 from tools.image.errors import ImageError
@@ -14,7 +14,7 @@ LIBRARIES = "/usr/lib/x86_64-linux-gnu"
 LOADER = "/lib64/ld-linux-x86-64.so.2"
 
 
-def tree(**more: Entry) -> Tree:
+def tree(**more: TreeEntry) -> Tree:
     """Return a merged-/usr tree with ld.so, and a shell and libc that are behind symlinks."""
     return Tree(
         {

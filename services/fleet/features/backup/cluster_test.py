@@ -77,7 +77,7 @@ def test_workers_that_do_not_know_the_new_address_keep_their_registration(backed
         backed_up.run(store.grant(600)),
     )
     backed_up.run(store.commit([Change(puts=((key, b"{}"), (marker, b"x 1")), lease=lease)]))
-    found = backed_up.run(restored_registry.run(store, MEMBER_ID, "192.0.2.9", 900))
+    found = backed_up.run(restored_registry.prepare(store, MEMBER_ID, "192.0.2.9", 900))
     assert len(found.stranded) == 1 and not backed_up.run(store.get([marker]))
     backed_up.run(backed_up.etcd.call("lease/revoke", {"ID": str(lease)}))
     assert backed_up.run(store.get([key]))
@@ -88,7 +88,7 @@ def test_a_worker_with_a_newer_key_takes_the_place_that_a_restore_keeps_for_it(b
     backed_up.register(worker.id)
     with pytest.raises(JoinError, match="running machine"):
         backed_up.join(text, worker.id)
-    backed_up.run(restored_registry.run(store, MEMBER_ID, "192.0.2.9", 900))
+    backed_up.run(restored_registry.prepare(store, MEMBER_ID, "192.0.2.9", 900))
     state, given = backed_up.run(records.read(store)), token.parse(text)
     state.apply(backed_up.run(store.get([f"machines/{worker.id}"])).values())
     with pytest.raises(RequestError, match="waits for this machine's ID at"):

@@ -16,7 +16,7 @@ _NAMES_S = 86400
 
 
 @dataclass(frozen=True, slots=True)
-class Findings:
+class RestoredCluster:
     """What the registry has said about the cluster."""
 
     trust: Trust
@@ -28,7 +28,7 @@ class Findings:
     """The destination of the scheduled backups, which go on, or ""."""
 
 
-async def run(store: Store, machine_id: str, address: str, grace: int) -> Findings:
+async def prepare(store: Store, machine_id: str, address: str, grace: int) -> RestoredCluster:
     """`grace` is the time in seconds for which stranded workers count as up. Raises StoreError."""
     state = await records.read(store)
     active = {key: each for key, each in state.machines.items() if not each.revoked}
@@ -58,7 +58,9 @@ async def run(store: Store, machine_id: str, address: str, grace: int) -> Findin
     )
     schedule = (await status.read(store)).schedule
     destination = schedule.destination if schedule else ""
-    return Findings(state.trust, tuple(sorted(set(others))), tuple(sorted(stranded)), destination)
+    return RestoredCluster(
+        state.trust, tuple(sorted(set(others))), tuple(sorted(stranded)), destination
+    )
 
 
 def _awaited(registration: bytes) -> bytes:

@@ -20,7 +20,7 @@ from pathlib import Path
 from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.fleet.features.backup import restored_registry
 from services.fleet.features.backup.archive import BackupError, Manifest
-from services.fleet.features.backup.restored_registry import Findings
+from services.fleet.features.backup.restored_registry import RestoredCluster
 from services.fleet.features.ca import records, seed, token
 from services.fleet.features.ca.bootstrap import NETWORK_CONFIG
 from services.fleet.features.ca.records import Trust
@@ -90,7 +90,7 @@ def snapshot_of(data: Path, wal: Path | None, work: Path) -> Path:
 
 def restore(
     snapshot: Path, work: Path, found: MemberSeed, address: str, network: bool, grace: int, say: Say
-) -> Findings:
+) -> RestoredCluster:
     """Run the cluster from a snapshot, with this machine as its only member.
 
     `network` is whether to enable flanneld if the cluster has a container network.
@@ -191,11 +191,15 @@ def _install_data(new: Path) -> None:
     files.sync_directory(directory)
 
 
-async def _prepare_registry(prefix: str, machine_id: str, address: str, grace: int) -> Findings:
+async def _prepare_registry(
+    prefix: str, machine_id: str, address: str, grace: int
+) -> RestoredCluster:
     tls = str(PATHS.ca), str(PATHS.root_certificate), str(PATHS.key)
     config = GatewayConfig((member_url(LOOPBACK, CLIENT_PORT),), 60.0, *tls)
     with closing(GatewayClient(config)) as etcd:
-        return await restored_registry.run(GatewayStore(etcd, prefix), machine_id, address, grace)
+        return await restored_registry.prepare(
+            GatewayStore(etcd, prefix), machine_id, address, grace
+        )
 
 
 def _start_fleet(network: bool) -> None:

@@ -45,7 +45,7 @@ from services.fleet.model import FleetMachine
 from services.fleet.registry import Guard, Registry, StoreError
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.store import PREFIX
-from services.fleet.scoped_tasks import Periods
+from services.fleet.scoped_tasks import TaskScope
 from services.lib.certificates import pki
 from services.lib.machine import identity
 from services.lib.machine.identity import Identity, Paths
@@ -143,7 +143,12 @@ class SecureCluster:
         self._etcd_url = client
 
     async def _start_member(self) -> None:
-        signer, users, metrics, leadership = InProcessSigner(), Users(), Metrics(), Periods[Guard]()
+        signer, users, metrics, leadership = (
+            InProcessSigner(),
+            Users(),
+            Metrics(),
+            TaskScope[Guard](),
+        )
         settings = SimpleNamespace(etcd=self._config(self.paths), etcd_key_prefix=PREFIX)
         host = SimpleNamespace(
             machine_id=MEMBER_ID,

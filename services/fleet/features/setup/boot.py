@@ -19,7 +19,7 @@ from services.fleet.features.ca.joining import JoinError
 from services.fleet.features.ca.seed import MemberSeed, SeedError
 from services.fleet.features.ca.token import Token
 from services.fleet.features.setup import markers, member, membership, roles, system, worker
-from services.fleet.features.setup.bootstrap_probe import Beacon
+from services.fleet.features.setup.bootstrap_probe import BootstrapProbeServer
 from services.fleet.features.setup.etcd_api import LOOPBACK, Etcd, MembershipError
 from services.fleet.features.setup.markers import Stage
 from services.lib.errors import StrakeError
@@ -61,12 +61,12 @@ class Setup:
         return 0
 
     def join(self) -> int:
-        beacon = Beacon(self.paths)
+        probe_server = BootstrapProbeServer(self.paths)
         try:
             self._await_address()
-            return self._keep_trying(beacon)
+            return self._keep_trying(probe_server)
         finally:
-            beacon.stop()
+            probe_server.stop()
 
     def _has_work(self, own: Identity | None) -> bool:
         if own is None:
@@ -75,16 +75,16 @@ class Setup:
             return True
         return own.is_member and member.has_lost_address(own)
 
-    def _keep_trying(self, beacon: Beacon) -> int:
+    def _keep_trying(self, probe_server: BootstrapProbeServer) -> int:
         reported, delays = "", _delays()
         while True:
             try:
                 with system.exclusive():
-                    self._attempt(beacon)
+                    self._attempt(probe_server)
             except (StrakeError, OSError) as error:
                 if isinstance(error, membership.FoundersMissing):
                     with suppress(OSError):  # This machine's etcd has the port, and answers.
-                        beacon.start()
+                        probe_server.start()
                 final = isinstance(error, SeedError) or (
                     isinstance(error, JoinError) and error.permanent
                 )
@@ -99,9 +99,9 @@ class Setup:
                 self._report("")
                 return 0
 
-    def _attempt(self, beacon: Beacon) -> None:
+    def _attempt(self, probe_server: BootstrapProbeServer) -> None:
         def admit(variables: Mapping[str, str]) -> None:
-            beacon.stop()
+            probe_server.stop()
             system.admit_etcd(variables)
 
         own, is_admitted = identity.load(self.paths), False

@@ -17,7 +17,7 @@ _RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n[
 _TIMEOUT_S, _POLL_S = 2.0, 0.2
 
 
-class Beacon:
+class BootstrapProbeServer:
     """A listener in a thread. Starting or stopping it twice does no harm."""
 
     def __init__(self, paths: Paths, port: int = PEER_PORT, host: str = "") -> None:

@@ -57,7 +57,7 @@ class Etcd:
         return _listed(self._call("list", {"linearizable": True}))
 
     def last_known_members(self) -> list[Member]:
-        """Ask at the peer port, which is open without a quorum. A `beacon` lists nobody."""
+        """Ask at the peer port, which needs no quorum. A `BootstrapProbeServer` lists nobody."""
         response = self._exchange(PEER_PORT, self.paths.peer_certificate, "GET", "/members")
         try:
             return _members(json.loads(response.body), "id")

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from services.fleet.features.setup import etcd_api, member, membership, survey
-from services.fleet.features.setup.bootstrap_probe import Beacon
+from services.fleet.features.setup.bootstrap_probe import BootstrapProbeServer
 from services.fleet.features.setup.etcd_api import MembershipError
 from services.fleet.features.setup.testkit import (
     MACHINE,
@@ -106,7 +106,7 @@ def test_no_joining_machine_costs_the_quorum_or_reuses_an_id(cluster, seed):
             assert cluster.has_quorum or not had_quorum
 
 
-def test_only_a_holder_of_the_ca_hears_the_beacon(monkeypatch, tmp_path):
+def test_only_a_holder_of_the_ca_can_probe_a_founder(monkeypatch, tmp_path):
     on_machine(monkeypatch, ONE)
     [port], ours, other = ports.reserve(1), Paths(tmp_path / "a"), Paths(tmp_path / "b")
     for paths in (ours, other):
@@ -114,12 +114,12 @@ def test_only_a_holder_of_the_ca_hears_the_beacon(monkeypatch, tmp_path):
     monkeypatch.setattr(etcd_api, "PEER_PORT", port)
     for name in ("members", "check_fleet"):
         monkeypatch.setattr(etcd_api.Etcd, name, lambda etcd: etcd_api.UnreachableError("closed"))
-    beacon = Beacon(ours, port, "127.0.0.1")
-    beacon.start()
+    probe_server = BootstrapProbeServer(ours, port, "127.0.0.1")
+    probe_server.start()
     try:
         seen = survey.take(["127.0.0.1"], ours)
         assert (seen.blank, seen.running) == (("127.0.0.1",), ())
         assert survey.take(["127.0.0.1"], other).refusals
     finally:
-        beacon.stop()
+        probe_server.stop()
     assert survey.take(["127.0.0.1"], ours) == survey.Survey()

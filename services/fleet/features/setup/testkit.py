@@ -96,7 +96,7 @@ class FakeMembers:
 
     Attributes:
         up: the hosts where etcd runs.
-        blank: the hosts that answer with a beacon.
+        blank: the hosts that have no data, and answer the bootstrap probe.
         blocked: the hosts whose peer port this machine cannot reach.
         local: this machine's address, for which the loopback address stands.
     """

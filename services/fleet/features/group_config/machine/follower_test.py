@@ -20,7 +20,7 @@ from services.fleet.model import FleetMachine
 from services.fleet.registry import Change, testkit
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.store import PREFIX
-from services.fleet.scoped_tasks import Periods
+from services.fleet.scoped_tasks import TaskScope
 from services.lib.runtime import tasks
 from services.lib.runtime.tasks import cancel
 
@@ -67,7 +67,7 @@ class Fixture:
             etcd=etcd,
             registry=SimpleNamespace(store=self.store),
             identity=None,
-            lease=Periods(),
+            lease=TaskScope(),
         )
 
     async def start(self):
