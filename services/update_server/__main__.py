@@ -17,7 +17,8 @@ import uvloop
 
 from services.lib.cli.exits import report_errors
 from services.lib.errors import StrakeError
-from services.update_server import maintenance, options
+from services.update_server import options
+from services.update_server.maintenance import commands
 from services.update_server.serve import serve
 
 
@@ -45,11 +46,11 @@ def main(argv: Sequence[str] | None = None) -> int:
 async def _run(task: options.Task) -> None:
     source, target, say = task.source, task.target, partial(print, flush=True)
     if task.name == "backup":
-        await maintenance.backup(source, Path(target), say)
+        await commands.backup(source, Path(target), say)
     elif task.name == "restore":
-        await maintenance.restore(Path(source), target, say, replace=task.replace, pause=task.pause)
+        await commands.restore(Path(source), target, say, replace=task.replace, pause=task.pause)
     else:
-        await maintenance.move(source, target, say, replace=task.replace)
+        await commands.move(source, target, say, replace=task.replace)
 
 
 if __name__ == "__main__":

@@ -13,6 +13,7 @@ from urllib.parse import quote, urlsplit
 from fastapi import FastAPI
 from starlette.datastructures import MutableHeaders
 from starlette.requests import Request
+from starlette.responses import JSONResponse
 from starlette.types import Message, Receive, Scope, Send
 
 from services.lib import omaha
@@ -35,7 +36,7 @@ from services.update_server.options import Options
 from services.update_server.repository import files
 from services.update_server.repository.location import Location
 from services.update_server.repository.mirror import Mirror
-from services.update_server.store import machines
+from services.update_server.store import lineage, machines
 
 OMAHA_PATHS = (omaha.UPDATE_PATH, f"{omaha.UPDATE_PATH}/")
 _TICK = 1.0
@@ -57,11 +58,13 @@ class App:
         )
         self._ticker = Ticker(server)
         self._health = Health(server)
+        self._database_moved = False
         place = options.repository
         location = Location(place, options.max_metadata_age) if place else None
         self._mirror = Mirror(server, location, options.root, cache) if location else None
         if location is None:
             server.files.served = frozenset()
+            server.files.outage = "the update server was started without --repository"
         directory = location.directory if location else None
 
         public = options.api.public_url
@@ -87,6 +90,11 @@ class App:
         if scope["path"].startswith("//"):
             # Some clients append their path to a URL that ends in a slash.
             scope = {**scope, "path": "/" + scope["path"].lstrip("/")}
+        if refusal := self._outdated(scope["path"]):
+            response = JSONResponse(
+                {"message": refusal, "hint": ""}, HTTPStatus.SERVICE_UNAVAILABLE
+            )
+            return await response(scope, receive, send)
         if scope["path"] in OMAHA_PATHS:
             return await self._omaha(scope, receive, send)
         if self._mirror and scope["path"].startswith("/api/"):
@@ -132,6 +140,16 @@ class App:
         self._health.stalled = False
         async with self._server.db.read() as conn:
             self._admission.machines = await machines.total(conn)
+            # A move refuses while it sees a server, but a connection pooler can hide one.
+            self._database_moved = bool((await lineage.load(conn)).moved_to)
+
+    def _outdated(self, path: str) -> str:
+        """Return why a request must not be answered from a former database or repository, or ""."""
+        if self._database_moved:
+            return "the database has moved, and the update server still uses the old one"
+        if self._server.files.moved and path.startswith(f"{omaha.REPOSITORY_PATH}/"):
+            return self._server.files.outage
+        return ""
 
     async def _may_lock(self, request: Request, client: str) -> bool:
         if not self._options.require_lock_credential:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from services.lib.metrics import Histogram, buckets
 from services.update_server.model.advisories import Advisories
+from services.update_server.model.files import ServedFiles
 from services.update_server.store.database import Database
 
 
@@ -29,19 +30,6 @@ class Statistics:
     seconds: Histogram = field(default_factory=lambda: Histogram(buckets(0.001, 14)))
 
 
-@dataclass(slots=True)
-class Files:
-    """What this process can serve of the repository.
-
-    Attributes:
-        served: the releases whose files it has, as in `GroupState`. None is no restriction.
-        problem: why its own copy of the repository is unfit for machines, or empty.
-    """
-
-    served: frozenset[tuple[str, ...]] | None = None
-    problem: str = ""
-
-
 @dataclass(frozen=True, slots=True)
 class Server:
     """The database, the clock, the counters, and the repository's files and advisories."""
@@ -49,5 +37,5 @@ class Server:
     db: Database
     clock: Callable[[], float] = time.time
     statistics: Statistics = field(default_factory=Statistics)
-    files: Files = field(default_factory=Files)
+    files: ServedFiles = field(default_factory=ServedFiles)
     advisories: Advisories = field(default_factory=Advisories)

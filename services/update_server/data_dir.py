@@ -14,11 +14,14 @@ from pathlib import Path
 from services.lib import files
 from services.lib.runtime import locks
 from services.update_server.errors import ConflictError
+from services.update_server.store import lineage
 from services.update_server.store.copy import is_used
 from services.update_server.store.database import FILE_NAME, Database
 
 TRUST = "trust"
 _MARKER = "last-database"
+_LOADED_AT = "last-load"
+"""Has `Lineage.loaded_at` of that database. Unlike a URL, it tells two copies apart."""
 
 
 @contextlib.contextmanager
@@ -42,6 +45,12 @@ def remember(directory: Path, database: str) -> None:
         files.write(directory / _MARKER, f"{database}\n".encode())
 
 
+def remember_load(directory: Path, loaded_at: float) -> None:
+    """Note when the directory's database was last restored or moved."""
+    if _last_load(directory) != loaded_at:
+        files.write(directory / _LOADED_AT, f"{loaded_at!r}\n".encode())
+
+
 def moved_to(directory: Path) -> str | None:
     """Return the database that has replaced the directory's SQLite file, if one has."""
     last = _remembered(directory)
@@ -51,6 +60,7 @@ def moved_to(directory: Path) -> str | None:
 async def require_own_database(directory: Path, db: Database, *, start_empty: bool) -> None:
     """Raise ConflictError if a database is not the one that has the directory's data."""
     async with db.read() as conn:
+        loaded_at = (await lineage.require_current(conn, db.name)).loaded_at
         used = await is_used(conn)
     on_sqlite, last = db.engine.dialect.name == "sqlite", _remembered(directory)
     if used and on_sqlite and (other := moved_to(directory)):
@@ -59,7 +69,15 @@ async def require_own_database(directory: Path, db: Database, *, start_empty: bo
             f"pass --database again, or bring the data back with `update-server move --from URL"
             f" --to {directory} --replace`; to use the old data, delete {directory / _MARKER}",
         )
+    if used and last and loaded_at < _last_load(directory):
+        raise ConflictError(
+            f"{db.name} is out of date, because {directory} was used with {last} after a later"
+            " restore or move",
+            "use that database, or load a backup with `update-server restore`; to use the old"
+            f" data, delete {directory / _MARKER}",
+        )
     if used:
+        remember_load(directory, loaded_at)
         return
     if not start_empty:
         if not on_sqlite and not moved_to(directory) and (directory / FILE_NAME).exists():
@@ -69,6 +87,7 @@ async def require_own_database(directory: Path, db: Database, *, start_empty: bo
             raise _empty(db, f"{directory} was used with {last or 'another database'}", None)
     # The first start may yet fail, and what it leaves behind is no sign of a database.
     remember(directory, "")
+    remember_load(directory, loaded_at)
 
 
 def _empty(db: Database, sign: str, source: Path | None) -> ConflictError:
@@ -88,6 +107,13 @@ async def _has_data(file: Path) -> bool:
             return tables and await is_used(conn)
     finally:
         await db.close()
+
+
+def _last_load(directory: Path) -> float:
+    try:
+        return float((directory / _LOADED_AT).read_text())
+    except (FileNotFoundError, ValueError):
+        return 0.0
 
 
 def _remembered(directory: Path) -> str | None:

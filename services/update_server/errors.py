@@ -27,3 +27,7 @@ class UnavailableError(ServerError):
 
 class DamagedError(UnavailableError):
     """SQLite's file is corrupt."""
+
+
+class RepositoryMovedError(ServerError):
+    """The repository has moved to another place, so what is left here is out of date."""

@@ -26,6 +26,8 @@ from services.update.machine.status import Operation, Report, State
 UP_TO_DATE = "up-to-date"
 """The reason code of a machine that has nothing to wait for."""
 
+_HALTED = ("stopped", "cancelled", "floor")
+"""The reason codes of a version, or its barrier, that the machine's group has halted."""
 _BACKOFF = Backoff(5 * 60, 4 * 3600)
 
 
@@ -48,8 +50,13 @@ def attempt(
         return Outcome(None, why, checked=False)
     if not _is_owners_choice(request, link):
         return _follow(link, installer, request, now, periodic=periodic)
-    with suppress(StrakeError):  # The server only gets to know about the machine.
-        link.ask(state, on_demand=not periodic, own_wait=link.own_wait(state))
+    if _moves_to_pin(request, link):
+        if halt := _halt(link.ask(state, on_demand=not periodic)):
+            link.remember(waiting=halt)
+            return Outcome(None, halt.text)
+    else:
+        with suppress(StrakeError):  # The server only gets to know about the machine.
+            link.ask(state, on_demand=not periodic, own_wait=link.own_wait(state))
     link.take_over()
     if state.pin is None:
         request = replace(request, grant=Grant(None, f"{state.staged} is staged"))
@@ -58,6 +65,13 @@ def attempt(
 
 def for_preview(link: ServerLink, request: UpdateRequest) -> UpdateRequest:
     """Return the request with the server's decision, from a check that changes nothing."""
+    if _moves_to_pin(request, link):
+        halt = _halt(link.ask(request.state, on_demand=True, dry_run=True))
+        if halt is None:
+            return request
+        return replace(
+            request, state=replace(request.state, pin=None), grant=Grant(None, halt.text)
+        )
     if _is_owners_choice(request, link):
         return request
     answer = link.ask(request.state, on_demand=True, dry_run=True)
@@ -69,6 +83,17 @@ def _is_owners_choice(request: UpdateRequest, link: ServerLink) -> bool:
     state = request.state
     staged = state.staged is not None and not link.server_state.governs(state)
     return bool(request.version or request.origin.location or state.pin or staged)
+
+
+def _moves_to_pin(request: UpdateRequest, link: ServerLink) -> bool:
+    """Return whether only a pin, and no command of the owner, asks for an installation."""
+    is_commanded = request.version or request.origin.location
+    return not is_commanded and request.state.pin not in (None, link.running, request.state.staged)
+
+
+def _halt(answer: UpdateCheck) -> Reason | None:
+    """Return the only kind of refusal that a pin does not override."""
+    return answer.reason if answer.reason and answer.reason.code in _HALTED else None
 
 
 def grant(answer: UpdateCheck, running: Version, spent_order: str) -> Grant:

@@ -283,6 +283,14 @@ def test_the_owner_needs_no_server_and_a_manual_rollback_is_reported(world):
     assert world.events() == [f"complete {NEXT}", f"rolled-back {NEXT}"]
 
 
+def test_a_pin_overrides_a_pause_but_not_a_halt(world):
+    world.engine.pin(v(NEXT))
+    world.check(UpdateCheck(reason=omaha.Reason("stopped", "the rollout has stopped")))
+    assert (world.next_boot, world.server_state.waiting.code) == ("", "stopped")
+    world.check(PAUSED)
+    assert (world.next_boot, world.server_state.waiting) == (NEXT, None)
+
+
 def test_a_pin_outranks_an_order(world):
     world.engine.pin(v(FIRST))
     world.check(replace(OFFER, order="1"))

@@ -22,6 +22,7 @@ from services.update_server.auth.roles import (
 )
 from services.update_server.context import Server
 from services.update_server.errors import NotFoundError
+from services.update_server.model.files import ServedFiles
 from services.update_server.store import audit, schema
 from services.update_server.store.database import Database
 
@@ -40,6 +41,7 @@ class Access:
     now: float
     caller: Caller
     address: str
+    files: ServedFiles
 
     async def record(
         self,
@@ -123,7 +125,8 @@ def settings_of(request: Request) -> ApiSettings:
 
 def access_for(request: Request, caller: Caller) -> Access:
     server = server_of(request)
-    return Access(server.db, server.clock(), caller, request.client.host if request.client else "")
+    address = request.client.host if request.client else ""
+    return Access(server.db, server.clock(), caller, address, server.files)
 
 
 async def authenticate(request: Request) -> Access:

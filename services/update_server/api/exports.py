@@ -79,7 +79,8 @@ async def _batches(
 
 
 async def _csv(model: type[BaseModel], batches: _Batches) -> AsyncIterator[str]:
-    yield _lines([[*model.model_fields, *model.model_computed_fields]])
+    stored = (name for name, field in model.model_fields.items() if not field.exclude)
+    yield _lines([[*stored, *model.model_computed_fields]])
     async for batch in batches:
         yield _lines(starmap(_column, item.model_dump(mode="json").items()) for item in batch)
 

@@ -62,6 +62,10 @@ class Group(BaseModel):
     paused: bool
     paused_at: float | None
     halts: dict[str, model.Halt] = Field(description="The versions that were stopped or cancelled.")
+    last_plan: model.Plan = Field(description="The plan of the last rollout that was no downgrade.")
+    proven: dict[str, model.Proof] = Field(
+        description="The earlier versions for machines that cannot have the rollout's."
+    )
     machines: int
     versions: dict[str, int]
     states: dict[str, int]

@@ -13,6 +13,7 @@ from pydantic import BaseModel, BeforeValidator, Field, computed_field
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.lib.omaha import error_name, normalize_id
+from services.lib.release import architectures, flavors
 from services.update_server import model
 from services.update_server.api import exports, routing
 from services.update_server.api.access import Access, AppId, Authenticated, one
@@ -20,6 +21,7 @@ from services.update_server.api.routing import MAX_INTEGER, Input, Items, Paging
 from services.update_server.api.statistics import Period, seen_within
 from services.update_server.auth.roles import Role
 from services.update_server.model.settings import parse_labels
+from services.update_server.policy import architecture, clones
 from services.update_server.store import orders, schema, strays
 from services.update_server.store.schema import events, machines, tallies
 
@@ -75,6 +77,17 @@ class Machine(_WithError, _MachineFields):
 
     labels: Annotated[dict[str, str], BeforeValidator(_labels)]
     shared_at: float | None = Field(description="The last sign that machines share this ID.")
+    variant: str = Field(exclude=True)
+
+    @computed_field  # type: ignore[prop-decorator]
+    @property
+    def architecture(self) -> str:
+        return architecture.of_variant(self.variant)
+
+    @computed_field(description="Empty if it reports none.")  # type: ignore[prop-decorator]
+    @property
+    def flavor(self) -> str:
+        return next((name for name in flavors.ALL if self.board.endswith(f"-{name}")), "")
 
 
 class Stray(BaseModel):
@@ -115,6 +128,8 @@ class MachineFilter(Period):
     reason: str | None = None
     error_code: int | None = Field(default=None, ge=0, le=MAX_INTEGER)
     zone: str | None = None
+    architecture: str | None = Field(default=None, examples=["x86-64", "arm64"])
+    flavor: str | None = Field(default=None, examples=["default", "metal"])
     label: str | None = Field(default=None, description="A label, as `KEY=VALUE`.")
 
 
@@ -196,6 +211,12 @@ async def _tallied(
 
 def _narrowing(query: MachineFilter) -> list[sa.ColumnElement[bool]]:
     conditions = [*routing.matching(machines, query, "error_code", "zone"), *seen_within(query)]
+    if query.architecture:
+        wanted = architectures.named(query.architecture)
+        names = ("", *flavors.ALL) if wanted == architectures.DEFAULT else (wanted.name,)
+        conditions.append(machines.c.variant.in_(names))
+    if query.flavor:
+        conditions.append(machines.c.board.endswith(f"-{query.flavor}", autoescape=True))
     if query.label:
         listed = "," + machines.c.labels + ","
         conditions.append(listed.icontains(f",{query.label},", autoescape=True))
@@ -214,6 +235,7 @@ async def list_machine_problems(
     chosen = table.select().where(
         access.visible(table, query.app_id, query.group_id),
         strays.UNRESOLVED,
+        table.c.last_seen >= access.now - clones.SUSPECTED_FOR,
         *routing.matching(table, query, "problem"),
     )
     newest = chosen.order_by(table.c.last_seen.desc(), *table.primary_key)

@@ -63,7 +63,7 @@ async def get_metrics(request: Request) -> PlainTextResponse:
         readings = [r for group in await groups.describe(access, conn) for r in _of_group(group)]
         readings += await _of_waiting(access, conn) + await _of_locks(access, conn)
         if access.caller.has(Role.VIEWER):
-            readings += await _of_server(conn)
+            readings += await _of_server(access, conn)
             registry.families += _of_process(server_of(request).statistics)
     for name, about in _GAUGES.items():
         samples = [("", labels, value) for gauge, labels, value in readings if gauge == name]
@@ -123,11 +123,11 @@ async def _of_locks(access: Access, conn: AsyncConnection) -> list[_Reading]:
     return readings
 
 
-async def _of_server(conn: AsyncConnection) -> list[_Reading]:
+async def _of_server(access: Access, conn: AsyncConnection) -> list[_Reading]:
     signed = await conn.execute(applications.select().filter_by(signed=True))
     pending = await conn.execute(sa.select(sa.func.count()).select_from(deliveries))
     return [
-        *(("repository_usable", {}, not app.problem) for app in signed),
+        *(("repository_usable", {}, not (app.problem or access.files.outage)) for app in signed),
         ("webhook_deliveries_pending", {}, pending.scalar_one()),
     ]
 

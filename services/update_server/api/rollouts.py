@@ -39,7 +39,7 @@ class Rollout(model.Rollout):
 class NewRollout(Input):
     version: str | None = Field(default=None, description="The default is the channel's version.")
     plan: model.Plan | None = Field(
-        default=None, description="The default is the policy's plan, or else all machines at once."
+        default=None, description="The default is the policy's plan, or else the last forward one."
     )
     paused: bool = Field(default=False, description="Wait until the rollout is resumed.")
 
@@ -98,7 +98,7 @@ async def create_rollout(
     new, user = new or NewRollout(), access.caller.user
     async with access.db.write() as conn:
         group = await _group(access, conn, app_id, group_id)
-        plan = new.plan or group.policy.plan or model.Plan()
+        plan = new.plan or group.next_plan
         rollout = await rollouts.create(
             conn,
             app_id,
@@ -189,7 +189,9 @@ async def _group(access: Access, conn: AsyncConnection, app_id: str, group_id: s
 
 async def _describe(access: Access, conn: AsyncConnection, rollout: model.Rollout) -> Rollout:
     fields = {field.name: getattr(rollout, field.name) for field in dataclasses.fields(rollout)}
-    return Rollout(**fields, progress=await rollouts.progress(conn, rollout, access.now))
+    return Rollout(
+        **fields, progress=await rollouts.progress(conn, rollout, access.now, access.files)
+    )
 
 
 async def _steer(

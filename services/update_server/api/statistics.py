@@ -15,6 +15,7 @@ from services.update_server.api import rollouts, routing
 from services.update_server.api.access import AppId, Authenticated
 from services.update_server.api.routing import Items, Scope, Time, items
 from services.update_server.model import Reason, State, version_key
+from services.update_server.policy import architecture
 from services.update_server.store import participants, samples, schema
 from services.update_server.store.schema import events, machines, tallies
 
@@ -82,6 +83,7 @@ class Failure(BaseModel):
     detail: str
     machines: int
     examples: list[Example]
+    variants: dict[str, int] = Field(description="The machines by x86-64 flavor or architecture.")
 
 
 class Waiting(BaseModel):
@@ -236,12 +238,19 @@ async def _by_cause(conn: AsyncConnection, app_id: str, query: sa.Select[Any]) -
         aliases = {
             row.id: row.alias for row in await conn.execute(named.where(machines.c.id.in_(details)))
         }
+        by_variant = sa.select(machines.c.variant, sa.func.count().label("total"))
+        by_variant = by_variant.filter_by(app_id=app_id)
+        by_variant = by_variant.where(machines.c.id.in_(some.with_only_columns(failed.c.id)))
+        variants: Counter[str] = Counter()
+        for row in await conn.execute(by_variant.group_by(machines.c.variant)):
+            variants[architecture.counted_as(row.variant)] += row.total
         failure = Failure(
             state=state,
             error_code=code,
             cause=_cause(state, code),
             detail=next(filter(None, details.values()), ""),
             machines=cause.total,
+            variants=variants,
             examples=[Example(id=name, alias=aliases.get(name, "")) for name in details],
         )
         found.append(failure)

@@ -15,7 +15,7 @@ from services.update_server.api.access import Authenticated
 from services.update_server.api.routing import Input, Items, Text, items
 from services.update_server.auth.machines import CACHE_SECONDS
 from services.update_server.auth.roles import Grant, Role
-from services.update_server.auth.tokens import Kind, create
+from services.update_server.auth.tokens import Kind, create, revoke
 from services.update_server.errors import ConflictError, InvalidError, NotFoundError
 from services.update_server.store import schema
 from services.update_server.store.schema import tokens
@@ -125,6 +125,7 @@ async def _delete(
             "create another one first",
             command="updateservicectl admin-user create NAME",
         )
+    await revoke(conn, [row.id for row in rows])
     return rows
 
 

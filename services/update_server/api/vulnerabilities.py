@@ -5,36 +5,31 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 import sqlalchemy as sa
 from fastapi import Query, Request
 from pydantic import BaseModel, Field
 from sqlalchemy.ext.asyncio import AsyncConnection
 
-from services.lib.release import flavors, variants
 from services.lib.trust import vulnerabilities as published
 from services.update_server import model
 from services.update_server.api import routing
 from services.update_server.api.access import Access, Authenticated, server_of
 from services.update_server.api.routing import Items, Paging
+from services.update_server.auth.roles import Role
 from services.update_server.errors import InvalidError, NotFoundError
 from services.update_server.model.advisories import Advisories
 from services.update_server.policy import exposure
+from services.update_server.policy.catalog import above
 from services.update_server.policy.exposure import Build, Exposure, Question, UpdateStatus
 from services.update_server.policy.waits import moment
-from services.update_server.store import catalog
+from services.update_server.store import catalog, schema, strays
 from services.update_server.store.schema import groups, machines
 
 router = routing.router("vulnerabilities")
 
-# The agent sends its architecture and its flavor as Omaha's `board`.
-_BOARDS = {f"{v.architecture.kernel}-{v.flavor}": v.name for v in variants.ALL if not v.is_x86}
-_FLAVOR = sa.case(
-    *((machines.c.board == board, name) for board, name in _BOARDS.items()),
-    *((machines.c.board.endswith(f"-{n}"), n) for n in flavors.ALL),
-    else_="",
-)
+_MAX_GAPS = 10
 _AS_OF = Field(description="The date of the newest feeds behind the advisories.")
 _NOTES = Field(description="Why the answer may be incomplete.")
 
@@ -88,6 +83,15 @@ class ExposureQuery(Paging):
 
 class VulnerabilityQuery(ExposureQuery):
     search: str | None = Field(default=None, description="A part of the ID or of a package's name.")
+    machine_id: str | None = Field(default=None, description="Only this machine.")
+
+
+class _GroupOffer(NamedTuple):
+    """A group's channel, and the version of its rollout."""
+
+    channel: str = ""
+    version: str | None = None
+    downgrade: bool = False
 
 
 @router.get("/vulnerabilities")
@@ -97,7 +101,8 @@ async def list_vulnerabilities(
     """List the vulnerabilities of the releases that machines run, the most severe first."""
     advisories = server_of(request).advisories
     async with access.db.read() as conn:
-        rows = await _counted(conn, await _scope(access, conn, query))
+        fleet = await _fleet(access, conn, query, query.machine_id)
+        rows = await _counted(conn, fleet, "state", "reason")
     builds = _builds(rows)
     found = await asyncio.to_thread(_listed, advisories, builds)
     if text := (query.search or "").strip().lower():
@@ -106,7 +111,11 @@ async def list_vulnerabilities(
         items=found[query.offset : query.offset + query.limit],
         total=len(found),
         as_of=advisories.as_of,
-        notes=_notes(advisories, builds, access.now),
+        notes=[
+            *_notes(advisories, builds, access.now),
+            *_absent(rows),
+            *(() if query.machine_id else _uncounted(request, access)),
+        ],
     )
 
 
@@ -122,58 +131,90 @@ async def get_exposure(
     if not published.is_id(name):
         raise InvalidError(f"{name[:40]} is not a vulnerability's ID", "write it as CVE-2026-12345")
     async with access.db.read() as conn:
-        scope = await _scope(access, conn, query)
+        fleet = await _fleet(access, conn, query)
         if (as_of := advisories.as_of) is None:
             raise NotFoundError(f"nothing is known about {name}: {_missing(advisories)}")
-        rows = await _counted(conn, scope, "group_id", "state", "reason", "target")
+        rows = await _counted(conn, fleet, "group_id", "state", "reason", "target")
         known, builds = await catalog.load(conn, model.OS_APP_ID), _builds(rows)
-        ours = sa.select(groups.c.id, groups.c.channel).filter_by(app_id=model.OS_APP_ID)
-        channels = {row.id: row.channel for row in await conn.execute(ours)}
+        offers = await _offers(conn)
         question = await asyncio.to_thread(Question, advisories, known, name, builds)
         if question.known_at is None:
             raise NotFoundError(
                 f"the advisories do not mention {name}",
                 f"it became known after {moment(as_of)}, or concerns no package of the releases",
             )
-        counts, reasons = await asyncio.to_thread(_tally, question, rows, channels)
+        counts, reasons = await asyncio.to_thread(_tally, question, rows, offers)
         free = [" ".join(b) for b in builds if question.exposure(b)[0] is Exposure.FREE]
-        exposed = machines.select().where(scope, (machines.c.version + " " + _FLAVOR).not_in(free))
+        exposed = sa.select(fleet).where((fleet.c.version + " " + fleet.c.variant).not_in(free))
         total = counts.total() - counts[Exposure.FREE]
-        page, _ = await routing.page(conn, exposed.order_by(machines.c.id), query, total)
+        page, _ = await routing.page(conn, exposed.order_by(fleet.c.id), query, total)
     return ExposureReport(
         **_described(name, question.entries, counts).model_dump(),
-        items=[_machine(question, row, channels) for row in page],
+        items=[_machine(question, row, offers) for row in page],
         total=total,
         unknown=counts[Exposure.UNKNOWN],
         free=counts[Exposure.FREE],
         reasons=dict(reasons.most_common()),
         as_of=as_of,
-        notes=_notes(advisories, builds, access.now),
+        notes=[
+            *_notes(advisories, builds, access.now),
+            *_absent(rows),
+            *_uncounted(request, access),
+            *_relapses(question, rows, offers),
+        ],
     )
 
 
-async def _scope(
-    access: Access, conn: AsyncConnection, query: ExposureQuery
-) -> sa.ColumnElement[bool]:
-    return sa.and_(
-        await access.scoped(conn, machines, None, query.group_id),
-        machines.c.app_id == model.OS_APP_ID,
-        machines.c.state != model.State.GONE,
+async def _fleet(
+    access: Access, conn: AsyncConnection, query: ExposureQuery, machine_id: str | None = None
+) -> sa.Subquery:
+    """Return each machine once, even if it is gone or names an unknown group."""
+    known, lost = machines.c, schema.strays.c
+    same = (lost.app_id == known.app_id) & (lost.machine_id == known.id)
+    has_no_group = lost.problem == strays.Problem.UNKNOWN_GROUP.value
+    # Anyone can send a request for an unknown group, and clones report different versions.
+    uncertain = (lost.version != known.version) | known.shared_at.is_not(None)
+    registered = sa.select(
+        *known["id", "alias", "app_id", "group_id", "variant", "state", "target", "error_text"],
+        sa.case((uncertain, ""), else_=known.version).label("version"),
+        sa.func.coalesce(lost.last_seen, known.last_seen).label("last_seen"),
+        sa.func.coalesce(lost.problem, known.reason).label("reason"),
+        sa.func.coalesce(lost.detail, known.reason_text).label("reason_text"),
+    ).outerjoin_from(
+        machines, schema.strays, same & has_no_group & (lost.last_seen >= known.last_seen)
     )
+    unregistered = sa.select(
+        *lost["machine_id", "alias", "app_id", "group_id", "variant"],
+        *map(sa.literal, (model.State.WAITING.value, "", "")),
+        *lost["version", "last_seen", "problem", "detail"],
+    ).where(has_no_group, ~sa.exists().where(same))
+    both = sa.union_all(
+        registered.where(await access.scoped(conn, machines, None, query.group_id)),
+        unregistered.where(access.visible(schema.strays, None, query.group_id)),
+    ).subquery()
+    chosen = sa.select(both).filter_by(app_id=model.OS_APP_ID)
+    return (chosen.filter_by(id=machine_id) if machine_id else chosen).subquery()
 
 
-async def _counted(
-    conn: AsyncConnection, scope: sa.ColumnElement[bool], *more: str
-) -> Sequence[sa.Row[Any]]:
-    """Count the machines by version, board and `more` columns."""
-    columns = [machines.c[name] for name in ("version", "board", *more)]
-    query = sa.select(*columns, sa.func.count().label("machines")).where(scope).group_by(*columns)
+async def _offers(conn: AsyncConnection) -> dict[str, _GroupOffer]:
+    latest = schema.rollouts.c
+    query = sa.select(groups.c.id, groups.c.channel, latest.version, latest.plan)
+    query = query.outerjoin_from(groups, schema.rollouts, latest.id == groups.c.rollout_id)
+    return {
+        row.id: _GroupOffer(row.channel, row.version, bool(row.plan and row.plan.get("downgrade")))
+        for row in await conn.execute(query.where(groups.c.app_id == model.OS_APP_ID))
+    }
+
+
+async def _counted(conn: AsyncConnection, fleet: sa.Subquery, *more: str) -> Sequence[sa.Row[Any]]:
+    """Count the machines by version, variant and `more` columns."""
+    columns = [fleet.c[name] for name in ("version", "variant", *more)]
+    query = sa.select(*columns, sa.func.count().label("machines")).group_by(*columns)
     return (await conn.execute(query)).all()
 
 
 def _build(row: sa.Row[Any]) -> Build:
-    flavor = next((n for n in flavors.ALL if row.board.endswith(f"-{n}")), "")
-    return Build(row.version, _BOARDS.get(row.board, flavor))
+    return Build(row.version, row.variant)
 
 
 def _builds(rows: Sequence[sa.Row[Any]]) -> Counter[Build]:
@@ -211,7 +252,7 @@ def _described(
 
 
 def _tally(
-    question: Question, rows: Sequence[sa.Row[Any]], channels: Mapping[str, str]
+    question: Question, rows: Sequence[sa.Row[Any]], offers: Mapping[str, _GroupOffer]
 ) -> tuple[Counter[Exposure], Counter[str]]:
     counts: Counter[Exposure] = Counter()
     reasons: Counter[str] = Counter()
@@ -219,16 +260,20 @@ def _tally(
         build, progress = _build(row), UpdateStatus(model.State(row.state), row.reason, row.target)
         counts[answer := question.exposure(build)[0]] += row.machines
         if answer is not Exposure.FREE:
-            delay = question.delay(build, channels.get(row.group_id, ""), progress)
+            offer = offers.get(row.group_id, _GroupOffer())
+            delay = question.delay(build, offer.channel, progress, offer.version)
             reasons[str(delay.code)] += row.machines
     return counts, reasons
 
 
-def _machine(question: Question, row: sa.Row[Any], channels: Mapping[str, str]) -> ExposedMachine:
+def _machine(
+    question: Question, row: sa.Row[Any], offers: Mapping[str, _GroupOffer]
+) -> ExposedMachine:
     build, state = _build(row), model.State(row.state)
     text = (row.error_text if state in model.FAILURES else "") or row.reason_text
     progress = UpdateStatus(state, row.reason, row.target, text)
-    delay = question.delay(build, channels.get(row.group_id, ""), progress)
+    offer = offers.get(row.group_id, _GroupOffer())
+    delay = question.delay(build, offer.channel, progress, offer.version)
     answer, condition = question.exposure(build)
     return ExposedMachine(
         id=row.id,
@@ -251,14 +296,18 @@ def _missing(advisories: Advisories) -> str:
 
 
 def _notes(advisories: Advisories, builds: Mapping[Build, int], now: float) -> list[str]:
-    """Say for how many machines the advisories are missing or old."""
+    """Say for how many machines the advisories are missing, old or incomplete."""
     if advisories.as_of is None:
         return [f"no vulnerability is known, because {_missing(advisories)}"]
-    missing = old = 0
+    missing = old = uncertain = 0
+    gaps: Counter[str] = Counter()
     for build, count in builds.items():
         found = advisories.of(*build).values()
         dates = [each.as_of.timestamp() for each in found if each]
-        if len(dates) < max(len(found), 1):
+        gaps.update({gap: count for listed in found if listed for gap in listed.gaps})
+        if not build.version:
+            uncertain += count
+        elif len(dates) < max(len(found), 1):
             missing += count
         elif now - min(dates) > published.STALE_AFTER.total_seconds():
             old += count
@@ -267,5 +316,52 @@ def _notes(advisories: Advisories, builds: Mapping[Build, int], now: float) -> l
         advisories.problem,
         missing and f"machines whose release has no advisories: {missing}",
         old and f"machines whose release has only advisories older than {days} days: {old}",
+        uncertain and f"machines that share an ID, or whose version is uncertain: {uncertain}",
+        *(
+            f"machines whose release was not fully audited: {count} ({gap})"
+            for gap, count in gaps.most_common(_MAX_GAPS)
+        ),
     )
     return [str(each) for each in notes if each]
+
+
+def _absent(rows: Sequence[sa.Row[Any]]) -> list[str]:
+    """Say how many of the counted machines no rollout can reach."""
+    notes = []
+    if gone := sum(row.machines for row in rows if row.state == model.State.GONE):
+        notes.append(f"machines that are gone, and count with their last version: {gone}")
+    if lost := sum(row.machines for row in rows if row.reason == model.Reason.UNKNOWN_GROUP):
+        more = ", and perhaps more that are not counted" if lost >= strays.MAX_KEPT else ""
+        notes.append(f"machines that name an unknown group, and get no updates: {lost}{more}")
+    return notes
+
+
+def _uncounted(request: Request, access: Access) -> list[str]:
+    """Say whether this replica has turned machines away without recording them."""
+    statistics = server_of(request).statistics
+    refused = statistics.refused[401] + statistics.refused[429]
+    refused += statistics.checks[model.Reason.NO_MACHINE_ID]
+    if not refused or not access.caller.has(Role.VIEWER):
+        return []
+    return [
+        "machines may be missing, because requests since the server's start lacked a credential or"
+        f" a machine ID, or exceeded the limit on new machines: {refused}"
+    ]
+
+
+def _relapses(
+    question: Question, rows: Sequence[sa.Row[Any]], offers: Mapping[str, _GroupOffer]
+) -> list[str]:
+    """Say how many machines are free of a vulnerability that their group's rollout has."""
+    found: Counter[str] = Counter()
+    for row in rows:
+        offer, build = offers.get(row.group_id, _GroupOffer()), _build(row)
+        if not offer.version or question.exposure(build)[0] is not Exposure.FREE:
+            continue
+        would_move = offer.downgrade or above(offer.version, build.version)
+        if would_move and question.is_listed(offer.version, build):
+            found[offer.version] += row.machines
+    return [
+        f"machines that are free of it, and would get it with {version}: {count}"
+        for version, count in found.items()
+    ]

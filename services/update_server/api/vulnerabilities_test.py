@@ -1,4 +1,6 @@
+import contextlib
 import json
+import sqlite3
 
 import httpx
 
@@ -88,3 +90,21 @@ def test_the_server_says_which_machines_lack_a_fix_and_why(tmp_path, capsys):
         assert "<script>" in text and "\x1b" not in text
         assert main([*control, "list", "--search", "RUNC", "--json"]) == 0
         assert [each["id"] for each in json.loads(capsys.readouterr().out)["items"]] == [DOCKER]
+
+        api.offer(OS_APP_ID, "alhpa", "typo", board="x86_64-default")
+        api.offer(OS_APP_ID, "alhpa", "current", version="1.0.0")
+        api.offer(OS_APP_ID, "alpha", "arm", version="2.0.0", board="arm64-usr")
+        with contextlib.closing(sqlite3.connect(tmp_path / "data/server.db", 60)) as db, db:
+            db.execute("UPDATE machines SET state = 'gone' WHERE id = 'paused'")
+        found = exposed(FIXED)
+        assert [found[name] for name in ("paused", "typo", "current", "arm")] == [
+            ("affected", "gone"),
+            ("affected", "unknown-group"),
+            ("unknown", "unknown-group"),
+            ("unknown", "no-fix"),
+        ]
+        assert FIXED in [row["id"] for row in api.items("vulnerabilities", machine_id="paused")]
+        (arm,) = api.items("machines", architecture="aarch64")
+        (metal,) = api.items("machines", architecture="x86-64", flavor="metal")
+        assert (arm["architecture"], metal["flavor"]) == ("arm64", "metal")
+        assert api.items("apps/os/groups/alpha/failures")[0]["variants"] == {"metal": 1}

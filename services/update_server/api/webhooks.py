@@ -15,6 +15,7 @@ from services.update_server.api.audit_log import actions_for
 from services.update_server.api.flags import require_url
 from services.update_server.api.routing import Items, Scope, Text, items
 from services.update_server.auth.roles import Role, app_id_of
+from services.update_server.auth.tokens import revoke
 from services.update_server.store.audit import message
 from services.update_server.store.schema import deliveries, groups, webhooks
 
@@ -104,4 +105,5 @@ async def delete_webhook(access: Authenticated, webhook_id: str) -> None:
     async with access.db.write() as conn:
         await one(conn, webhooks.select().filter_by(id=webhook_id), f"webhook {webhook_id}")
         await conn.execute(webhooks.delete().filter_by(id=webhook_id))
+        await revoke(conn, [webhook_id])
         await access.record(conn, "webhook.deleted", webhook_id)

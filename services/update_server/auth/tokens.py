@@ -10,7 +10,7 @@ import contextlib
 import hashlib
 import secrets
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any, Literal
 
 import sqlalchemy as sa
@@ -19,8 +19,8 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 from services.update_server.auth.roles import Caller, Grant, Role, UnauthenticatedError
 from services.update_server.errors import InvalidError, UnavailableError
 from services.update_server.store import audit
-from services.update_server.store.database import Database
-from services.update_server.store.schema import tokens
+from services.update_server.store.database import Database, insert
+from services.update_server.store.schema import revocations, tokens
 
 Kind = Literal["api", "session", "machine"]
 
@@ -70,6 +70,13 @@ async def create(
         **columns,
     )
     return (await conn.execute(statement.returning(tokens))).one(), secret
+
+
+async def revoke(conn: AsyncConnection, ids: Collection[str]) -> None:
+    """Remember that tokens or webhooks were deleted, so that no restore brings them back."""
+    if ids:
+        add = insert(conn, revocations).on_conflict_do_nothing()
+        await conn.execute(add, [{"id": name} for name in ids])
 
 
 async def open_session(conn: AsyncConnection, caller: Caller, now: float) -> str:

@@ -85,8 +85,7 @@ class Batches:
         while True:
             try:
                 async with server.db.write() as conn:
-                    served = server.files.served
-                    batch = Batch(conn, self._catalogs, self._admission, server.clock, served)
+                    batch = Batch(conn, self._catalogs, self._admission, server.clock, server.files)
                     return await batch.run(submissions, more_groups)
             except MoreGroupsError as error:
                 # Each round adds a group. Locking it out of order could deadlock.

@@ -14,7 +14,7 @@ from services.update_server.checks.transaction import (
 )
 from services.update_server.model import BUSY, State
 from services.update_server.model.settings import MAX_PERIOD
-from services.update_server.policy import clones, lifecycle
+from services.update_server.policy import lifecycle
 from services.update_server.store import audit, machines, participants, samples, schema
 from services.update_server.store.catalog import Catalogs
 from services.update_server.store.database import Database
@@ -73,7 +73,7 @@ async def _age_out(db: Database, retention: Retention, now: float) -> None:
         pass
     async with db.write() as conn:
         await samples.thin(conn, now)
-        await conn.execute(strays.delete().where(strays.c.last_seen < now - clones.SUSPECTED_FOR))
+        await conn.execute(strays.delete().where(strays.c.last_seen < old))
         # A group's last total before the longest period is the base of all later ones.
         later = grants.alias()
         superseded = sa.exists().where(

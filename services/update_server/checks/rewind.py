@@ -32,6 +32,9 @@ async def rewind(db: Database, clock: Callable[[], float]) -> None:
     async with db.write() as conn:
         now, samples, deliveries = clock(), schema.samples, schema.deliveries
         await conn.execute(samples.delete().where(samples.c.time > int(now) + _FARTHEST_DUE))
+        records = schema.participants
+        ahead = records.update().where(records.c.changed_at > now + rules.TOLERANCE)
+        await conn.execute(ahead.values(changed_at=now))
         late = deliveries.update().where(deliveries.c.due_at > now + _FARTHEST_DUE)
         await conn.execute(late.values(due_at=now))
 

@@ -21,11 +21,14 @@ from services.update_server.checks.transaction import (
 )
 from services.update_server.context import Server
 from services.update_server.errors import UnavailableError
-from services.update_server.model import Group, Rollout, RolloutState, State
-from services.update_server.policy import clock, lifecycle
+from services.update_server.model import Group, Rollout, RolloutState
+from services.update_server.policy import clock, lifecycle, widening
 from services.update_server.policy import rollouts as rules
+from services.update_server.policy.census import Census
+from services.update_server.policy.decision import GroupState
 from services.update_server.store import groups, machines, rollouts, rows, samples
 from services.update_server.store.catalog import Catalogs
+from services.update_server.store.census import of_share
 
 _COUNTED = (RolloutState.PENDING, RolloutState.RUNNING, RolloutState.PAUSED, RolloutState.STOPPED)
 _CENSUS_SHARE = 0.03
@@ -41,9 +44,9 @@ _log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class _Census:
-    percent: float
-    census: rules.Census
+class _RecentCensus:
+    rollout: Rollout
+    census: Census
     due: float
 
 
@@ -52,13 +55,15 @@ class Ticker:
 
     def __init__(self, server: Server) -> None:
         self._db, self._clock = server.db, server.clock
+        self._files = server.files
         self._catalogs = Catalogs()
-        self._censuses: dict[int, _Census] = {}
+        self._censuses: dict[int, _RecentCensus] = {}
         self._silence_checked: dict[tuple[str, str], float] = {}
         self._sampled = 0.0
         self._analyzed = 0
         self._awake_since = self._ticked = self._clock()
         self._rewound = False
+        self._last_round = self._ticked
 
     @property
     def listening_since(self) -> float:
@@ -74,6 +79,9 @@ class Ticker:
             _log.warning("the clock has gone back by %d s", back)
             self._rewound, self._silence_checked = False, {}
         self._ticked = self._clock()
+        # A tick that changes nothing is not stored. Its time must not count for the next one.
+        since = max(self._awake_since, min(self._last_round, self._ticked))
+        self._last_round = self._ticked
         try:
             if not self._rewound:
                 await rewind(self._db, self._clock)
@@ -81,7 +89,7 @@ class Ticker:
             async with self._db.read() as conn:
                 found = (await conn.execute(groups.WITH_REVISION)).all()
             for row in found:
-                await self._tick_group(rows.load(Group, row), row.revision)
+                await self._tick_group(rows.load(Group, row), row.revision, since)
             await self._analyze()
             current = {row.rollout_id for row in found}
             self._censuses = {key: each for key, each in self._censuses.items() if key in current}
@@ -92,7 +100,7 @@ class Ticker:
         finally:
             self._ticked = max(self._ticked, self._clock())
 
-    async def _tick_group(self, group: Group, revision: str) -> None:
+    async def _tick_group(self, group: Group, revision: str, since: float) -> None:
         """Look without a lock first, because most groups have nothing to do most of the time."""
         key = group.app_id, group.id
         async with self._db.read() as conn:
@@ -100,13 +108,13 @@ class Ticker:
             rollout = await rollouts.current(conn, group)
             counts = await machines.counts(conn, *key)
         census = None
+        seen = GroupState(catalog, group, rollout, files=self._files)
         if rollout and rollout.state in _COUNTED:
-            populated = any(count.state != State.GONE for count in counts)
             size = sum(count.machines for count in counts)
-            census = replace(await self._census(rollout, size), populated=populated)
+            census = await self._census(seen, rollout, size)
         busy = any(count.state in lifecycle.MAY_FALL_SILENT for count in counts)
         silent_since = self._silent_since(group) if busy else None
-        moves = rollout and census and self._moves(rollout, group, census)
+        moves = rollout and census and self._moves(seen, rollout, census)
         if not (moves or silent_since or rules.version_to_follow(catalog, group)):
             return
         async with self._db.write() as conn:
@@ -127,36 +135,31 @@ class Ticker:
                     del self._silence_checked[key]
             latest = state.rollout
             if rollout and census and latest and _same_share(latest, rollout):
-                state.rollout = rules.tick(latest, state.group, census, now, self._awake_since)
+                state.files = self._files
+                state.rollout = widening.tick(state, latest, census, now, since)
             await save_group(conn, locked, now)
 
-    async def _census(self, rollout: Rollout, size: int) -> rules.Census:
+    async def _census(self, state: GroupState, rollout: Rollout, size: int) -> Census:
         known, started = self._censuses.get(rollout.id), time.monotonic()
-        # A ramp's share changes all the time, and below 100 % its count decides nothing.
-        usable = known and (
-            known.percent == rollout.percent or (rollout.plan.ramp and rollout.percent < 100)
-        )
-        if known and usable and started < known.due:
+        if known and started < known.due and _same_share(known.rollout, rollout):
             return known.census
         async with self._db.read() as conn:
-            census = await rollouts.census(conn, rollout)
+            census = await of_share(conn, state, rollout, self._clock())
         cost = time.monotonic() - started
         # The count of a small group is cheap, however long a busy host takes over it.
         small = size < _SMALL_GROUP
         due = started if small or rollout.percent >= 100 else started + cost / _CENSUS_SHARE
-        self._censuses[rollout.id] = _Census(rollout.percent, census, due)
+        self._censuses[rollout.id] = _RecentCensus(rollout, census, due)
         return census
 
-    def _moves(self, rollout: Rollout, group: Group, census: rules.Census) -> bool:
+    def _moves(self, state: GroupState, rollout: Rollout, census: Census) -> bool:
         """Return whether a tick has to be stored."""
         now, first = self._clock(), rollout.ticked_at <= rollout.stage_started_at
-        # The time of a group's pause must not be counted when the pause ends.
-        paused = group.paused_at is not None and rollout.state is RolloutState.RUNNING
         # Ask what a second would do, because the time since an outage counts for nothing.
         probe = replace(rollout, ticked_at=max(now - 1, rollout.stage_started_at + 0.001))
         later = probe.ticked_at + 1
-        moved = rules.tick(probe, group, census, later) != replace(rollout, ticked_at=later)
-        return first or paused or moved
+        moved = widening.tick(state, probe, census, later) != replace(rollout, ticked_at=later)
+        return first or moved
 
     def _silent_since(self, group: Group) -> float | None:
         """Return the time since which an unseen machine is silent, if it is time to look."""
@@ -188,4 +191,8 @@ class Ticker:
 
 
 def _same_share(one: Rollout, other: Rollout) -> bool:
-    return (one.id, one.percent) == (other.id, other.percent)
+    """Return whether the census of one state of a rollout can decide about another."""
+    # A ramp's share grows all the time, and the earlier machines remain its evidence.
+    climbs = one.plan.ramp is not None and max(one.percent, other.percent) < 100
+    same = (one.id, one.pilots, one.soaked_at) == (other.id, other.pilots, other.soaked_at)
+    return same and (climbs or one.percent == other.percent)

@@ -7,7 +7,7 @@ requests nor on the size of the groups.
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Collection, Container, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
@@ -17,8 +17,9 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 from services.update_server.auth.roles import Caller, Role
 from services.update_server.checks.admission import Admission
 from services.update_server.model import Event, Group, MachineRecord, Participant, Report, Rollout
+from services.update_server.model.files import ServedFiles
 from services.update_server.policy import lifecycle
-from services.update_server.policy.decision import Decision, GroupState, poll_interval
+from services.update_server.policy.decision import Decision, GroupState, fallbacks, poll_interval
 from services.update_server.store import (
     audit,
     groups,
@@ -71,7 +72,7 @@ class LockedGroup:
     rollout: Rollout | None
     downloads: int
     reboots: int
-    earlier: dict[str, Rollout | None] = field(default_factory=dict)
+    earlier: dict[str, Rollout] = field(default_factory=dict)
     participants: dict[tuple[str, str], Participant] = field(default_factory=dict)
 
 
@@ -111,13 +112,10 @@ async def load_participants(
             key = record.version, record.machine_id
             group.participants[key] = group.state.participants[key] = record
     for group in locked:
-        for version in versions:
-            if version not in group.earlier and not group.state.rollout_of(version):
-                found = group.earlier[version] = await rollouts.latest_of(
-                    conn, group.group, version
-                )
-                if found:
-                    group.state.earlier[version] = found
+        others = [version for version in versions if not group.state.rollout_of(version)]
+        found = await rollouts.latest_of(conn, group.group, others)
+        group.earlier.update(found)
+        group.state.earlier.update(found)
 
 
 async def save_group(conn: AsyncConnection, locked: LockedGroup, now: float) -> None:
@@ -167,9 +165,9 @@ class Batch:
         catalogs: Catalogs,
         admission: Admission,
         clock: Callable[[], float],
-        served: Container[tuple[str, ...]] | None = None,
+        files: ServedFiles,
     ) -> None:
-        self._served = served
+        self._files = files
         self._conn, self._catalogs, self._admission, self._clock = conn, catalogs, admission, clock
         self._groups: dict[tuple[str, str], LockedGroup | Refusal] = {}
         self._stored: dict[tuple[str, str], MachineRecord] = {}
@@ -207,7 +205,7 @@ class Batch:
         for key in sorted(keys):
             locked = await lock_group(self._conn, self._catalogs, key, self._clock)
             if locked:
-                locked.state.served = self._served
+                locked.state.files = self._files
             elif applications is None:
                 applications = set(await self._conn.scalars(sa.select(schema.applications.c.id)))
             known = key[0] in (applications or ())
@@ -240,6 +238,10 @@ class Batch:
                 if lifecycle.may_have_outcome(known, report):
                     names.add(known.granted_by)
                     versions.update((known.granted_for, known.target))
+        running = {report.version for _, report in requests}
+        running.update(known.version for known, _ in requests if known)
+        for group in locked:
+            versions.update(*(fallbacks(group.state, version) for version in running))
         app_id, packages = locked[0].group.app_id, locked[0].state.catalog.packages
         if missing := {(app_id, name) for name in names} - self._groups.keys():
             raise MoreGroupsError(missing)

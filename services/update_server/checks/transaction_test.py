@@ -32,6 +32,7 @@ from services.update_server.model import (
     Report,
     Stage,
 )
+from services.update_server.model.files import ServedFiles
 from services.update_server.policy import shares
 from services.update_server.store import (
     catalog,
@@ -213,6 +214,9 @@ async def test_stages_advance_once_although_every_replica_ticks(site):
     await site.wait(60)
     assert (await site.rollout()).stage == 0
     await site.wait(40)
+    assert "waits to hear again" in (await status(site)).status
+    await site.all(first[1:], NEW)
+    await site.wait(20)
     assert (await site.rollout()).percent == 50
     assert (await site.column(schema.audit, "action")) == ["rollout.created", "rollout.stage"]
 
@@ -373,7 +377,7 @@ async def set_channel(site, version, *offers):
 
 
 async def status(site):
-    return await site.do(rollouts.progress, await site.rollout(), site.now)
+    return await site.do(rollouts.progress, await site.rollout(), site.now, ServedFiles())
 
 
 @on_both
@@ -523,7 +527,7 @@ async def test_the_database_and_the_policy_agree_on_the_canaries(site):
     }
     assert await site.send("d") == "stage"
     await site.wait(60)
-    assert (await status(site)).status == "no machine of the group is among the canaries"
+    assert (await status(site)).status.endswith(f"these canaries: {', '.join(canaries)}")
     await site.do(orders.set_labels, site.app, "d", {"rack": "1", "role": "canary"})
     assert [await site.send(each, **facts[each]) for each in facts] == [NEW] * 4 + ["stage"]
     await site.wait(20)
@@ -561,11 +565,34 @@ async def test_a_rollback_during_a_pause_is_shown_and_holds_back_an_earlier_orde
     site.now += 2
     await site.send("a", events=(Event(EventKind.ROLLED_BACK, target=NEW, error_code=44),))
     assert await site.send("b") == "stopped"
-    progress = await site.do(rollouts.progress, await site.rollout(), site.now)
+    progress = await status(site)
     assert progress.status.endswith("without a reset: 1 machine rolled back")
     assert (await site.do(rollouts.reset, first.id, site.now)).state == "paused"
     assert (await site.do(rollouts.resume, first.id, site.now)).state == "running"
     assert await site.send("c") == NEW
+
+
+@on_both
+async def test_a_proven_release_counts_for_its_own_rollout(site):
+    await site.create()
+    assert await site.send("a") == NEW
+    await site.send("a", NEW)
+    await site.wait(20)
+    first = await site.rollout()
+    await set_channel(site, "3.0.0", ("3.0.0", Offer(0)))
+    assert await site.send("b") == await site.send("b", replica=1) == NEW
+    await site.send("b", events=rollback())
+    assert await site.send("c") == "signed-percent"
+    first = await site.do(rollouts.get, first.id)
+    assert (first.granted, first.failed, (await site.rollout()).failed) == (2, 1, 0)
+
+
+@on_both
+async def test_replicas_choose_one_pilot_for_an_empty_stage(site):
+    await site.create(plan=Plan((Stage(0.001), Stage(100))))
+    for pilots in (0, 1, 1):
+        assert Counter((await site.all(IDS[:20])).values())[NEW] == pilots
+        await site.wait(20)
 
 
 def test_a_database_that_was_read_only_is_used_again_and_is_unhealthy_meanwhile(cluster):

@@ -122,6 +122,7 @@ def _show(call: Call) -> None:
         "Machines": "machines",
         "Versions": partial(_counts, "versions"),
         "Halted": lambda group: sorted(group.get("halts", ())),
+        "Proven": lambda group: list(group.get("proven", ()))[-5:],
         "States": partial(_counts, "states"),
     }
     lines = [*fields(about, group), "", *fields({k.replace("_", "-"): k for k in policy}, policy)]

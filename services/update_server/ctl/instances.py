@@ -41,6 +41,8 @@ _COLUMNS: Columns = {
     "Group": "group_id",
     "Version": "version",
     "State": "state",
+    "Arch": lambda row: row.get("architecture"),
+    "Flavor": lambda row: row.get("flavor"),
     "LastSeen": when("last_seen"),
     "Reason": "reason_text",
 }
@@ -80,6 +82,8 @@ _FILTER = (
     Flag("reason", "Only this reason to wait, such as paused"),
     Flag("error-code", "Only this error code", integer),
     Flag("zone", "Only this zone"),
+    Flag("architecture", "Only this architecture, such as x86-64 or arm64"),
+    Flag("flavor", "Only this flavor, such as default or metal"),
     Flag("label", "Only this label, as KEY=VALUE"),
 )
 

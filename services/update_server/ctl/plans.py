@@ -60,13 +60,16 @@ def from_flags(
 ) -> dict[str, Any] | None:
     """Return the group's plan with the flags' changes, or None if none of the flags is set.
 
-    With `inherited`, a group without a plan has that of its latest rollout, as when it follows.
+    With `inherited`, a group without a plan has that of its last forward rollout.
     """
     if not call.given(FLAGS):
         return None
     if call["stages"] and call["duration"] is not None:
         raise UsageError("--stages and --duration exclude each other")
-    stored = None if new_group else _stored(call.client.get(call.in_group()), inherited=inherited)
+    group = None if new_group else call.client.get(call.in_group())
+    stored = group and _stored(group, inherited=inherited)
+    if group and stored and not group["policy"]["plan"] and call["duration"] is not None:
+        stored = {**stored, "canaries": []}  # A ramp replaces the last rollout's stages.
     plan: dict[str, Any] = {"stages": [], "ramp": None, **(stored or {}), **call.given(RULES)}
     each = call.given(_EACH_STAGE)
     if call["stages"]:
@@ -92,7 +95,7 @@ def from_flags(
 def _stored(group: Record, *, inherited: bool) -> Record | None:
     plan: Record | None = group["policy"]["plan"]
     if plan is None and inherited and group["rollout"]:
-        return {**group["rollout"]["plan"], "downgrade": False}
+        return {**group.get("last_plan", group["rollout"]["plan"]), "downgrade": False}
     return plan
 
 

@@ -28,6 +28,7 @@ FAILURE_COLUMNS: Columns = {
     "Machines": "machines",
     "Cause": "cause",
     "Code": "error_code",
+    "Variants": lambda row: [f"{n} {name}" for name, n in row.get("variants", {}).items()],
     "Examples": lambda row: [one["alias"] or one["id"] for one in row["examples"][:2]],
     "Detail": "detail",
 }
@@ -48,6 +49,7 @@ _FIELDS: Columns = {
     "Version": "version",
     "State": "state",
     "Status": lambda row: row["progress"]["status"],
+    "Hint": lambda row: row["progress"].get("hint"),
     "Plan": lambda row: plans.describe(row["plan"]),
     "Reached": lambda row: f"{text(round(row['percent'], 3))}% of the group",
     "Updated": lambda row: "{done} of {total} machines".format(**row["progress"]),
@@ -67,7 +69,8 @@ _VERSION = Flag("version", "The version to roll out (default: the channel's)")
 
 
 def summary(rollout: Record) -> list[str]:
-    return fields(_FIELDS, rollout)
+    warnings = rollout["progress"].get("warnings", ())
+    return [*fields(_FIELDS, rollout), *(f"Warning: {text(warning)}" for warning in warnings)]
 
 
 def _find(call: Call) -> Record:
@@ -90,7 +93,9 @@ def _list(call: Call) -> None:
 
 
 def _create(call: Call, *, paused: bool) -> Record:
-    new = {"version": call["version"], "plan": plans.from_flags(call), "paused": paused}
+    # A way back has stages only if the group or the command asks for them.
+    plan = plans.from_flags(call, inherited=not call["downgrade"])
+    new = {"version": call["version"], "plan": plan, "paused": paused}
     rollout: Record = call.client.send("POST", call.in_group("rollouts"), new)
     return rollout
 

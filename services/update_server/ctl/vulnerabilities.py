@@ -14,6 +14,7 @@ _PAGE = 1000
 _SUMMARY_WIDTH = 60
 _GROUP = Flag("group-id", "Only this group")
 _SEARCH = Flag("search", "A part of the ID or of a package's name")
+_MACHINE = Flag("machine-id", "Only this machine")
 _LIMIT = Flag("limit", "The most rows to show, or 0 for all", integer, 100)
 _COLUMNS: Columns = {
     "Id": "id",
@@ -65,7 +66,7 @@ def _read(call: Call, route: str, **query: object) -> Record:
 
 
 def _list(call: Call) -> None:
-    found = _read(call, "vulnerabilities", **call.given((_GROUP, _SEARCH)))
+    found = _read(call, "vulnerabilities", **call.given((_GROUP, _MACHINE, _SEARCH)))
     as_of = fields({"AsOf": when("as_of")}, found)
     call.report(found, *table(_COLUMNS, found["items"]), *as_of)
 
@@ -73,7 +74,7 @@ def _list(call: Call) -> None:
 def _show(call: Call) -> None:
     found = _read(call, path("vulnerabilities", *call.arguments), **call.given((_GROUP,)))
     machines = table(_MACHINE_COLUMNS, found["items"])
-    none = ["no machine lacks the fix"]
+    none = ["no machine lacks the fix" if found["free"] else "the server knows no machine to judge"]
     call.report(found, *fields(_FIELDS, found), "", *(machines if found["total"] else none))
 
 
@@ -83,7 +84,7 @@ COMMANDS = (
         "vulnerability list",
         "List the vulnerabilities of the releases that machines run.",
         _list,
-        (_GROUP, _SEARCH, _LIMIT),
+        (_GROUP, _MACHINE, _SEARCH, _LIMIT),
     ),
     Command(
         "vulnerability show",

@@ -1,5 +1,5 @@
 """The server's records. Each one is a row of a table in `store.schema`, with the same names.
-Only `advisories` is not stored.
+Only `advisories` and `files` are not stored.
 
 Times are seconds since the epoch, and durations are seconds. A record that an operator writes
 raises `InvalidError` when it is created with a value that is not valid.
@@ -10,6 +10,7 @@ The parts, from top to bottom:
     rollout     a rollout: one version on its way to the machines of one group
     settings    what operators set: a group's policy and a rollout's plan
     advisories  the repository's lists of known vulnerabilities
+    files       what one replica can serve of the repository
     machine     a machine, what it reports, and its timeline
     versions    the order of versions, for any application
 """
@@ -22,6 +23,7 @@ from services.update_server.model.catalog import (
     Halt,
     Offer,
     Package,
+    Proof,
     SlotFile,
     normal_app_id,
 )
@@ -35,7 +37,14 @@ from services.update_server.model.machine import (
     Report,
     State,
 )
-from services.update_server.model.rollout import Participant, Progress, Rollout, RolloutState
+from services.update_server.model.rollout import (
+    Evidence,
+    Participant,
+    Progress,
+    Rollout,
+    RolloutState,
+    VariantTally,
+)
 from services.update_server.model.settings import Plan, Policy, Ramp, Stage, TimeWindow
 from services.update_server.model.versions import is_version, same_version, version_key
 
@@ -47,6 +56,7 @@ __all__ = [
     "Channel",
     "Event",
     "EventKind",
+    "Evidence",
     "Group",
     "Halt",
     "MachineRecord",
@@ -56,6 +66,7 @@ __all__ = [
     "Plan",
     "Policy",
     "Progress",
+    "Proof",
     "Ramp",
     "Reason",
     "Report",
@@ -65,6 +76,7 @@ __all__ = [
     "SlotFile",
     "State",
     "TimeWindow",
+    "VariantTally",
     "is_version",
     "normal_app_id",
     "same_version",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from services.update_server.model.settings import Policy
+from services.update_server.model.settings import Plan, Policy
 
 
 def normal_app_id(text: str) -> str:
@@ -47,6 +47,7 @@ class Offer:
         withdrawn: the reason for its withdrawal, or None.
         architectures: the files for architectures other than x86-64, whose file is the package's.
         flavors: the files for the flavors of x86-64 other than the default one.
+        pruned: whether the repository's retention has removed its images.
     """
 
     percent: int = 100
@@ -54,6 +55,7 @@ class Offer:
     withdrawn: str | None = None
     architectures: dict[str, SlotFile] = field(default_factory=dict)
     flavors: dict[str, SlotFile] = field(default_factory=dict)
+    pruned: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,12 +108,33 @@ class Halt:
     Attributes:
         rollout: the version of the rollout that was halted. Another version was its barrier.
         note: why the rollout stopped.
+        back_to: the version to which an operator took the group back from this one, or empty.
+        recalled: whether that downgrade had reached all machines, and so outlasts its rollout.
     """
 
     rollout: str
     time: float
     note: str = ""
     cancelled: bool = False
+    back_to: str = ""
+    recalled: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Proof:
+    """The variants for which an earlier rollout has proven its version.
+
+    Attributes:
+        cleared: as in `Rollout`. None is all variants.
+        failed: the variants that had only failures.
+    """
+
+    cleared: tuple[str, ...] | None = None
+    failed: tuple[str, ...] = ()
+
+    def covers(self, variant: str) -> bool:
+        """Return whether the version is proven for a variant."""
+        return variant not in self.failed and (self.cleared is None or variant in self.cleared)
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +146,8 @@ class Group:
         rollout_id: the latest rollout.
         followed: the channel's version when that rollout was created.
         halts: the versions that no machine gets until an operator says so.
+        last_plan: the plan of the latest rollout that was no downgrade.
+        proven: the versions that earlier rollouts have opened to all machines.
     """
 
     app_id: str
@@ -135,3 +160,10 @@ class Group:
     rollout_id: int | None = None
     followed: str | None = None
     halts: dict[str, Halt] = field(default_factory=dict)
+    last_plan: Plan = Plan()
+    proven: dict[str, Proof] = field(default_factory=dict)
+
+    @property
+    def next_plan(self) -> Plan:
+        """The plan of a rollout that is given none."""
+        return self.policy.plan or self.last_plan

@@ -28,7 +28,7 @@ class State(enum.StrEnum):
     ROLLED_BACK = "rolled-back"
     SILENT = "silent"
     GONE = "gone"
-    """It has not been seen for a long time, and is left out of all figures."""
+    """It has not been seen for a long time, and is left out of all figures but exposure."""
 
 
 BUSY = frozenset(
@@ -61,6 +61,8 @@ class Reason(enum.StrEnum):
     STOPPED = "stopped"
     CANCELLED = "cancelled"
     STAGE = "stage"
+    UNPROVEN = "unproven"
+    """The version has not been shown to work on the machine's variant."""
     PERCENT = "percent"
     FAILED = "failed"
     ROLLED_BACK = "rolled-back"
@@ -147,6 +149,7 @@ class MachineRecord:
         boots: its recent boots, in the format of `policy.clones`.
         shared_at: when there was last a sign that several machines use this ID.
         logged: the entries that its timeline has gained since `logged_since`.
+        variant: its flavor on x86-64, which is empty if it reports none, or else its architecture.
     """
 
     app_id: str
@@ -183,6 +186,7 @@ class MachineRecord:
     shared_at: float | None = None
     logged: int = 0
     logged_since: float = 0.0
+    variant: str = ""
 
     def values(self) -> tuple[Any, ...]:
         """Return the fields in their order. `MachineRecord(*values)` is the quickest copy."""

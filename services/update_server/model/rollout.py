@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from services.update_server.model.settings import Plan
 
@@ -23,6 +23,41 @@ class RolloutState(enum.StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class Evidence:
+    """What the machines of one variant have shown in a rollout's current share.
+
+    Attributes:
+        members: the machines that took the update or still have to.
+        updated: those that took it, and run it. Of them, `confirmed` were heard from again after
+            the soak, and `overdue` were not, and have missed a check.
+        stuck: the members that time will not update, most of them for `stuck_reason`. Of them,
+            `lost` have left or are gone.
+    """
+
+    members: int = 0
+    updated: int = 0
+    confirmed: int = 0
+    overdue: int = 0
+    lost: int = 0
+    stuck: int = 0
+    stuck_reason: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class VariantTally:
+    """A rollout's updates on one variant. `failed` counts since the last reset."""
+
+    granted: int = 0
+    succeeded: int = 0
+    failed: int = 0
+
+    @property
+    def has_only_failed(self) -> bool:
+        """Whether an update has failed, and none has succeeded."""
+        return self.failed > 0 and not self.succeeded
+
+
+@dataclass(frozen=True, slots=True)
 class Rollout:
     """A rollout and how far it has come.
 
@@ -34,6 +69,7 @@ class Rollout:
         elapsed: the running time of a ramp, or the time for which the stage has soaked.
         ticked_at: when `elapsed` was last brought up to date.
         members: the machines in that share at the last count, and `updated` those with the version.
+            Below 100 %, a machine that has the version without having updated is neither.
         stuck: the members that time will not update, most of them for `stuck_reason`. It is 0
             while the stage can succeed without them.
         had_members: whether the share has ever had a machine.
@@ -43,10 +79,18 @@ class Rollout:
         rolled_back: the failures that were rollbacks. `silent` counts machines that fell silent.
         brake_granted: like `brake_failed` and `brake_rolled_back`, a count since the last reset.
         retry_before: machines that failed before this time may try again.
-        was_paused: whether it was paused when another rollout superseded it.
+        was_paused: whether it was paused when another rollout superseded it. For a pending or
+            halted one, whether it has inherited a pause.
         resets: how often an operator has reset it.
         failed_barriers: the update barriers that have failed on machines since the last reset.
         creator_subject: the OpenID Connect subject of `created_by`, or empty.
+        evidence: the last count of a running rollout below 100 %, by variant.
+        soaked_at: when the stage's soak ended. Its machines must be heard from after that.
+        unmatched: the entries of the plan's canaries that match no machine.
+        vacancies: the variants that need the version, and have no machine in the share.
+        pilots: for some variants, the ID of the machine that tries the version first.
+        cleared: the variants on whose evidence it has widened. None is no restriction: it has not
+            widened yet, or an operator has forced it to.
     """
 
     id: int
@@ -85,6 +129,13 @@ class Rollout:
     resets: int = 0
     failed_barriers: tuple[str, ...] = ()
     creator_subject: str = ""
+    variants: dict[str, VariantTally] = field(default_factory=dict)
+    evidence: dict[str, Evidence] = field(default_factory=dict)
+    soaked_at: float | None = None
+    unmatched: tuple[str, ...] = ()
+    vacancies: tuple[str, ...] = ()
+    pilots: dict[str, str] = field(default_factory=dict)
+    cleared: tuple[str, ...] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +163,7 @@ class Participant:
     detail: str = ""
     strike: str = ""
     resets: int = 0
+    variant: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +175,8 @@ class Progress:
         needed: how many of the rollout's `members` must have it for the stage to succeed.
         status: a sentence that says what the rollout does or waits for.
         seconds_left: an estimate, or None while only an operator can move the rollout on.
+        hint: how an operator can go on, or empty.
+        warnings: sentences about machines that the rollout leaves out.
     """
 
     total: int
@@ -130,3 +184,5 @@ class Progress:
     needed: int
     status: str
     seconds_left: float | None
+    hint: str = ""
+    warnings: tuple[str, ...] = ()

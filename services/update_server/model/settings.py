@@ -140,7 +140,7 @@ class Policy:
 
     Attributes:
         follow: whether a new version in the channel starts a rollout by itself.
-        plan: the plan of such rollouts. None means the plan of the group's previous rollout.
+        plan: the plan of such rollouts. None means that of the group's last forward rollout.
         require_approval: whether a second person must approve each rollout.
         percent: the highest share of machines that any rollout reaches.
         max_version: the highest version that machines are given.

@@ -31,6 +31,37 @@ def named(board: str, reported: str = "") -> str:
     return (found or architectures.named(reported or fallback)).name
 
 
+@lru_cache(maxsize=256)
+def variant(board: str, reported: str = "") -> str:
+    """Return `MachineRecord.variant` for a request's board and architecture."""
+    if (architecture := named(board, reported)) != _DEFAULT:
+        return architecture
+    return next((flavor for flavor in flavors.ALL if board.endswith(f"-{flavor}")), "")
+
+
+def of_variant(variant: str) -> str:
+    """Return the architecture of a `MachineRecord.variant`."""
+    return _DEFAULT if variant in ("", *flavors.ALL) else variant
+
+
+def counted_as(variant: str) -> str:
+    """Return the variant whose files a machine gets. One that names no flavor gets the default."""
+    return variant or flavors.DEFAULT
+
+
+def builds(catalog: Catalog, source: str, version: str) -> list[str]:
+    """Return the variants of a signed version."""
+    offer = catalog.offer(source, version)
+    return [flavors.DEFAULT, *offer.flavors, *offer.architectures]
+
+
+def has_build(catalog: Catalog, source: str, version: str, variant: str) -> bool:
+    """Return whether a version is for a variant, as far as the catalog knows."""
+    if not catalog.application.signed or catalog.refusal(source, version):
+        return True
+    return counted_as(variant) in builds(catalog, source, version)
+
+
 def wait(catalog: Catalog, source: str, version: str, architecture: str) -> Wait | None:
     """Return why a usable version is not for an architecture, or None if it is."""
     if architecture == _DEFAULT or not catalog.application.signed:

@@ -85,5 +85,5 @@ def test_a_barrier_without_the_architecture_is_not_offered():
 def test_an_architecture_whose_files_the_server_lacks_waits():
     world = World()
     world.sign(NEW, architectures=FILES)
-    world.state.served = {("alpha", NEW, "x86-64")}
+    world.state.files.served = {("alpha", NEW, "default")}
     assert (world.check("pc"), world.check("graviton", **ARM)) == (NEW, "repository")

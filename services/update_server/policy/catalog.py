@@ -88,6 +88,8 @@ class Catalog:
             return Wait(
                 Reason.WITHDRAWN, f"{version} was withdrawn from {source}: {offer.withdrawn}"
             )
+        if offer.pruned:
+            return Wait(Reason.REPOSITORY, f"{version} was pruned: {source} has no images of it")
         return None
 
     def require(self, channel: str, version: str) -> None:
@@ -104,6 +106,8 @@ class Catalog:
         """Return `version`, or the update barrier that a machine must install before it."""
         while (floor := self.offer(source, version).floor) and above(floor, running):
             if self.refusal(source, floor) or not above(version, floor):
-                return Wait(Reason.FLOOR, f"{version} requires {floor} first, which is withdrawn")
+                pruned = floor in self.packages and self.offer(source, floor).pruned
+                fate = "pruned" if pruned else "withdrawn"
+                return Wait(Reason.FLOOR, f"{version} requires {floor} first, which is {fate}")
             version = floor
         return version

@@ -29,6 +29,7 @@ def rewind_rollout(rollout: Rollout, now: float) -> Rollout:
         ended_at=rollout.ended_at and min(rollout.ended_at, now),
         stage_started_at=min(rollout.stage_started_at, now),
         ticked_at=min(rollout.ticked_at, now),
+        soaked_at=rollout.soaked_at if rollout.ticked_at <= now + TOLERANCE else None,
         retry_before=_before(rollout.retry_before, now),
     )
 

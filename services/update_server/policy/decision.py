@@ -2,12 +2,12 @@
 
 `decide` asks three questions in turn: which version is meant for the machine, whether the machine
 may have that version at all, and whether it may have it now. The first "no" is the reason.
+A machine that cannot have the rollout's version is then tried with the group's proven versions.
 It changes nothing, so it also answers why a machine would wait.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -25,7 +25,8 @@ from services.update_server.model import (
     State,
     version_key,
 )
-from services.update_server.policy import architecture, halts, limits, shares
+from services.update_server.model.files import ServedFiles
+from services.update_server.policy import architecture, halts, limits, pilots, rollouts, shares
 from services.update_server.policy.catalog import Catalog, above
 from services.update_server.policy.limits import Usage
 from services.update_server.policy.waits import Wait, moment
@@ -42,6 +43,8 @@ _QUEUED = frozenset(
         Reason.REBOOT_HELD,
     }
 )
+_PACED = _QUEUED | {Reason.WINDOW}
+"""The reasons of a machine that may have a version, but not yet."""
 _STAGED = frozenset({State.INSTALLED, State.DEFERRED, State.HELD})
 
 
@@ -50,9 +53,6 @@ class GroupState:
     """Everything about a group that a decision, or the count of its outcome, depends on.
 
     Attributes:
-        served: the pairs of a channel and a signed version whose files machines can download
-            from this server. None is all of them. If only some architectures of a version are
-            there, each is listed as a third element.
         earlier: the latest rollouts of other versions, as far as the machines at hand need them.
         participants: those machines' records, by the rollout's version and the machine's ID.
     """
@@ -61,7 +61,7 @@ class GroupState:
     group: Group
     rollout: Rollout | None = None
     usage: Usage = field(default_factory=Usage)
-    served: Container[tuple[str, ...]] | None = None
+    files: ServedFiles = field(default_factory=ServedFiles)
     earlier: dict[str, Rollout] = field(default_factory=dict)
     participants: dict[tuple[str, str], Participant] = field(default_factory=dict)
 
@@ -89,12 +89,74 @@ class Decision(NamedTuple):
 
 def decide(state: GroupState, machine: MachineRecord, report: Report, now: float) -> Decision:
     """Decide an update check. `state.usage` must not count this machine as busy."""
-    ordered = machine.ordered_version is not None
-    wanted = machine.ordered_version or report.pin or _rollout_version(state, machine)
+    if report.pin:
+        return _decide_pinned(state, machine, report, now)
+    if machine.ordered_version:
+        return _decide_version(state, machine, report, machine.ordered_version, now)
+    wanted = _rollout_version(state, machine, now)
     if isinstance(wanted, Wait):
-        return Decision(wait=wanted)
-    if report.pin and (wanted != report.pin or state.catalog.runs(machine.version, wanted)):
-        return Decision(wait=Wait(Reason.PINNED, f"the machine is pinned to {report.pin}"))
+        newest = Decision(wait=wanted)
+    else:
+        newest = _decide_version(state, machine, report, wanted, now)
+        will_retry = newest.wait and newest.wait.reason is Reason.FAILED and newest.wait.until
+        if will_retry or _may_have(state, machine, wanted, newest):
+            return newest
+    for version in fallbacks(state, machine.version):
+        proof = state.group.proven.get(version)
+        if proof and not proof.covers(architecture.counted_as(machine.variant)):
+            continue
+        decision = _decide_version(state, machine, report, version, now)
+        if _may_have(state, machine, version, decision):
+            return decision
+    return newest
+
+
+def fallbacks(state: GroupState, running: str) -> list[str]:
+    """Return the versions for a machine that cannot have the rollout's, the best one first."""
+    group, rollout = state.group, state.rollout
+    if rollout is None:
+        return []
+    found = [v for v in group.proven if above(v, running) and above(rollout.version, v)]
+    found.sort(key=version_key, reverse=True)
+    if (halt := group.halts.get(running)) and halt.recalled:
+        found.append(halt.back_to)
+    return found
+
+
+def _may_have(state: GroupState, machine: MachineRecord, version: str, decision: Decision) -> bool:
+    """Return whether a version fits a machine, which gets it now or when the limits allow."""
+    if decision.wait and decision.wait.reason not in _PACED:
+        return False
+    source = state.catalog.source(state.group.channel)
+    return architecture.has_build(state.catalog, source, version, machine.variant)
+
+
+def _decide_pinned(
+    state: GroupState, machine: MachineRecord, report: Report, now: float
+) -> Decision:
+    pin, catalog = report.pin, state.catalog
+    pinned = Wait(Reason.PINNED, f"the machine is pinned to {pin}")
+    if catalog.runs(machine.version, pin):
+        return Decision(wait=pinned)
+    decision = Decision(wait=pinned)
+    if machine.ordered_version in (None, pin):
+        decision = _decide_version(state, machine, report, pin, now)
+    if decision.wait is None or not report.channel or catalog.refusal(report.channel, pin):
+        return decision
+    # Strake's agent, which names its channel, waits for nothing but a halt when it is pinned.
+    if report.staged == pin:
+        return Decision(wait=Wait(Reason.PINNED, f"the machine's owner has installed {pin}"))
+    step = catalog.next_step(report.channel, machine.version, pin)
+    if halt := halts.wait(state.group, pin, pin if isinstance(step, Wait) else step):
+        return Decision(wait=halt)
+    if decision.wait.reason in (Reason.ARCHITECTURE, Reason.FLOOR, Reason.ROLLED_BACK):
+        return decision
+    return Decision(wait=Wait(Reason.PINNED, f"{pinned.text}, and installs it by itself"))
+
+
+def _decide_version(
+    state: GroupState, machine: MachineRecord, report: Report, wanted: str, now: float
+) -> Decision:
     source = report.channel or state.catalog.source(state.group.channel)
     version = _unusable(state, source, wanted) or state.catalog.next_step(
         source, machine.version, wanted
@@ -109,21 +171,28 @@ def decide(state: GroupState, machine: MachineRecord, report: Report, now: float
     package = architecture.package(state.catalog, source, version, own, machine.board)
     staged = _is_staged(machine, report, version)
     rollout = state.rollout if state.rollout and state.rollout.version == wanted else None
-    if ordered:
+    if machine.ordered_version:
         since = machine.ordered_at or 0.0
         halt = _halt(state.group, rollout, since) or halts.wait(state.group, wanted, version, since)
-        halt = halt or _files_wait(state, machine, (source, version, own), staged=staged)
+        halt = halt or _files_wait(state, machine, source, version, staged=staged)
         order = f"order-{machine.ordered_at}"
         return Decision(None if halt else package, halt, staged, order, wanted)
 
-    retry_before = state.rollout.retry_before if state.rollout else 0.0
+    retry_before = rollout.retry_before if rollout else 0.0
+    record = state.participants.get((wanted, machine.id))
     refusal = (
         _oem_wait(state.group, machine)
         or _failure_wait(state.group, machine, report, version, retry_before, now)
+        or _earlier_rollback(machine, record, retry_before)
         or _halt(state.group, rollout)
         or halts.wait(state.group, wanted, version)
-        or (rollout and _share_wait(state, rollout, machine, source, version))
-        or _files_wait(state, machine, (source, version, own), staged=staged)
+        or (
+            None
+            if report.pin and not rollout
+            else _share_wait(state, machine, source, wanted, version)
+        )
+        or (pilots.wait(rollout, machine) if rollout and record is None else None)
+        or _files_wait(state, machine, source, version, staged=staged)
     )
     if refusal:
         return Decision(wait=refusal, staged=staged)
@@ -171,7 +240,7 @@ def futile_order(state: GroupState, machine: MachineRecord, report: Report) -> s
     return wait.text if wait else ""
 
 
-def _rollout_version(state: GroupState, machine: MachineRecord) -> str | Wait:
+def _rollout_version(state: GroupState, machine: MachineRecord, now: float) -> str | Wait:
     group, rollout, running = state.group, state.rollout, machine.version
     if rollout and needs(rollout, running):
         return rollout.version
@@ -184,11 +253,22 @@ def _rollout_version(state: GroupState, machine: MachineRecord) -> str | Wait:
         )
     if rollout and above(running, rollout.version):
         return Wait(Reason.UP_TO_DATE, f"{running} is newer than the group's {rollout.version}")
-    return Wait(Reason.UP_TO_DATE, f"{running} is up to date")
+    return Wait(Reason.UP_TO_DATE, f"{running} is up to date", _end_of_soak(rollout, machine, now))
+
+
+def _end_of_soak(rollout: Rollout | None, machine: MachineRecord, now: float) -> float | None:
+    """Return when an updated machine should check again, so that its stage need not wait for it."""
+    if rollout is None or rollout.state is not RolloutState.RUNNING or rollout.soaked_at:
+        return None
+    if machine.target != rollout.version or rollouts.is_last_stage(rollout):
+        return None
+    return now + max(rollouts.current_stage(rollout).soak - rollout.elapsed, _QUEUED_INTERVAL)
 
 
 def _unusable(state: GroupState, source: str, version: str) -> Wait | None:
     catalog = state.catalog
+    if state.files.moved and catalog.application.signed:
+        return Wait(Reason.REPOSITORY, state.files.outage)
     if problem := catalog.application.problem:
         return Wait(Reason.REPOSITORY, f"the release repository cannot be used: {problem}")
     return (
@@ -242,6 +322,17 @@ def _failure_wait(
     return None
 
 
+def _earlier_rollback(
+    machine: MachineRecord, record: Participant | None, retry_before: float
+) -> Wait | None:
+    """Return the wait for a rollback that the machine's record has lost to a later update."""
+    if record is None or record.succeeded or record.failure != State.ROLLED_BACK:
+        return None
+    if machine.granted_for in ("", record.version) or retry_before > record.changed_at:
+        return None
+    return Wait(Reason.ROLLED_BACK, f"{record.version} was rolled back on this machine")
+
+
 def _halt(group: Group, rollout: Rollout | None, since: float | None = None) -> Wait | None:
     """Return the pause or stop that is in force. With `since`, only a later one counts."""
     if group.paused_at is not None and (since is None or group.paused_at > since):
@@ -263,11 +354,15 @@ def _halt(group: Group, rollout: Rollout | None, since: float | None = None) -> 
 
 
 def _share_wait(
-    state: GroupState, rollout: Rollout, machine: MachineRecord, source: str, step: str
+    state: GroupState, machine: MachineRecord, source: str, version: str, step: str
 ) -> Wait | None:
-    version, group_percent = rollout.version, state.group.policy.percent
+    rollout, group_percent = state.rollout, state.group.policy.percent
     excluding = []
-    if not shares.reaches(rollout, machine):
+    if (
+        rollout
+        and rollout.version == version
+        and not (shares.reaches(rollout, machine) or pilots.fills_vacancy(rollout, machine))
+    ):
         excluding.append((rollout.percent, Reason.STAGE, f"the rollout of {version} has reached"))
     if not shares.includes(group_percent, machine.id, version):
         excluding.append((group_percent, Reason.PERCENT, f"the group limits {version} to"))
@@ -284,16 +379,19 @@ def _share_wait(
 
 
 def _files_wait(
-    state: GroupState, machine: MachineRecord, files: tuple[str, str, str], *, staged: bool
+    state: GroupState, machine: MachineRecord, source: str, version: str, *, staged: bool
 ) -> Wait | None:
-    source, version, _ = files
-    if state.served is None or not state.catalog.application.signed:
+    if not state.catalog.application.signed:
         return None
     # A refusal would cancel an update that another replica has served.
     under_way = staged or (machine.target == version and machine.state in BUSY)
-    if under_way or (source, version) in state.served or files in state.served:
+    # A machine whose flavor the release lacks may switch to the default one.
+    is_built = architecture.has_build(state.catalog, source, version, machine.variant)
+    variant = architecture.counted_as(machine.variant if is_built else "")
+    if under_way or state.files.has(source, version, variant):
         return None
-    return Wait(Reason.REPOSITORY, f"the update server cannot serve the files of {version} now")
+    text = f"the update server cannot serve the {variant} files of {version} now"
+    return Wait(Reason.REPOSITORY, state.files.outage or text)
 
 
 def _pace(

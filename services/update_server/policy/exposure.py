@@ -23,7 +23,7 @@ class Exposure(enum.StrEnum):
     POSSIBLE = "possible"
     """It depends on the machine's extensions, or on a flavor that it does not report."""
     UNKNOWN = "unknown"
-    """Its release has no advisories, or none as new as the vulnerability."""
+    """Its release has no advisories, or none that would have shown the vulnerability."""
     FREE = "free"
 
 
@@ -81,7 +81,8 @@ class Question:
         heads = (Build(catalog.head(channel) or "") for channel in catalog.channels)
         found = assessments(advisories, {*builds, *heads})
         if not any(each.mentions(name) for each in found):
-            found = assessments(advisories, map(Build, advisories.lists))
+            every = (Build(v, name) for v, lists in advisories.lists.items() for name in lists)
+            found = assessments(advisories, every)
         self.known_at = min((each.as_of for each in found if each.mentions(name)), default=None)
         newest_first = sorted(found, key=lambda each: each.as_of, reverse=True)
         self.entries: tuple[Vulnerability, ...] = next(
@@ -98,9 +99,14 @@ class Question:
         return self._exposures[build]
 
     def _of_unlisted(self, build: Build) -> tuple[Exposure, str]:
+        if not build.version:
+            return Exposure.UNKNOWN, "its version is not known for certain"
         found = self._advisories.of(*build).values()
         if not found or not all(found):
             return Exposure.UNKNOWN, "its release has no advisories"
+        for assessment in found:
+            if assessment and assessment.gaps and not assessment.mentions(self._name):
+                return Exposure.UNKNOWN, f"its release was not fully audited: {assessment.gaps[0]}"
         if self.known_at and all(e and e.is_free_of(self._name, self.known_at) for e in found):
             return Exposure.FREE, ""
         return Exposure.UNKNOWN, "the advisories of its release are older than the vulnerability"
@@ -117,10 +123,19 @@ class Question:
             self._fixes[build, source] = next(free, None)
         return self._fixes[build, source]
 
-    def delay(self, build: Build, channel: str, progress: UpdateStatus) -> Delay:
-        """Return why a machine, whose group follows `channel`, has not got the fix."""
+    def delay(
+        self, build: Build, channel: str, progress: UpdateStatus, offered: str | None = None
+    ) -> Delay:
+        """Return why a machine has not got the fix.
+
+        Its group follows `channel`, and has a rollout of the version `offered`.
+        """
+        if progress.reason == Reason.UNKNOWN_GROUP:
+            return Delay(progress.reason, f"it gets no updates: {progress.text}", None)
         source, head = self._catalog.source(channel), self._catalog.head(channel) or ""
         fix = self.fixed_in(build, source)
+        if progress.state is State.GONE:
+            return Delay(State.GONE, "it is gone, and ran this version when it was last seen", fix)
         if fix is None:
             return Delay("no-fix", f"no later release in {source} is known to have the fix", None)
         state, target = progress.state, progress.target
@@ -133,9 +148,21 @@ class Question:
         if self._catalog.channels.get(channel) and above(fix, head or None):
             text = f"the channel {channel} is held at {head}, which does not have the fix"
             return Delay("channel", text, fix)
+        if offered and above(fix, offered):
+            text = f"the group's rollout is of {offered}, which does not have the fix"
+            is_capped = progress.reason == Reason.MAX_VERSION
+            return Delay(Reason.MAX_VERSION if is_capped else Reason.NO_ROLLOUT, text, fix)
+        if offered and progress.reason != Reason.ARCHITECTURE and not self._is_free(offered, build):
+            has = "has lost" if self.is_listed(offered, build) else "is not known to have"
+            return Delay("fix-lost", f"it would get {offered}, which {has} the fix of {fix}", fix)
         if progress.reason in ("", Reason.UP_TO_DATE):
             return Delay("next-check", f"it has not asked for an update since {fix} arrived", fix)
         return Delay(progress.reason, progress.text, fix)
+
+    def is_listed(self, version: str, like: Build) -> bool:
+        """Return whether a version has, or may have, the vulnerability on a build's variant."""
+        answer, _ = self.exposure(Build(version, like.flavor))
+        return answer in (Exposure.AFFECTED, Exposure.POSSIBLE)
 
     def _is_free(self, version: str, like: Build) -> bool:
         return self.exposure(Build(version, like.flavor))[0] is Exposure.FREE

@@ -48,3 +48,18 @@ def test_a_machine_that_is_up_to_date_by_its_own_account_gets_the_real_reason():
         ("channel", "5"),
         ("next-check", "5"),
     ]
+
+
+def test_what_an_audit_left_out_is_unknown():
+    time = datetime.datetime(2030, 1, 9, tzinfo=datetime.UTC)
+    partial = PackedList("", 0, Assessment(time, gaps=("no Go code was audited",)).encode())
+    question = Question(Advisories(LISTS | {"5": {"default": partial}}), CATALOG, CVE, [Build("3")])
+    answer, why = question.exposure(Build("5"))
+    assert (answer, why) == ("unknown", "its release was not fully audited: no Go code was audited")
+
+
+def test_the_reason_judges_the_release_that_a_machine_would_get():
+    question = Question(Advisories(LISTS | {"6": packed(9, ENTRY)}), CATALOG, CVE, [Build("3")])
+    paused = UpdateStatus(State.WAITING, "paused")
+    codes = [question.delay(Build("3"), "new", paused, offered).code for offered in "356"]
+    assert codes == ["no-rollout", "paused", "fix-lost"]

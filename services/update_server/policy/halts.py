@@ -15,7 +15,19 @@ def add(group: Group, rollout: Rollout, note: str, now: float) -> Group:
     new = {version: halt for version in versions if version not in group.halts}
     if halt.cancelled and rollout.halted_at == now:
         new[rollout.version] = halt
-    return replace(group, halts=group.halts | new) if new else group
+    return extend(group, new) if new else group
+
+
+def extend(group: Group, new: dict[str, Halt]) -> Group:
+    """Add halts. A halted version is no longer a proven one."""
+    proven = {version: proof for version, proof in group.proven.items() if version not in new}
+    return replace(group, halts=group.halts | new, proven=proven)
+
+
+def recall(group: Group, back_to: str) -> Group:
+    """Keep sending machines back to a version after the downgrade's rollout has been replaced."""
+    left = {version: halt for version, halt in group.halts.items() if halt.back_to == back_to}
+    return extend(group, {version: replace(halt, recalled=True) for version, halt in left.items()})
 
 
 def lift(group: Group, version: str) -> Group:
@@ -31,6 +43,8 @@ def wait(group: Group, wanted: str, step: str, since: float | None = None) -> Wa
         if halt is None or (since is not None and halt.time <= since):
             continue
         what = "was cancelled" if halt.cancelled else f"has stopped: {halt.note}"
+        if halt.cancelled and halt.back_to:
+            what = f"was cancelled by the downgrade to {halt.back_to}"
         if version != wanted:
             return Wait(
                 Reason.FLOOR,

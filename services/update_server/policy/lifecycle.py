@@ -19,7 +19,7 @@ from services.update_server.model import (
     State,
     is_version,
 )
-from services.update_server.policy import clones, rollouts, shares, tally
+from services.update_server.policy import architecture, clones, pilots, rollouts, shares, tally
 from services.update_server.policy.catalog import above
 from services.update_server.policy.decision import Decision, GroupState, decide, futile_order, needs
 from services.update_server.policy.waits import Wait
@@ -121,6 +121,10 @@ def handle(
         _infer_rollback(state, change, missed, "the machine says that it rolled the version back")
     if machine.ordered_version and (why := futile_order(state, machine, report)):
         _end_order(change, why)
+    if state.rollout and state.catalog.runs(machine.version, state.rollout.version):
+        record = state.participants.get((state.rollout.version, machine.id))
+        if record:
+            state.rollout = pilots.heard_from(state.rollout, machine, record)
     if report.check:
         change.decision = decide(state, machine, report, now)
         if not report.dry_run:
@@ -188,6 +192,8 @@ def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
     machine.alias = report.alias or machine.alias
     machine.oem = report.oem or machine.oem
     machine.board = report.board or machine.board
+    if report.check or report.architecture or not machine.variant:
+        machine.variant = architecture.variant(machine.board, report.architecture)
     machine.zone = machine.assigned_zone or report.zone or ("" if report.check else machine.zone)
     return change
 
@@ -408,6 +414,8 @@ def _apply_decision(state: GroupState, change: Change, decision: Decision, repor
 def _grant(state: GroupState, change: Change, decision: Decision, version: str) -> None:
     machine = change.machine
     goes_on = machine.target == version and (machine.state in BUSY or decision.staged)
+    if state.rollout and state.rollout.version == decision.goal:
+        state.rollout = pilots.enlist(state.rollout, machine)
     rollout = state.rollout_of(decision.goal)
     member = rollout is not None and shares.reaches(rollout, machine)
 
@@ -465,7 +473,8 @@ def _count(
     """Change a machine's record for the version `goal`, and with it that version's rollout."""
     group, machine_id, now = state.group, change.machine.id, change.now
     rollout, old = state.rollout_of(goal), state.participants.get((goal, machine_id))
-    record = old or Participant(group.app_id, group.id, goal, machine_id)
+    variant = architecture.counted_as(change.machine.variant)
+    record = old or Participant(group.app_id, group.id, goal, machine_id, variant=variant)
     new = step(tally.in_this_round(record, rollout))
     if new == old and failed_version in ("", goal):
         return

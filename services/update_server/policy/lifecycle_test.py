@@ -220,5 +220,5 @@ def test_clones_on_two_versions_are_one_success_and_no_rollback():
 def test_a_server_offers_only_what_it_serves_and_cancels_nothing():
     world = World()
     assert world.check("a") == NEW
-    world.state.served = frozenset()
+    world.state.files.served = frozenset()
     assert [world.check(each) for each in "ab"] == [NEW, "repository"]

@@ -1,201 +1,245 @@
-"""Counting a rollout's machines, and saying what it waits for and how long it will take."""
+"""What a rollout waits for, how an operator can go on, and how long it will take."""
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable
-from typing import NamedTuple
+from collections.abc import Iterator
 
 from services.lib.cli.durations import format_age
 from services.lib.text.plural import counted
-from services.update_server.model import (
-    FAILURES,
-    Progress,
-    Reason,
-    Rollout,
-    RolloutState,
-    State,
-    version_key,
-)
-from services.update_server.policy import halts, limits, rollouts
-from services.update_server.policy.decision import DEFAULT_INTERVAL, GroupState, needs
-from services.update_server.policy.rollouts import Census
+from services.update_server.model import Evidence, Progress, Reason, Rollout, RolloutState
+from services.update_server.policy import limits, obstacles, pilots, rollouts
+from services.update_server.policy.census import STUCK, Census
+from services.update_server.policy.decision import DEFAULT_INTERVAL, GroupState
+from services.update_server.policy.obstacles import Obstacle
 
-_EXEMPT = (Reason.OEM, Reason.PINNED, Reason.ARCHITECTURE)
-_LOST = "lost"
-_STUCK = {
-    _LOST: "left the group or the stage, or went missing, before a successful update",
-    Reason.ROLLED_BACK: "rolled back",
-    Reason.NOT_SIGNED: "cannot take the version, which is not signed for the machine's channel",
-    Reason.FLOOR: "cannot get the update barrier that the version requires",
-    Reason.SIGNED_PERCENT: "cannot take a version that is signed for only a share of machines",
+_RETRY = "publish a fixed release, or run `rollout reset --retry`"
+_LEFT_OUT = {
+    Reason.ARCHITECTURE: "the release has no build for the architecture of {machines}",
+    Reason.REPOSITORY: "the repository could not serve {machines} at the last check",
+    Reason.FLOOR: "{machines} cannot get the release's update barrier",
+    Reason.NOT_SIGNED: "the release is not signed for the channel of {machines}",
 }
-"""The reasons to wait that time does not end."""
-
-
-class Count(NamedTuple):
-    """The number of machines with one state, version and reason."""
-
-    state: str
-    version: str
-    reason: str
-    machines: int
-
-
-class Record(NamedTuple):
-    """The number of a rollout's participants with one result, and with one row in the counts.
-
-    Attributes:
-        state: the machines' state, or None if the counts do not include them.
-    """
-
-    succeeded: bool
-    failure: str
-    state: str | None
-    version: str | None
-    reason: str | None
-    machines: int
-
-
-def census(
-    rollout: Rollout,
-    counts: Iterable[Count],
-    records: Iterable[Record] = (),
-    *,
-    populated: bool = True,
-) -> Census:
-    """Count the machines that have or need a rollout's version.
-
-    `records` adds the participants that have dropped out of `counts`, with their last result.
-    """
-    members = updated = failed = 0
-    stuck: Counter[str] = Counter()
-    for state, version, reason, machines in counts:
-        if _is_member(rollout, state, version, reason):
-            members += machines
-            if _has_version(rollout, version):
-                updated += machines
-            else:
-                failed += machines if state in FAILURES else 0
-                cause = Reason.ROLLED_BACK if state == State.ROLLED_BACK else reason
-                stuck[cause] += machines if cause in _STUCK else 0
-    for each in records:
-        has_failed = bool(each.failure) and not each.succeeded
-        if not _is_member(rollout, each.state, each.version or "", each.reason or ""):
-            members += each.machines
-            if each.succeeded:
-                updated += each.machines
-            if has_failed:
-                failed += each.machines
-            if not each.succeeded:
-                stuck[_LOST] += each.machines
-        elif has_failed and _has_version(rollout, each.version or ""):
-            # A clone of the machine that failed runs the version.
-            updated, failed = updated - each.machines, failed + each.machines
-    reason = str(max(sorted(+stuck), key=stuck.__getitem__)) if stuck.total() else ""
-    return Census(members, updated, failed, populated, stuck.total(), reason)
-
-
-def _has_version(rollout: Rollout, version: str) -> bool:
-    return version_key(version) == version_key(rollout.version)
-
-
-def _is_member(rollout: Rollout, state: str | None, version: str, reason: str) -> bool:
-    if state in (None, State.GONE):
-        return False
-    return _has_version(rollout, version) or (needs(rollout, version) and reason not in _EXEMPT)
 
 
 def describe(state: GroupState, rollout: Rollout, whole: Census, now: float) -> Progress:
     """Return the progress of a rollout. `whole` counts the entire group."""
-    blocked = _blocked(state, rollout, whole)
+    blocked = _at_rest(state, rollout) or _blocked(state, rollout, whole)
     seconds = None if blocked else _seconds_left(state, rollout, whole, now)
     if rollout.state is RolloutState.FINISHED:
         seconds = 0.0
     status = blocked or _activity(state, rollout, whole, now)
-    return Progress(whole.members, whole.updated, rollouts.needed(rollout), status, seconds)
+    found = _warnings(state, rollout, whole) if state.group.rollout_id == rollout.id else ()
+    warnings = tuple(f"{text}; {hint}" for text, hint in found if text != status.text)
+    needed = rollouts.needed(rollout)
+    return Progress(
+        whole.members, whole.updated, needed, status.text, seconds, status.hint, warnings
+    )
 
 
-def _blocked(state: GroupState, rollout: Rollout, whole: Census) -> str | None:
-    """Return why time alone will not move the rollout on, or None."""
-    group, catalog, stage = state.group, state.catalog, rollouts.current_stage(rollout)
-    if rollout.state is RolloutState.PAUSED and rollout.note:
-        return f"paused, and cannot continue without a reset: {rollout.note}"
-    if rollout.state is not RolloutState.RUNNING:
-        return {
-            RolloutState.PENDING: "waiting for approval by a second person",
-            RolloutState.STOPPED: f"stopped: {rollout.note}",
-            RolloutState.SUPERSEDED: "superseded by a newer rollout",
-        }.get(rollout.state, rollout.state.value)
-    if group.paused_at is not None:
-        return "updates are paused for the group"
-    source = catalog.source(group.channel)
-    if wait := catalog.refusal(source, rollout.version):
-        return wait.text
-    if catalog.application.problem:
-        return f"the release repository cannot be used: {catalog.application.problem}"
-    if group.policy.max_version and version_key(rollout.version) > version_key(
-        group.policy.max_version
-    ):
-        return f"{rollout.version} is above the group's highest version"
-    if wait := halts.wait(group, rollout.version, rollout.version):
-        return wait.text
+def _at_rest(state: GroupState, rollout: Rollout) -> Obstacle | None:
+    """Describe a rollout that is not running."""
+    match rollout.state:
+        case RolloutState.PENDING:
+            return Obstacle("waiting for approval by a second person", "run `rollout approve`")
+        case RolloutState.PAUSED if rollout.note:
+            text = f"paused, and cannot continue without a reset: {rollout.note}"
+            return Obstacle(text, "run `rollout reset`, and then `rollout resume`")
+        case RolloutState.PAUSED:
+            return Obstacle("paused", "run `rollout resume`")
+        case RolloutState.STOPPED:
+            hint = "publish a fixed release, or run `rollout reset`"
+            return Obstacle(f"stopped: {rollout.note}", hint)
+        case RolloutState.CANCELLED:
+            halt = state.group.halts.get(rollout.version)
+            cause = f": the group went back to {halt.back_to}" if halt and halt.back_to else ""
+            return Obstacle(f"cancelled{cause}", "publish a new release, or run `rollout start`")
+        case RolloutState.SUPERSEDED:
+            return Obstacle("superseded by a newer rollout")
+        case RolloutState.FINISHED:
+            return Obstacle("finished")
+        case RolloutState.RUNNING:
+            return None
+
+
+def _blocked(state: GroupState, rollout: Rollout, whole: Census) -> Obstacle | None:
+    """Return why time alone will not move a running rollout on, or None."""
+    if obstacle := obstacles.suspension(state, rollout) or obstacles.missing_files(state, rollout):
+        return obstacle
     if not whole.members and not rollout.had_members:
-        return "waiting for the group's first machine"
-    if group.policy.percent < rollout.percent:
-        return f"the group limits updates to {group.policy.percent:g}% of machines"
-    if (signed := catalog.offer(source, rollout.version).percent) < rollout.percent:
-        return f"{rollout.version} is signed for only {signed}% of machines"
-    if group.policy.hold_reboots:
-        return "machines download, and the group holds their reboots"
-    too_few = not whole.updated or 100 * whole.updated < stage.success_percent * whole.members
+        if whole.populated:
+            return _nobody_needs(rollout)
+        hint = f"set GROUP={rollout.group_id} in a machine's update.conf"
+        return Obstacle("waiting for the group's first machine", hint)
+    if obstacle := obstacles.restriction(state, rollout):
+        return obstacle
+    success_percent = rollouts.current_stage(rollout).success_percent
+    too_few = not whole.updated or 100 * whole.updated < success_percent * whole.members
     if too_few and whole.failed and whole.updated + whole.failed >= whole.members:
-        return f"too few updates succeeded: {counted(whole.failed, 'machine')} failed"
+        failed = counted(whole.failed, "machine")
+        return Obstacle(f"too few updates succeeded: {failed} failed", _RETRY)
+    if rollouts.lacks_canaries(rollout):
+        return _unmatched(rollout)
     if not _is_counted(rollout):
         return None
-    if rollout.updated < max(rollouts.needed(rollout), rollout.stuck > 0):
-        return _stuck(rollout)
-    if rollouts.is_last_stage(rollout):
-        return f"the plan ends at {stage.percent:g}% of machines" if stage.percent < 100 else None
-    if stage.confirm and rollout.elapsed >= stage.soak:
-        return f"stage {rollout.stage + 1} has succeeded, and waits for an operator to advance it"
+    if rollout.percent < 100:
+        return _blocked_share(rollout, whole)
+    if rollout.stuck:
+        return _cannot_succeed(rollout, rollout, "machine")
+    if rollout.had_members and not rollout.members:
+        return _nobody_needs(rollout)
+    left_out = (*_LEFT_OUT.keys() - {Reason.ARCHITECTURE}, Reason.UNPROVEN)
+    held = sum(whole.reasons.get(reason, 0) for reason in left_out)
+    if held and whole.updated + whole.failed + held >= whole.members:
+        return next(_held_back(rollout, whole), None)
     return None
 
 
-def _stuck(rollout: Rollout) -> str | None:
-    """Return why the current stage cannot get enough updated machines, or None."""
-    stage = f"stage {rollout.stage + 1}" if rollout.plan.stages else "the rollout"
-    if not rollout.members and rollout.had_members:
-        return f"{stage} has lost all its machines, and waits for them or for an operator"
-    if not rollout.members:
-        return None if rollout.percent else "no machine of the group is among the canaries"
-    if not rollout.stuck:
-        return None
-    machines = counted(rollout.members, "machine")
-    return f"{stage} cannot succeed: {rollout.stuck} of {machines} {_STUCK[rollout.stuck_reason]}"
+def _blocked_share(rollout: Rollout, whole: Census) -> Obstacle | None:
+    """Return why a share below 100 % will not get its evidence, or not widen on it."""
+    if not rollout.evidence and not rollout.vacancies and not rollout.members:
+        if rollout.percent or whole.updated == whole.members:
+            return _nobody_needs(rollout)
+        return Obstacle(
+            f"no canary can update to {rollout.version}, so none tests the update",
+            "run `rollout start --canaries` with other machines, or `rollout advance`",
+        )
+    cannot_pilot = {*_LEFT_OUT, *STUCK, Reason.PINNED, Reason.OEM, Reason.PERCENT}
+    if rollout.vacancies and not rollout.evidence and whole.reasons.keys() <= cannot_pilot:
+        text = f"no machine of the group can take {rollout.version}"
+        return Obstacle(text, "see their reasons with `instance list`")
+    for variant, found in rollout.evidence.items():
+        needed, noun = rollouts.needed_of(rollout, found), _noun(rollout, variant)
+        if found.members - found.stuck < needed:
+            return _cannot_succeed(rollout, found, noun)
+        hopeless = rollout.plan.ramp or found.members - found.stuck - found.overdue < needed
+        if hopeless and found.overdue + found.lost and not rollouts.confirms(rollout, found):
+            missing = counted(found.overdue + found.lost, noun)
+            text = f"{_name(rollout)} waits for {missing} that took the update and fell silent"
+            return Obstacle(text, _without_them(rollout))
+    if rollout.plan.ramp or not rollouts.has_succeeded(rollout):
+        return next(_failing(rollout), None)
+    if rollouts.is_last_stage(rollout):
+        hint = "run `rollout start` with --stages that end at 100"
+        return Obstacle(f"the plan ends at {rollout.percent:g}% of machines", hint)
+    if rollouts.current_stage(rollout).confirm and rollouts.is_confirmed(rollout):
+        text = f"{_name(rollout)} has succeeded, and waits for an operator to advance it"
+        return Obstacle(text, "run `rollout advance`")
+    return None
+
+
+def _activity(state: GroupState, rollout: Rollout, whole: Census, now: float) -> Obstacle:
+    """Describe a rollout that goes on by itself."""
+    if closed := limits.window_wait(state.group.policy, now):
+        return Obstacle(closed.text)
+    if rollout.percent >= 100:
+        return Obstacle(f"{whole.updated} of {counted(whole.members, 'machine')} updated")
+    unconfirmed = {
+        _noun(rollout, variant): found
+        for variant, found in rollout.evidence.items()
+        if not rollouts.confirms(rollout, found)
+    }
+    if rollout.plan.ramp:
+        text = f"the ramp has reached {rollout.percent:g}% of machines"
+        if rollouts.is_confirmed(rollout):
+            return Obstacle(text)
+        noun = next(iter(unconfirmed), "machine")
+        text += f", and waits until one {noun} has updated and is heard from again"
+        return Obstacle(text, _without_them(rollout))
+    stage = f"stage {rollout.stage + 1} of {len(rollout.plan.stages)}"
+    if not rollout.evidence:
+        if rollout.vacancies:
+            return Obstacle(f"{stage} has no machine to update, and takes the next one that checks")
+        return Obstacle(f"{stage} has started")
+    for noun, found in unconfirmed.items():
+        if found.updated < (needed := rollouts.needed_of(rollout, found)):
+            members = counted(found.members, noun)
+            text = f"{stage}: {found.updated} of {members} updated, {needed} needed"
+            return Obstacle(text, _without_them(rollout))
+    left = rollouts.current_stage(rollout).soak - rollout.elapsed
+    if left > 0 or not unconfirmed:
+        soak = format_age(left, prose=True)
+        return Obstacle(f"{stage} has succeeded, and soaks for another {soak}")
+    awaited = " and ".join(
+        counted(rollouts.needed_of(rollout, found) - found.confirmed, f"updated {noun}")
+        for noun, found in unconfirmed.items()
+    )
+    text = f"{stage} has soaked, and waits to hear again from {awaited}"
+    return Obstacle(text, _without_them(rollout))
+
+
+def _warnings(state: GroupState, rollout: Rollout, whole: Census) -> Iterator[Obstacle]:
+    if obstacle := obstacles.missing_files(state, rollout):
+        yield obstacle
+    if rollout.unmatched:
+        yield _unmatched(rollout)
+    yield from _held_back(rollout, whole)
+    head = state.catalog.head(state.group.channel)
+    if head != rollout.version and head in state.group.halts:
+        yield Obstacle(f"the channel's version {head} is halted", "`rollout start` allows it again")
+
+
+def _held_back(rollout: Rollout, whole: Census) -> Iterator[Obstacle]:
+    """Yield why some machines in the rollout's share do not get the version."""
+    yield from _failing(rollout)
+    soak = format_age(pilots.soak(rollout), prose=True)
+    for variant in rollouts.untested_variants(rollout):
+        yield Obstacle(
+            f"no stage had {variant} machines, so they wait until {rollout.pilots[variant]} has run"
+            f" {rollout.version} for {soak}",
+            "if it does not return, try another with `instance order`, or run `rollout advance`",
+        )
+    for reason, text in _LEFT_OUT.items():
+        if machines := whole.reasons.get(reason):
+            hint = f"see `instance list --reason {reason}`"
+            yield Obstacle(text.format(machines=counted(machines, "machine")), hint)
+
+
+def _failing(rollout: Rollout) -> Iterator[Obstacle]:
+    for variant in rollouts.failing_variants(rollout):
+        text = f"{rollout.version} has only failed on {variant} machines, so no further one gets it"
+        yield Obstacle(text, _RETRY)
+
+
+def _unmatched(rollout: Rollout) -> Obstacle:
+    return Obstacle(
+        f"no machine of the group matches these canaries: {', '.join(rollout.unmatched)}",
+        "correct them with `rollout start --canaries`, or go on with `rollout advance`",
+    )
+
+
+def _nobody_needs(rollout: Rollout) -> Obstacle:
+    return Obstacle(
+        f"waiting for a machine that needs the update to {rollout.version}",
+        "the rollout goes on by itself when one checks in",
+    )
+
+
+def _cannot_succeed(rollout: Rollout, found: Rollout | Evidence, noun: str) -> Obstacle:
+    machines = f"{found.stuck} of {counted(found.members, noun)}"
+    text = f"{_name(rollout)} cannot succeed: {machines} {STUCK[found.stuck_reason]}"
+    return Obstacle(text, _without_them(rollout))
+
+
+def _without_them(rollout: Rollout) -> str:
+    """Return the hint for a rollout that waits for certain machines."""
+    way_on = "`rollout advance` goes on without them"
+    if rollouts.is_last_stage(rollout):
+        way_on = "`rollout start` counts from zero"
+    return (
+        f"look at the machines with `instance list`, and `instance delete` retired ones; {way_on}"
+    )
+
+
+def _name(rollout: Rollout) -> str:
+    return f"stage {rollout.stage + 1}" if rollout.plan.stages else "the rollout"
+
+
+def _noun(rollout: Rollout, variant: str) -> str:
+    return f"{variant} machine" if len(rollout.evidence) > 1 else "machine"
 
 
 def _is_counted(rollout: Rollout) -> bool:
     return rollout.ticked_at > rollout.stage_started_at
-
-
-def _activity(state: GroupState, rollout: Rollout, whole: Census, now: float) -> str:
-    if closed := limits.window_wait(state.group.policy, now):
-        return closed.text
-    if rollout.plan.ramp and rollout.percent < 100:
-        return f"the ramp has reached {rollout.percent:g}% of machines"
-    if rollout.percent >= 100:
-        return f"{whole.updated} of {counted(whole.members, 'machine')} updated"
-    stage = f"stage {rollout.stage + 1} of {len(rollout.plan.stages)}"
-    needed = rollouts.needed(rollout)
-    if not _is_counted(rollout):
-        return f"{stage} has started"
-    if rollout.updated < needed:
-        members = counted(rollout.members, "machine")
-        return f"{stage}: {rollout.updated} of {members} updated, {needed} needed"
-    left = format_age(rollouts.current_stage(rollout).soak - rollout.elapsed, prose=True)
-    outcome = "has succeeded" if rollout.members else "has no machines"
-    return f"{stage} {outcome}, and soaks for another {left}"
 
 
 def _seconds_left(state: GroupState, rollout: Rollout, whole: Census, now: float) -> float:

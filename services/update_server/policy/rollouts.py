@@ -1,14 +1,14 @@
-"""What operators, failures and time do to a rollout. Each function returns the new record."""
+"""What operators and failures do to a rollout. Each function returns the new record."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from services.lib.text.plural import counted
 from services.update_server.errors import ConflictError, InvalidError
-from services.update_server.model import Group, Plan, Rollout, RolloutState, Stage
+from services.update_server.model import Evidence, Group, Plan, Ramp, Rollout, RolloutState, Stage
 from services.update_server.policy import halts
 from services.update_server.policy.catalog import Catalog, above
 
@@ -17,32 +17,16 @@ AUTOMATIC = "server"
 
 _DEFAULT_STOP_FAILURES = 3
 _DEFAULT_STOP_PERCENT = 5
-_MAX_TICK = 30
-"""A longer time between two ticks is an outage, which is no part of a soak or a ramp."""
+_RAMP_MISSING_PERCENT = 10
+"""A ramp stands still while more of a variant's updated machines are missing."""
 _EVERYONE = Stage(100, success_percent=0, soak=0)
-_SERVING = (RolloutState.RUNNING, RolloutState.FINISHED)
+SERVING = (RolloutState.RUNNING, RolloutState.FINISHED)
 _INHERITED = (
     *("granted", "succeeded", "failed", "rolled_back", "silent", "had_members", "retry_before"),
     *("brake_granted", "brake_failed", "brake_rolled_back", "resets", "failed_barriers"),
+    "variants",
 )
-_CURRENT = (*_SERVING, RolloutState.PENDING, RolloutState.PAUSED, RolloutState.STOPPED)
-
-
-@dataclass(frozen=True, slots=True)
-class Census:
-    """The machines within a rollout's share that have or need its version.
-
-    Attributes:
-        populated: whether the group has any machine at all.
-        stuck: the members that time will not update, most of them for `stuck_reason`.
-    """
-
-    members: int
-    updated: int
-    failed: int = 0
-    populated: bool = True
-    stuck: int = 0
-    stuck_reason: str = ""
+_CURRENT = (*SERVING, RolloutState.PENDING, RolloutState.PAUSED, RolloutState.STOPPED)
 
 
 def new(
@@ -62,7 +46,8 @@ def new(
         halted_at=now if paused else None,
         stage_started_at=now,
         ticked_at=now,
-        percent=_percent(plan, 0, 0),
+        percent=ramp_percent(plan.ramp, 0) if plan.ramp else (*plan.stages, _EVERYONE)[0].percent,
+        was_paused=paused and group.policy.require_approval,
     )
 
 
@@ -88,18 +73,30 @@ def follow(
 ) -> Rollout:
     """Return the rollout that a group starts by itself.
 
-    It inherits a plan and a pause from the `previous` rollout, the counts and the pause of an
+    It inherits a pause from the `previous` rollout, the counts and the pause of an
     `earlier` rollout of the same version, and the version's stop or cancellation.
     """
-    plan = group.policy.plan or (replace(previous.plan, downgrade=False) if previous else Plan())
-    paused = previous is not None and previous.state is RolloutState.PAUSED
+    paused = previous is not None and is_paused(previous)
     paused = paused or (earlier is not None and earlier.was_paused)
-    rollout = new(group, version, plan, AUTOMATIC, now, paused=paused)
+    rollout = new(group, version, group.next_plan, AUTOMATIC, now, paused=paused)
     if earlier:
         rollout = replace(rollout, **{name: getattr(earlier, name) for name in _INHERITED})
-    if (halt := group.halts.get(version)) is None:
+    return under_halt(group, rollout, now)
+
+
+def is_paused(rollout: Rollout) -> bool:
+    """Return whether an operator's pause is in force, which a later rollout inherits."""
+    return rollout.state is RolloutState.PAUSED or rollout.was_paused
+
+
+def under_halt(group: Group, rollout: Rollout, now: float) -> Rollout:
+    """Return a rollout that is stopped or cancelled if its version is halted in the group."""
+    halt = group.halts.get(rollout.version)
+    if halt is None or rollout.state is RolloutState.CANCELLED:
         return rollout
-    rollout = replace(rollout, note=halt.note, halted_at=halt.time)
+    rollout = replace(
+        rollout, note=halt.note, halted_at=halt.time, ended_at=None, was_paused=is_paused(rollout)
+    )
     if halt.cancelled:
         return replace(rollout, state=RolloutState.CANCELLED, ended_at=now)
     if rollout.state is RolloutState.PENDING:
@@ -111,7 +108,7 @@ def supersede(rollout: Rollout, now: float) -> Rollout:
     """End a rollout because the group has a newer one. One that had ended keeps its state."""
     if rollout.state in (RolloutState.FINISHED, RolloutState.CANCELLED):
         return rollout
-    paused = rollout.state is RolloutState.PAUSED
+    paused = is_paused(rollout)
     return replace(rollout, state=RolloutState.SUPERSEDED, ended_at=now, was_paused=paused)
 
 
@@ -137,19 +134,20 @@ def approve(rollout: Rollout, by: str, now: float) -> Rollout:
         )
     state = RolloutState.RUNNING if rollout.halted_at is None else RolloutState.PAUSED
     state = RolloutState.STOPPED if rollout.note else state
+    rollout = replace(rollout, was_paused=rollout.was_paused and state is RolloutState.STOPPED)
     return replace(rollout, state=state, approved_by=by, stage_started_at=now, ticked_at=now)
 
 
 def pause(rollout: Rollout, now: float) -> Rollout:
     """Pause a rollout. A finished one can be paused too, because it still serves late machines."""
-    _require(rollout, "paused", [*_SERVING, RolloutState.PAUSED])
+    _require(rollout, "paused", [*SERVING, RolloutState.PAUSED])
     return replace(rollout, state=RolloutState.PAUSED, halted_at=now, ended_at=None)
 
 
 def resume(rollout: Rollout, now: float) -> Rollout:
     """Continue a paused rollout, unless too many updates failed during the pause."""
-    _require(rollout, "resumed", [RolloutState.PAUSED, *_SERVING])
-    if rollout.state in _SERVING:
+    _require(rollout, "resumed", [RolloutState.PAUSED, *SERVING])
+    if rollout.state in SERVING:
         return rollout
     if rollout.note:
         return replace(rollout, state=RolloutState.STOPPED, ticked_at=now, halted_at=now)
@@ -164,7 +162,7 @@ def cancel(rollout: Rollout, now: float) -> Rollout:
 
 def reset(rollout: Rollout, now: float, *, retry: bool) -> Rollout:
     """Count failures from zero, and continue a stopped rollout."""
-    _require(rollout, "reset", [*_SERVING, RolloutState.PAUSED, RolloutState.STOPPED])
+    _require(rollout, "reset", [*SERVING, RolloutState.PAUSED, RolloutState.STOPPED])
     stopped = rollout.state is RolloutState.STOPPED
     return replace(
         rollout,
@@ -177,29 +175,40 @@ def reset(rollout: Rollout, now: float, *, retry: bool) -> Rollout:
         brake_rolled_back=0,
         resets=rollout.resets + 1,
         failed_barriers=(),
+        variants={name: replace(tally, failed=0) for name, tally in rollout.variants.items()},
+        was_paused=False,
         retry_before=now if retry else rollout.retry_before,
     )
 
 
 def advance(rollout: Rollout, now: float, expected: int | None = None) -> Rollout:
-    """Go to the next stage, whether or not the current one has succeeded."""
-    _require(rollout, "advanced", [RolloutState.RUNNING, RolloutState.PAUSED])
+    """Go to the next stage, whether or not the current one has succeeded.
+
+    After the last stage, this ends the wait for the pilots of late variants.
+    """
+    _require(rollout, "advanced", [*SERVING, RolloutState.PAUSED])
     if expected not in (None, rollout.stage):
         raise ConflictError(f"rollout {rollout.id} is in stage {rollout.stage + 1} by now")
     if is_last_stage(rollout):
+        if untested_variants(rollout):
+            return replace(rollout, cleared=None)
         raise ConflictError(f"rollout {rollout.id} has no further stage")
     stage = rollout.stage + 1
-    done = has_succeeded(rollout) and rollout.elapsed >= current_stage(rollout).soak
+    done = is_confirmed(rollout)
     return replace(
         rollout,
         stage=stage,
-        percent=_percent(rollout.plan, stage, 0),
+        percent=rollout.plan.stages[stage].percent,
         stage_started_at=now,
         ticked_at=now,
         elapsed=0.0,
         members=0,
         updated=0,
         stuck=0,
+        evidence={},
+        soaked_at=None,
+        vacancies=(),
+        cleared=confirmed_variants(rollout) if done else None,
         skipped=rollout.skipped if done else (*rollout.skipped, rollout.stage),
     )
 
@@ -211,51 +220,10 @@ def brake(rollout: Rollout, now: float) -> Rollout:
     """
     if not (note := excess(rollout)):
         return rollout
-    if rollout.state in _SERVING:
+    if rollout.state in SERVING:
         return replace(rollout, state=RolloutState.STOPPED, note=note, halted_at=now, ended_at=None)
     at_rest = rollout.state in (RolloutState.STOPPED, RolloutState.PAUSED)
     return replace(rollout, note=note) if at_rest else rollout
-
-
-def tick(
-    rollout: Rollout, group: Group, census: Census, now: float, awake_since: float = 0.0
-) -> Rollout:
-    """Take a new count of the machines, let time pass, and go on if the stage is done.
-
-    The time before `awake_since`, which is the end of the server's last outage, does not count.
-    """
-    passed = now - max(rollout.ticked_at, awake_since)
-    passed = passed if 0 < passed <= _MAX_TICK else 0
-    had_succeeded = has_succeeded(rollout)
-    rollout = replace(
-        rollout,
-        members=census.members,
-        updated=census.updated,
-        had_members=rollout.had_members or census.members > 0,
-        ticked_at=now,
-    )
-    if rollout.state is not RolloutState.RUNNING or group.paused_at is not None:
-        return rollout
-    if census.members - census.stuck < max(needed(rollout), 1):
-        rollout = replace(rollout, stuck=census.stuck, stuck_reason=census.stuck_reason)
-    else:
-        rollout = replace(rollout, stuck=0, stuck_reason="")
-    if rollout.plan.ramp and rollout.percent < 100:
-        elapsed = rollout.elapsed + passed
-        return replace(rollout, elapsed=elapsed, percent=_percent(rollout.plan, 0, elapsed))
-    if not census.populated or rollout.updated < needed(rollout):
-        return rollout
-    if is_last_stage(rollout):
-        if rollout.percent < 100 or census.updated + census.failed < census.members:
-            return rollout
-        if census.failed and not census.updated:
-            return rollout
-        return replace(rollout, state=RolloutState.FINISHED, ended_at=now)
-    stage = current_stage(rollout)
-    elapsed = min(rollout.elapsed + (passed if had_succeeded else 0), stage.soak)
-    if elapsed < stage.soak or stage.confirm:
-        return replace(rollout, elapsed=elapsed)
-    return replace(advance(rollout, now), skipped=rollout.skipped)
 
 
 def current_stage(rollout: Rollout) -> Stage:
@@ -270,32 +238,88 @@ def is_last_stage(rollout: Rollout) -> bool:
 
 def needed(rollout: Rollout) -> int:
     """Return how many machines must run the version for the current stage to succeed."""
+    if rollout.evidence:
+        return sum(needed_of(rollout, found) for found in rollout.evidence.values())
     # A stage that has lost its machines, or whose canaries are missing, is not an empty one.
     members = max(rollout.members, rollout.had_members or not rollout.percent)
     return math.ceil(members * current_stage(rollout).success_percent / 100)
 
 
+def needed_of(rollout: Rollout, evidence: Evidence) -> int:
+    """Return how many machines of one variant the current stage needs, which is at least one."""
+    return max(math.ceil(evidence.members * current_stage(rollout).success_percent / 100), 1)
+
+
+def lacks_canaries(rollout: Rollout) -> bool:
+    """Return whether the first stage waits for a canary that the group does not have."""
+    return bool(rollout.unmatched) and rollout.stage == 0 and not rollout.plan.downgrade
+
+
 def has_succeeded(rollout: Rollout) -> bool:
-    """Return whether the current stage has been counted, and had enough updated machines."""
-    return rollout.ticked_at > rollout.stage_started_at and rollout.updated >= needed(rollout)
+    """Return whether the current stage has machines, and enough of each variant have updated."""
+    if not rollout.evidence or lacks_canaries(rollout):
+        return False
+    return all(found.updated >= needed_of(rollout, found) for found in rollout.evidence.values())
 
 
-def _percent(plan: Plan, stage: int, elapsed: float) -> float:
-    if plan.ramp:
-        frames = elapsed // plan.ramp.frame + 1
-        return min(round(100 * frames * plan.ramp.frame / plan.ramp.duration, 4), 100.0)
-    return plan.stages[stage].percent if plan.stages else 100.0
+def confirms(rollout: Rollout, evidence: Evidence) -> bool:
+    """Return whether enough updated machines of one variant were heard from again."""
+    if rollout.plan.ramp:
+        missing = evidence.overdue + evidence.lost
+        if 100 * missing > _RAMP_MISSING_PERCENT * (evidence.updated + evidence.lost):
+            return False
+    return evidence.confirmed >= needed_of(rollout, evidence)
+
+
+def is_confirmed(rollout: Rollout) -> bool:
+    """Return whether the evidence allows the rollout to widen."""
+    confirmed = all(confirms(rollout, found) for found in rollout.evidence.values())
+    return confirmed and has_succeeded(rollout)
+
+
+def confirmed_variants(rollout: Rollout) -> tuple[str, ...]:
+    """Return `Rollout.cleared` for a rollout that widens on its evidence."""
+    return tuple(sorted({*(rollout.cleared or ()), *rollout.evidence}))
+
+
+def untested_variants(rollout: Rollout) -> list[str]:
+    """Return the variants that wait for their pilot, because the rollout widened without them."""
+    if rollout.cleared is None:
+        return []
+    return [variant for variant in rollout.pilots if variant not in rollout.cleared]
+
+
+def failing_variants(rollout: Rollout) -> list[str]:
+    """Return the variants that have only failures, which the successes of the others would hide."""
+    if not rollout.succeeded or rollout.plan.stop_above_percent == 100:
+        return []
+    return [variant for variant, tally in rollout.variants.items() if tally.has_only_failed]
+
+
+def ramp_percent(ramp: Ramp, elapsed: float) -> float:
+    """Return the share that a ramp has reached after running for `elapsed` seconds."""
+    frames = elapsed // ramp.frame + 1
+    return min(round(100 * frames * ramp.frame / ramp.duration, 4), 100.0)
 
 
 def excess(rollout: Rollout) -> str:
     """Return how a rollout's failures exceed its thresholds, or "" if they do not."""
-    plan, failed = rollout.plan, rollout.brake_failed
-    total = max(rollout.brake_granted, failed)
+    plan = rollout.plan
+    has_default_rules = plan.stop_after_failures is None and plan.stop_above_percent is None
+    if has_default_rules and rollout.brake_rolled_back:
+        return f"{counted(rollout.brake_rolled_back, 'machine')} rolled back"
+    notes = [_excess(plan, rollout.brake_failed, rollout.brake_granted, "update")]
+    for variant, tally in rollout.variants.items():
+        if tally.failed >= _DEFAULT_STOP_FAILURES:
+            notes.append(_excess(plan, tally.failed, tally.granted, f"{variant} update"))
+    return next(filter(None, notes), "")
+
+
+def _excess(plan: Plan, failed: int, granted: int, noun: str) -> str:
+    total = max(granted, failed)
     share = 100 * failed / total if total else 0
-    summary = f"{failed} of {counted(total, 'update')} failed"
+    summary = f"{failed} of {counted(total, noun)} failed"
     if plan.stop_after_failures is None and plan.stop_above_percent is None:
-        if rollout.brake_rolled_back:
-            return f"{counted(rollout.brake_rolled_back, 'machine')} rolled back"
         if failed >= _DEFAULT_STOP_FAILURES and share > _DEFAULT_STOP_PERCENT:
             return f"{summary}, which is more than {_DEFAULT_STOP_PERCENT}%"
     elif plan.stop_after_failures is not None and failed >= plan.stop_after_failures:

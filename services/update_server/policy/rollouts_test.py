@@ -4,7 +4,7 @@ import pytest
 
 from services.update_server.errors import ConflictError
 from services.update_server.model import EventKind, Plan, Ramp, RolloutState, Stage
-from services.update_server.policy import rollouts
+from services.update_server.policy import rollouts, widening
 from services.update_server.policy.testkit import NEW, NEWEST, World
 
 IDS = [f"m{number}" for number in range(300)]
@@ -27,6 +27,8 @@ def test_stages_wait_for_success_for_the_soak_and_for_a_confirmation():
     world.wait(60)
     assert world.progress().status == "stage 1 of 3 has succeeded, and soaks for another 10 s"
     world.wait(10)
+    world.update(first)
+    world.wait(10)
     assert world.rollout.percent == 50
     world.update(IDS)
     world.wait(600)
@@ -39,14 +41,13 @@ def test_stages_wait_for_success_for_the_soak_and_for_a_confirmation():
     assert world.check("late") == NEW
 
 
-def test_an_empty_group_does_not_run_through_its_stages_and_an_empty_stage_soaks():
+def test_an_empty_group_does_not_run_through_its_stages_and_an_empty_stage_takes_a_pilot():
     world = World(Plan((Stage(0.001, soak=60), Stage(100))))
     world.wait(600)
     assert world.progress().status == "waiting for the group's first machine"
     assert world.check("a") == "stage"
-    world.wait(50)
+    world.wait(600)
     assert world.rollout.stage == 0
-    world.wait(20)
     assert world.check("a") == NEW
 
 
@@ -79,7 +80,9 @@ def test_advancing_a_stage_that_has_just_ended_skips_none():
 def test_a_ramp_counts_neither_pauses_nor_outages():
     world = World(Plan(ramp=Ramp(1000, 100)))
     world.update(IDS)
+    world.wait(200)
     assert world.rollout.percent == 10
+    world.update(IDS)
     world.wait(200)
     assert (world.rollout.percent, world.progress().seconds_left) == (30, 800)
     running = world.state.group
@@ -90,6 +93,7 @@ def test_a_ramp_counts_neither_pauses_nor_outages():
     world.rollout = rollouts.resume(world.rollout, world.now)
     world.wait(5000, step=5000)
     assert world.rollout.percent == 30
+    world.update(IDS)
     world.wait(700)
     assert world.rollout.percent == 100
 
@@ -198,8 +202,8 @@ def test_no_part_of_an_outage_is_soak():
     world.update(IDS)
     world.wait(10)
     world.wait(40, step=40)
-    census, now = rollouts.Census(1, 1), world.now + 20
-    assert rollouts.tick(world.rollout, world.state.group, census, now, now - 1).elapsed == 1
+    census, now = world.stage_census(), world.now + 20
+    assert widening.tick(world.state, world.rollout, census, now, now - 1).elapsed == 1
 
 
 def test_a_pause_returns_with_its_version():

@@ -34,13 +34,15 @@ def includes(percent: float, machine_id: str, version: str) -> bool:
 
 def reaches(rollout: Rollout, machine: MachineRecord) -> bool:
     """Return whether a rollout's current share includes a machine."""
-    return includes(rollout.percent, machine.id, rollout.version) or any(
-        _is_selected(machine, canary) for canary in rollout.plan.canaries
+    return (
+        includes(rollout.percent, machine.id, rollout.version)
+        or machine.id in rollout.pilots.values()
+        or any(is_selected(machine, canary) for canary in rollout.plan.canaries)
     )
 
 
-def _is_selected(machine: MachineRecord, canary: str) -> bool:
-    """`store.machines` has the same test in SQL."""
+def is_selected(machine: MachineRecord, canary: str) -> bool:
+    """Return whether an entry of the canaries matches. `store.census` has this test in SQL."""
     key, is_label, value = canary.partition("=")
     if not is_label:
         return any(_pattern(canary).fullmatch(name) for name in (machine.id, machine.alias))

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from services.update_server.model import Event, Participant, Rollout, State
+from services.update_server.model import Event, Participant, Rollout, State, VariantTally
 
+_MAX_VARIANTS = 32
+"""Machines can send any text as an architecture."""
 _SEVERITY = ("", State.SILENT, State.FAILED, State.ROLLED_BACK)
 
 
@@ -44,7 +46,17 @@ def recount(rollout: Rollout, old: Participant | None, new: Participant) -> Roll
     if old and old.resets != new.resets and (old.succeeded or old.failure):
         changes["brake_granted"] = 1
     totals = {name: max(getattr(rollout, name) + by, 0) for name, by in changes.items() if by}
-    return replace(rollout, **totals, had_members=rollout.had_members or new.member)
+    own = rollout.variants.get(new.variant, VariantTally())
+    own = VariantTally(
+        own.granted + changes["granted"],
+        max(own.succeeded + changes["succeeded"], 0),
+        max(own.failed + changes["brake_failed"], 0),
+    )
+    variants = rollout.variants
+    if new.variant in variants or len(variants) < _MAX_VARIANTS:
+        variants = variants | {new.variant: own}
+    had_members = rollout.had_members or new.member
+    return replace(rollout, **totals, variants=variants, had_members=had_members)
 
 
 def _counts(participant: Participant | None) -> dict[str, int]:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import copy
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import Any
 
 from services.update_server.model import (
+    BUSY,
     Application,
     Channel,
     Event,
@@ -14,13 +17,24 @@ from services.update_server.model import (
     MachineRecord,
     Offer,
     Package,
+    Participant,
     Plan,
     Policy,
     Progress,
     Report,
     Rollout,
+    State,
 )
-from services.update_server.policy import halts, lifecycle, progress, rollouts, shares
+from services.update_server.model.files import ServedFiles
+from services.update_server.policy import (
+    census,
+    lifecycle,
+    progress,
+    rollouts,
+    shares,
+    succession,
+    widening,
+)
 from services.update_server.policy.catalog import Catalog
 from services.update_server.policy.decision import Decision, GroupState, poll_interval
 
@@ -60,13 +74,75 @@ class World:
         packages = {**old.packages, version: package}
         self.state.catalog = Catalog(old.application, packages, old.channels)
 
+    def serve(self, files: Collection[tuple[str, str]], *, moved: bool = False) -> None:
+        """Let the server have only these pairs of a version and a variant."""
+        served = frozenset(("alpha", *pair) for pair in files)
+        self.state.files = ServedFiles(served, "the repository has moved" if moved else "", moved)
+
     def start(self, version: str, plan: Plan | None = None) -> None:
-        self.rollout = rollouts.new(self.state.group, version, plan or Plan(), "author", self.now)
-        self.state.participants.clear()
+        state, previous = self.state, self.state.rollout
+        plan = plan or state.group.next_plan
+        self._replace(rollouts.new(state.group, version, plan, "author", self.now))
+        state.group = succession.choose(state.catalog, state.group, previous, self.rollout)
+        state.participants = {k: v for k, v in state.participants.items() if k[0] != version}
+
+    def follow(self) -> None:
+        state = self.state
+        if (version := rollouts.version_to_follow(state.catalog, state.group)) is None:
+            return
+        if succession.outlasts(state.group, self.rollout, version):
+            state.group = succession.adopt(state.catalog, state.group, self.rollout)
+        else:
+            earlier = state.earlier.get(version)
+            self._replace(rollouts.follow(state.group, self.rollout, version, self.now, earlier))
+
+    def _replace(self, rollout: Rollout) -> None:
+        state = self.state
+        if state.rollout:
+            state.group = succession.retire(state.group, state.rollout, self.now)
+            state.earlier[state.rollout.version] = rollouts.supersede(state.rollout, self.now)
+        state.rollout = rollout
+        state.group = succession.adopt(state.catalog, state.group, rollout)
+
+    def steer(self, action: str, *, retry: bool = True) -> None:
+        old, options = self.rollout, {"retry": retry} if action == "reset" else {}
+        self.rollout = getattr(rollouts, action)(old, self.now, **options)
+        self.state.group = succession.steered(self.state.group, old, self.rollout)
 
     def reset(self, *, retry: bool = False) -> None:
-        self.rollout = rollouts.reset(self.rollout, self.now, retry=retry)
-        self.state.group = halts.lift(self.state.group, self.rollout.version)
+        self.steer("reset", retry=retry)
+
+    def order(self, machine: str, version: str | None) -> None:
+        self.machines[machine].ordered_version = version
+        self.machines[machine].ordered_at = self.now
+
+    def delete(self, machine: str) -> None:
+        del self.machines[machine]
+        for key, record in self.state.participants.items():
+            if record.machine_id == machine and (record.succeeded or not record.failure):
+                self.state.participants[key] = replace(record, member=False)
+
+    def age(self, *, gone: bool) -> None:
+        """Notice the machines that were silent for too long, and perhaps mark them as gone."""
+        for name, machine in self.machines.items():
+            if machine.last_seen >= self.now - self.state.group.policy.silence_timeout:
+                continue
+            if machine.state in BUSY:
+                self.machines[name] = lifecycle.fall_silent(self.state, machine, self.now).machine
+            if gone:
+                self.machines[name] = replace(self.machines[name], state=State.GONE, reason="")
+
+    def backup(self) -> World:
+        self.events.clear()
+        return copy.deepcopy(self)
+
+    def restore(self, backup: World) -> None:
+        later = self.state
+        group, rollout = succession.restored(
+            backup.state.group, backup.rollout, later.group, self.now
+        )
+        self.state = replace(backup.state, catalog=later.catalog, group=group, rollout=rollout)
+        self.machines = backup.machines
 
     def set(self, **policy: Any) -> None:
         group = self.state.group
@@ -108,16 +184,54 @@ class World:
     def wait(self, seconds: int, step: int = 10) -> None:
         for _ in range(seconds // step):
             self.now += step
-            census = self._census(self.rollout.percent)
-            self.rollout = rollouts.tick(self.rollout, self.state.group, census, self.now)
+            counted = self._group_census() if self.rollout.percent >= 100 else self.stage_census()
+            self.rollout = widening.tick(self.state, self.rollout, counted, self.now)
 
     def progress(self) -> Progress:
-        return progress.describe(self.state, self.rollout, self._census(100), self.now)
+        return progress.describe(self.state, self.rollout, self._group_census(), self.now)
 
-    def _census(self, percent: float) -> rollouts.Census:
-        counts = [
-            progress.Count(each.state, each.version, each.reason, 1)
-            for each in self.machines.values()
-            if shares.reaches(replace(self.rollout, percent=percent), each)
-        ]
-        return progress.census(self.rollout, counts, populated=bool(self.machines))
+    def stage_census(self) -> census.Census:
+        """Count as `store.census` does in SQL. A test compares the two."""
+        present = [machine for machine in self.machines.values() if machine.state is not State.GONE]
+        unmatched = tuple(
+            canary
+            for canary in self.rollout.plan.canaries
+            if not any(shares.is_selected(machine, canary) for machine in present)
+        )
+        return census.of_stage(self.state, self.rollout, self._cohorts(), unmatched)
+
+    def _group_census(self) -> census.Census:
+        counts, failures = [], []
+        for cohort in self._cohorts():
+            counts.append(census.Count(cohort.state, cohort.version, cohort.reason, 1))
+            if cohort.member and cohort.failure and not cohort.succeeded:
+                failures.append(counts[-1])
+        return census.of_group(self.rollout, counts, failures)
+
+    def _cohorts(self) -> Iterator[census.Cohort]:
+        rollout = self.rollout
+        times = census.contact_times(rollout, self.state.group.policy, self.now)
+        records = {k[1]: v for k, v in self.state.participants.items() if k[0] == rollout.version}
+        no_record = Participant("os", "g", rollout.version, "", rollout.created_at)
+        for name in {*self.machines, *records}:
+            record = records.get(name, no_record)
+            machine = self.machines.get(name) or MachineRecord(
+                "os", name, "", "", 0, 0, state=State.GONE, variant=record.variant
+            )
+            soaked = record.changed_at + times.soak
+            yield census.Cohort(
+                machine.variant,
+                machine.state,
+                machine.version,
+                machine.reason,
+                in_group=machine.group_id == "g",
+                in_share=machine.group_id == "g" and shares.reaches(rollout, machine),
+                member=record.member,
+                succeeded=record.succeeded,
+                failure=record.failure,
+                granted_here=(machine.granted_by, machine.target) == ("g", rollout.version),
+                confirmed=times.since is not None and machine.last_seen >= max(times.since, soaked),
+                overdue=machine.last_seen < times.overdue_before,
+                is_new=record.changed_at >= rollout.stage_started_at,
+                machines=1,
+            )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import datetime
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -14,13 +15,17 @@ from tuf.api.exceptions import DownloadError
 from services.lib import trust
 from services.lib.oci import artifact, reference
 from services.lib.text.redaction import without_secrets
-from services.update_server.errors import InvalidError
+from services.update_server.errors import InvalidError, RepositoryMovedError
 
 _EXPIRED_HINT = (
     "check the clock, and refresh the metadata; at a site without a network, pass"
     " --max-metadata-age"
 )
 _MAX_IDLE = 8
+_MOVED_TO = ".moved-to"
+"""The file that `./strake repository move` leaves in the old place. It names the new one."""
+_PLACE = re.compile(r"(/|[a-z0-9+]+://)[^\0-\x1f]+")
+_MAX_PLACE = 4096
 
 
 class Location:
@@ -77,9 +82,27 @@ class Location:
             is_open = has_file(anonymous, "metadata/timestamp.json")
             self.public_url = self._shown.rstrip("/") if is_open else None
 
+    def require_current(self) -> None:
+        """Raise RepositoryMovedError if the repository has moved elsewhere."""
+        content = b""
+        if self.directory:
+            with contextlib.suppress(FileNotFoundError, NotADirectoryError):
+                content = (self.directory / _MOVED_TO).read_bytes()
+        elif self._is_http:
+            source = self.source()
+            # If the web server is down, the reading of the metadata says so.
+            with contextlib.suppress(DownloadError, trust.TrustError):
+                content = source.fetcher.download_bytes(source.base + _MOVED_TO, _MAX_PLACE)
+        # Some web servers answer every request with a page.
+        if _PLACE.fullmatch(place := content.decode(errors="replace").strip()):
+            raise RepositoryMovedError(
+                f"the repository {self} has moved to {place}",
+                "pass the new directory, or the bucket's https:// URL, to --repository",
+            )
+
     def fingerprint(self) -> bytes:
         """Return something that changes when a directory's contents do, or nothing for a URL."""
-        for name in ("metadata/timestamp.json", artifact.LAYOUT_INDEX, "manifest.json"):
+        for name in (_MOVED_TO, "metadata/timestamp.json", artifact.LAYOUT_INDEX, "manifest.json"):
             with contextlib.suppress(OSError):
                 return (self.directory / name).read_bytes() if self.directory else b""
         return b""

@@ -13,18 +13,20 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 from services.lib import trust
 from services.lib.errors import StrakeError
 from services.update_server.context import Server
-from services.update_server.errors import ConflictError
+from services.update_server.errors import ConflictError, RepositoryMovedError
 from services.update_server.model import OS_APP_ID, Channel, Group, Package, version_key
 from services.update_server.policy.catalog import Catalog
 from services.update_server.repository import reader
 from services.update_server.repository.location import Location
-from services.update_server.store import audit, catalog, rows
+from services.update_server.store import audit, catalog, lineage, rows
 from services.update_server.store.database import insert
+from services.update_server.store.groups import record_restore_pause
 from services.update_server.store.schema import applications, channels, groups, packages
 
 _INTERVAL = 60
 _RETRY = 5
 """The interval while the repository cannot be read, lacks files, or is behind the database."""
+_MOVED = "the release repository has moved, and the update server still uses the old place"
 _OURS = applications.c.id == OS_APP_ID
 
 _log = logging.getLogger(__name__)
@@ -82,7 +84,9 @@ class Mirror:
         self._contents, files.served = contents, contents.served
         async with self._server.db.write() as conn:
             await _store(conn, contents, now)
-        warnings, files.problem = list(contents.left_out), ""
+        warnings = list(contents.left_out)
+        files.problem = files.outage = ""
+        files.moved = False
         advisories = self._server.advisories
         advisories.lists, advisories.problem = (
             contents.advisories.lists,
@@ -92,6 +96,9 @@ class Mirror:
         if contents.missing:
             names = sorted({version for _, version in contents.missing}, key=version_key)
             warnings.append(f"no machine is offered {', '.join(names[-5:])}: files are missing")
+        if partial := {key[1] for key in contents.served if len(key) > 2}:
+            names = sorted(partial, key=version_key)
+            warnings.append(f"some flavors or architectures of {', '.join(names[-5:])} lack files")
         if await self._is_behind():
             warnings.append(
                 f"{self._location} is older than the repository that the database knows"
@@ -128,6 +135,10 @@ class Mirror:
         # Other replicas can do no better with a URL, or with expired metadata.
         is_own = self._location.directory is not None and not expired
         files.problem = "the repository cannot be read" if is_own else ""
+        files.outage = "the update server cannot read the release repository"
+        files.moved = files.moved or isinstance(error, RepositoryMovedError)
+        if files.moved:
+            files.problem = files.outage = _MOVED
         # Machines would reject expired metadata too, and their failures would stop rollouts.
         if isinstance(error, trust.ExpiredError):
             async with self._server.db.write() as conn:
@@ -158,7 +169,7 @@ async def _store(conn: AsyncConnection, contents: reader.Contents, now: float) -
         return
     known = await catalog.load(conn, OS_APP_ID)
     changed = await _store_packages(conn, known, contents, now)
-    changed |= await _add_channels(conn, known, contents)
+    changed |= await _add_channels(conn, known, contents, now)
     await conn.execute(
         applications.update()
         .where(_OURS)
@@ -204,16 +215,25 @@ def _offered_in(package: Package | None) -> set[str]:
     return {name for name, offer in offers.items() if offer.withdrawn is None}
 
 
-async def _add_channels(conn: AsyncConnection, known: Catalog, contents: reader.Contents) -> bool:
+async def _add_channels(
+    conn: AsyncConnection, known: Catalog, contents: reader.Contents, now: float
+) -> bool:
     """Give each new channel a group of its name. What an operator has deleted stays deleted."""
     seen = {*known.channels, *(name for each in known.packages.values() for name in each.offers)}
     new = [name for name in contents.channels if name not in seen]
+    # A restored backup does not know what was stopped in the channels that came after it.
+    restored = (await lineage.load(conn)).pause_new_groups
     for name in new:
-        for table, record in (
-            (channels, Channel(OS_APP_ID, name, source=name)),
-            (groups, Group(OS_APP_ID, name, name, label=name.capitalize())),
-        ):
-            await conn.execute(
-                insert(conn, table).values(rows.dump(record)).on_conflict_do_nothing()
-            )
+        channel = Channel(OS_APP_ID, name, source=name)
+        group = Group(OS_APP_ID, name, name, name.capitalize(), paused_at=now if restored else None)
+        await conn.execute(
+            insert(conn, channels).values(rows.dump(channel)).on_conflict_do_nothing()
+        )
+        added = await conn.execute(
+            insert(conn, groups).values(rows.dump(group)).on_conflict_do_nothing()
+        )
+        if restored and added.rowcount:
+            await record_restore_pause(conn, group)
+    if restored and not contents.left_out:
+        await lineage.change(conn, pause_new_groups=False)
     return bool(new)

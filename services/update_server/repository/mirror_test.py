@@ -3,17 +3,21 @@ import time
 
 import pytest
 
+from release import testkit as release_testkit
 from release.manifest import Policy
-from release.repository import add, refresh, withdraw
+from release.repository import add, move, refresh, settings, withdraw
 from release.testkit import DAY, bootable_files, make_keys, make_release
 from services.lib import trust
 from services.lib.release.version import parse_version
-from services.update_server.context import Files, Server
-from services.update_server.model import OS_APP_ID, Offer
+from services.update_server.context import Server
+from services.update_server.errors import InvalidError
+from services.update_server.model import OS_APP_ID, Application, Offer
+from services.update_server.model.files import ServedFiles
+from services.update_server.policy.catalog import Catalog
 from services.update_server.repository import reader
 from services.update_server.repository.location import Location
 from services.update_server.repository.mirror import Mirror
-from services.update_server.store import catalog, schema
+from services.update_server.store import catalog, groups, lineage, schema
 from services.update_server.store.database import Database
 from services.update_server.testkit import now, publish, signed_repository
 
@@ -33,7 +37,12 @@ def test_the_catalog_follows_the_repository(tmp_path):
             async with db.read() as conn:
                 return await catalog.load(conn, OS_APP_ID)
 
+        async with db.write() as conn:
+            await lineage.change(conn, pause_new_groups=True)
         await mirror.start()
+        async with db.read() as conn:
+            assert (await groups.get(conn, OS_APP_ID, "alpha")).paused_at
+            assert not (await lineage.load(conn)).pause_new_groups
         assert (await refreshed()).head("alpha") == "1.0.0"
         async with db.write() as conn:
             await conn.execute(schema.groups.delete())
@@ -49,12 +58,16 @@ def test_the_catalog_follows_the_repository(tmp_path):
         timestamp.write_bytes(stale)
         lagging = Mirror(server, Location(str(directory)), None, tmp_path / "replica")
         assert (await refreshed(lagging)).head("alpha") == "2.0.0"
-        assert server.files == Files(
-            frozenset({("alpha", "1.0.0")}), "the repository's copy is behind"
+        assert server.files == ServedFiles(
+            frozenset({("alpha", "1.0.0")}), problem="the repository's copy is behind"
         )
         timestamp.write_bytes(b"damaged")
         assert (await refreshed()).head("alpha") == "2.0.0"
-        assert server.files == Files(frozenset(), "the repository cannot be read")
+        assert (server.files.served, server.files.problem) == (
+            set(),
+            "the repository cannot be read",
+        )
+        assert "cannot read" in server.files.outage
         timestamp.write_bytes(current)
 
         withdraw(repository, parse_version("2.0.0"), "it eats disks", now())
@@ -66,6 +79,10 @@ def test_the_catalog_follows_the_repository(tmp_path):
         assert "expired" in (await refreshed()).application.problem
         refresh(repository, now() + 3 * DAY)
         assert (await refreshed()).application.problem == ""
+
+        move.retire(repository.store, tmp_path / "elsewhere")
+        await mirror.catch_up()
+        assert server.files.moved and "has moved" in server.files.problem
         await db.close()
 
     asyncio.run(run())
@@ -105,3 +122,34 @@ def test_a_site_without_a_network_accepts_metadata_up_to_an_age(tmp_path):
     with pytest.raises(trust.ExpiredError) as raised:
         reader.read(Location(place, 8 * 86400), None, tmp_path / "cache", later)
     assert "--max-metadata-age" in raised.value.hint
+
+
+def test_files_are_checked_for_each_flavor(tmp_path, monkeypatch):
+    repository, version = signed_repository(tmp_path), parse_version("1.0.0")
+    files = bootable_files(version)
+    for end, kind in ((".root.erofs", "metal-slot"), (".efi", "metal-uki")):
+        monkeypatch.setitem(release_testkit._OPTIONAL_KINDS, f"strake-metal{end}", kind)
+        files[f"strake-metal{end}"] = files[f"strake{end}"]
+    add(
+        repository,
+        make_release(tmp_path, version, repository.keys, files),
+        "alpha",
+        Policy(),
+        now(),
+    )
+    directory = repository.store.directory
+    next(directory.glob("targets/alpha/1.0.0/*-metal.root.erofs")).unlink()
+    contents = reader.read(Location(str(directory)), None, tmp_path / "cache", time.time())
+    assert contents.served == {("alpha", "1.0.0", "default")}
+
+
+def test_a_pruned_release_cannot_be_chosen(tmp_path):
+    repository = signed_repository(tmp_path, "1.0.0", "2.0.0", "3.0.0")
+    settings.change(repository.store, lambda _: settings.Settings(keep_releases=2))
+    refresh(repository, now())
+    location = Location(str(repository.store.directory))
+    contents = reader.read(location, None, tmp_path / "cache", time.time())
+    known = Catalog(Application(OS_APP_ID, signed=True), contents.packages, {})
+    known.require("alpha", "2.0.0")
+    with pytest.raises(InvalidError, match="1.0.0 was pruned"):
+        known.require("alpha", "1.0.0")

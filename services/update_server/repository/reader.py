@@ -15,7 +15,7 @@ from tuf.api.exceptions import DownloadError
 
 from services.lib import trust
 from services.lib.trust.file_names import MANIFEST
-from services.lib.trust.layout import target_path
+from services.lib.trust.layout import release_role, target_path
 from services.update_server.errors import InvalidError
 from services.update_server.model import OS_APP_ID, Offer, Package, SlotFile, version_key
 from services.update_server.model.advisories import Advisories
@@ -25,6 +25,9 @@ from services.update_server.repository.location import Location, has_file
 _HASHED_RELEASES = 3
 _NEWEST = 10
 """The releases of a channel whose notes are read, and whose files are looked for at a URL."""
+_WATCHED = 2
+"""The releases of a channel whose files are looked for at a URL again at every reading."""
+_PRUNED = "x-strake-pruned"
 _MAX_NOTES = 64 * 1024
 
 
@@ -36,7 +39,7 @@ class Contents:
         root_digest: identifies the repository, and `snapshot` its version.
         left_out: a sentence for each channel that machines would reject.
         served: the pairs of a channel and a version whose files are there, and `missing` the rest.
-            A version of which only some architectures are there is listed with each of them.
+            A version of which only some variants are there is listed with each of them.
     """
 
     root_digest: str
@@ -63,6 +66,7 @@ def read(
     Raises:
         StrakeError: it cannot be read or verified.
     """
+    location.require_current()
     source = location.source()
     root = root_file.read_bytes() if root_file else _first_root(source, location)
     digest = hashlib.sha256(root).hexdigest()
@@ -74,16 +78,19 @@ def read(
                 channels.append(session.channel(name))
             except (trust.TestKeyError, trust.ExpiredError) as error:
                 left_out.append(f"channel {name} is left out: {error.message}")
-        packages, served, missing = _packages(channels), set[tuple[str, ...]](), set()
-        found = previous.served if previous and not location.directory else frozenset()
+        packages, served, missing = _packages(session, channels), set[tuple[str, ...]](), set()
+        unchanged = previous and previous.snapshot == session.snapshot.version
+        found = previous.served if previous and unchanged and not location.directory else ()
         for channel in channels:
             offers = sorted(channel.offers, key=lambda each: each.version, reverse=True)
             barriers = {offer.floor for offer in offers}
             for rank, offer in enumerate(offers):
                 key = channel.name, str(offer.version)
+                if packages[key[1]].offers[channel.name].pruned:
+                    continue
                 look = location.directory or rank < _NEWEST or offer.version in barriers
-                there = every = set(offer.architecture_names)
-                if look and key not in found:
+                there = every = {files.variant.name for files in offer.all_files}
+                if look and (rank < _WATCHED or key not in found):
                     there = _present(source, channel.name, offer)
                 served.update([key] if there == every else ((*key, name) for name in there))
                 if not there:
@@ -138,16 +145,24 @@ def _sha1(source: trust.Source, package: Package) -> str:
 
 
 def _present(source: trust.Source, channel: str, offer: trust.Offer) -> set[str]:
-    """Return the architectures of which some flavor can be downloaded. An export may have one."""
+    """Return the variants that can be downloaded. An export may have only some."""
 
     def has(blob: trust.Blob) -> bool:
         return has_file(source, f"targets/{channel}/{offer.version}/{blob.sha256}.{blob.name}")
 
-    present = set[str]()
-    for each in offer.all_files if has(offer.manifest) else ():
-        if each.architecture.name not in present and has(each.slot) and has(each.uki):
-            present.add(each.architecture.name)
-    return present
+    if not has(offer.manifest):
+        return set()
+    return {files.variant.name for files in offer.all_files if has(files.slot) and has(files.uki)}
+
+
+def _is_pruned(session: trust.Session, channel: str, offer: trust.Offer) -> bool:
+    """Return whether retention has removed a release's images, which also pauses the release."""
+    if offer.rollout:
+        return False
+    with contextlib.suppress(trust.TrustError):  # An export may lack the role, and then the files.
+        role = session.role(release_role(channel, offer.version))
+        return bool(role and role.unrecognized_fields.get(_PRUNED))
+    return False
 
 
 def _notes(session: trust.Session, channel: str, version: str) -> str:
@@ -176,7 +191,7 @@ def _first_root(source: trust.Source, location: Location) -> bytes:
         ) from error
 
 
-def _packages(channels: list[trust.Channel]) -> dict[str, Package]:
+def _packages(session: trust.Session, channels: list[trust.Channel]) -> dict[str, Package]:
     packages: dict[str, Package] = {}
     offers: dict[str, dict[str, Offer]] = {}
     for channel in channels:
@@ -187,7 +202,8 @@ def _packages(channels: list[trust.Channel]) -> dict[str, Package]:
             version, floor = str(offer.version), str(offer.floor) if offer.floor else None
             others = {each.architecture.name: _slot_file(each.slot) for each in offer.architectures}
             flavors = {each.flavor: _slot_file(each.slot) for each in offer.flavors}
-            signed = Offer(offer.rollout, floor, None, others, flavors)
+            pruned = _is_pruned(session, channel.name, offer)
+            signed = Offer(offer.rollout, floor, None, others, flavors, pruned)
             offers.setdefault(version, {})[channel.name] = signed
             packages.setdefault(version, _package(channel.name, offer))
     return {

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
-from services.update_server.store.schema import audit, deliveries, webhooks
+from services.update_server.store.schema import audit, deliveries, lineage, webhooks
 
 ACTIONS = tuple(
     f"{kind}.{verb}"
@@ -32,6 +32,13 @@ ACTIONS = tuple(
     for verb in verbs.split()
 )
 """All actions. A webhook's patterns are checked against them."""
+
+
+_HIGHEST = sa.select(sa.func.coalesce(sa.func.max(audit.c.id), 0)).scalar_subquery()
+NEXT_ID = sa.select(
+    sa.case((lineage.c.first_audit_id > _HIGHEST, lineage.c.first_audit_id), else_=_HIGHEST + 1)
+).scalar_subquery()
+"""An ID that no entry has had, not even one that a restore has lost."""
 
 
 class Actor(NamedTuple):
@@ -72,6 +79,8 @@ async def record(
         "details": dict(details or {}),
     }
     add = sa.insert(audit).values({**entry, "subject": actor.subject})
+    if conn.dialect.name == "sqlite":  # PostgreSQL's sequence is set when data is loaded.
+        add = add.values(id=NEXT_ID)
     entry["id"] = await conn.scalar(add.returning(audit.c.id))
     # The lock keeps a webhook from being deleted before its delivery is inserted.
     hooks = await conn.execute(sa.select(webhooks).with_for_update(read=True, key_share=True))

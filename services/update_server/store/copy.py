@@ -8,7 +8,7 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update_server.errors import ConflictError
-from services.update_server.store import schema
+from services.update_server.store import audit, schema
 from services.update_server.store.database import Database
 
 _CHUNK = 2000
@@ -51,6 +51,9 @@ async def copy(source: Database, target: AsyncConnection, say: Callable[[str], N
                 sequence = sa.func.pg_get_serial_sequence(known.name, "id")
                 following = sa.func.coalesce(sa.func.max(portable.c.id), 0) + 1
                 await target.execute(sa.select(sa.func.setval(sequence, following, False)))
+    if target.dialect.name == "postgresql":
+        sequence = sa.func.pg_get_serial_sequence(schema.audit.name, "id")
+        await target.execute(sa.select(sa.func.setval(sequence, audit.NEXT_ID, False)))
     return total
 
 

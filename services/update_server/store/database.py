@@ -137,13 +137,17 @@ def _sqlite(path: Path) -> AsyncEngine:
 
     @sa.event.listens_for(engine.sync_engine, "connect")
     def configure(connection: Any, _record: object) -> None:
-        connection.create_function("sha256", 1, lambda text: hashlib.sha256(text.encode()).digest())
+        connection.create_function("sha256", 1, _sha256)
         cursor = connection.cursor()
         for pragma in ("journal_mode = WAL", "synchronous = FULL", "foreign_keys = ON"):
             cursor.execute(f"PRAGMA {pragma}")
         cursor.close()
 
     return engine
+
+
+def _sha256(text: str | None) -> bytes | None:
+    return None if text is None else hashlib.sha256(text.encode()).digest()
 
 
 def _verify(conn: sa.Connection, *, thorough: bool) -> str:

@@ -15,7 +15,7 @@ from services.update_server.errors import NotFoundError
 from services.update_server.model import BUSY, Group
 from services.update_server.policy import clock
 from services.update_server.policy.limits import Usage
-from services.update_server.store import rows
+from services.update_server.store import audit, rows
 from services.update_server.store.database import insert
 from services.update_server.store.prepared import Prepared
 from services.update_server.store.schema import applications, grants, groups, tallies
@@ -127,6 +127,19 @@ async def save(conn: AsyncConnection, old: Group, new: Group) -> None:
     before = rows.dump(old)
     values = {name: value for name, value in rows.dump(new).items() if value != before[name]}
     await conn.execute(groups.update().filter_by(app_id=new.app_id, id=new.id).values(values))
+
+
+async def record_restore_pause(conn: AsyncConnection, group: Group) -> None:
+    """Say in the audit log that a group was paused because of a restore."""
+    await audit.record(
+        conn,
+        audit.SERVER,
+        "group.paused",
+        app_id=group.app_id,
+        group_id=group.id,
+        target=group.id,
+        details={"reason": "a backup was restored"},
+    )
 
 
 async def _totals(conn: AsyncConnection, group: Group, at: float) -> Sequence[Any]:

@@ -13,11 +13,9 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.lib.machine.zincati import node_id
-from services.update_server.model import BUSY, Event, MachineRecord, Rollout, State
-from services.update_server.model.settings import REPORTED_LABELS
-from services.update_server.policy import shares
-from services.update_server.policy.progress import Count
-from services.update_server.store.database import insert, sha256
+from services.update_server.model import BUSY, Event, MachineRecord, State
+from services.update_server.policy.census import Count
+from services.update_server.store.database import insert
 from services.update_server.store.prepared import Prepared, Rows, one_of
 from services.update_server.store.schema import events, groups, machines, tallies
 
@@ -169,41 +167,6 @@ async def protected_groups(conn: AsyncConnection, lock_id: str) -> list[tuple[st
     named = machines.c.lock_id.in_((lock_id, _lock_id(lock_id)))
     found = await conn.execute(query.where(named, groups.c.require_credential))
     return [(row.app_id, row.id) for row in found]
-
-
-async def counts_in_share(conn: AsyncConnection, rollout: Rollout) -> list[Count]:
-    """Count the machines that a rollout has reached. Below 100 %, this reads the whole group."""
-    if rollout.percent >= 100:
-        return await counts(conn, rollout.app_id, rollout.group_id)
-    columns = machines.c.state, machines.c.version, machines.c.reason
-    query = sa.select(*columns, sa.func.count()).where(
-        machines.c.app_id == rollout.app_id,
-        machines.c.group_id == rollout.group_id,
-        in_share(conn, rollout),
-    )
-    return [Count._make(row) for row in await conn.execute(query.group_by(*columns))]
-
-
-def in_share(conn: AsyncConnection, rollout: Rollout) -> sa.ColumnElement[bool]:
-    """Return the condition of `shares.reaches`."""
-    bound = shares.bound(rollout.percent)
-    if bound >= shares.PLACES:
-        return sa.true()
-    place = sha256(conn, machines.c.id + f" {rollout.version}")
-    ranked = [place < bound.to_bytes(4, "big")] if bound else []
-    return sa.or_(*ranked, *map(_selected, rollout.plan.canaries))
-
-
-def _selected(canary: str) -> sa.ColumnElement[bool]:
-    def like(text: sa.ColumnElement[str], pattern: str) -> sa.ColumnElement[bool]:
-        return text.ilike(re.sub(r"[%_!]", r"!\g<0>", pattern).replace("*", "%"), escape="!")
-
-    key, is_label, value = canary.partition("=")
-    if not is_label:
-        return like(machines.c.id, canary) | like(machines.c.alias, canary)
-    if key.lower() in REPORTED_LABELS:
-        return like(machines.c[key.lower()], value)
-    return like("," + machines.c.labels + ",", f"*,{canary},*")
 
 
 def _lock_id(machine_id: str) -> str:

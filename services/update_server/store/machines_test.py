@@ -15,7 +15,8 @@ from services.update_server.model import (
     State,
 )
 from services.update_server.policy import rollouts, shares
-from services.update_server.store import machines, rows, samples, schema
+from services.update_server.policy.decision import GroupState
+from services.update_server.store import catalog, census, machines, rows, samples, schema
 from services.update_server.store.database import Database
 from services.update_server.store.testkit import on_sqlite
 from tests.harness.postgres import postgres
@@ -56,8 +57,9 @@ async def test_the_database_and_the_policy_agree_on_a_share(db):
         fleet = await register(conn, "1" * 200)
         for percent in (10, 33.3, 100):
             rollout = rollouts.new(Group("a", "g", "c"), "2", Plan((Stage(percent),)), "", NOW)
-            (count,) = await machines.counts_in_share(conn, rollout)
-            assert count[-1] == sum(shares.includes(percent, each.id, "2") for each in fleet)
+            state = GroupState(await catalog.load(conn, "a"), Group("a", "g", "c"))
+            counted = await census.of_share(conn, state, rollout, NOW)
+            assert counted.members == sum(shares.includes(percent, each.id, "2") for each in fleet)
 
 
 @on_sqlite

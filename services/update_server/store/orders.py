@@ -9,6 +9,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 from services.update_server.errors import ConflictError, InvalidError, NotFoundError
 from services.update_server.model import Event, EventKind, MachineRecord
 from services.update_server.model.settings import format_labels, parse_labels, require_interval
+from services.update_server.policy import architecture
 from services.update_server.policy.lifecycle import Change
 from services.update_server.policy.rollouts import require_version
 from services.update_server.store import catalog, groups, machines, participants, rollouts
@@ -29,6 +30,9 @@ async def order(
     require_version(known, group, version)
     if known.runs(machine.version, version):
         raise ConflictError(f"machine {machine_id} already runs {version}")
+    own = architecture.of_variant(machine.variant)
+    if lacking := architecture.wait(known, known.source(group.channel), version, own):
+        raise InvalidError(lacking.text, "name another version")
     approved = rollout.version if rollout and rollout.approved_by else None
     if group.policy.require_approval and version != approved:
         raise ConflictError(
@@ -89,7 +93,7 @@ async def set_labels(
 async def forget(conn: AsyncConnection, app_id: str, machine_id: str) -> None:
     """Delete a machine and its timeline. It registers again if it sends another request."""
     await machines.delete(conn, app_id, [await _lock(conn, app_id, machine_id)])
-    await participants.remove_if_pending(conn, app_id, machine_id)
+    await participants.remove_unless_failed(conn, app_id, machine_id)
 
 
 async def _lock(conn: AsyncConnection, app_id: str, machine_id: str) -> MachineRecord:

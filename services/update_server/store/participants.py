@@ -10,8 +10,7 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update_server.model import Participant, Rollout
-from services.update_server.policy.progress import Record
-from services.update_server.store import machines, schema
+from services.update_server.store import schema
 from services.update_server.store.prepared import Prepared, Rows, one_of
 
 _table = schema.participants
@@ -59,36 +58,12 @@ def in_rollout(rollout: Rollout) -> sa.ColumnElement[bool]:
     )
 
 
-async def records(conn: AsyncConnection, rollout: Rollout) -> list[Record]:
-    """Count the machines that have taken part in a rollout, by result and current state.
-
-    A machine that has since left the group or the rollout's percentage, or was deleted, has the
-    state None. Its result must still count, or a failure would vanish with the machine.
-
-    At 100 %, no later stage waits for successes, so only the failures are read.
-    """
-    known, columns = schema.machines.c, _table.c
-    counted = sa.and_(
-        known.app_id == columns.app_id,
-        known.id == columns.machine_id,
-        known.group_id == columns.group_id,
-        machines.in_share(conn, rollout),
+async def remove_unless_failed(conn: AsyncConnection, app_id: str, machine_id: str) -> None:
+    """Let no stage wait for a machine that an operator has deleted, unless it has failed."""
+    mine = _table.update().filter_by(app_id=app_id, machine_id=machine_id)
+    await conn.execute(
+        mine.where(_table.c.succeeded | (_table.c.failure == "")).values(member=False)
     )
-    key = columns.succeeded, columns.failure, known.state, known.version, known.reason
-    query = sa.select(*key, sa.func.count()).select_from(_table.outerjoin(schema.machines, counted))
-    if rollout.percent >= 100:
-        query = query.where(columns.failure > "", ~columns.succeeded)
-    found = await conn.execute(query.where(in_rollout(rollout), columns.member).group_by(*key))
-    return [Record._make(row) for row in found]
-
-
-async def remove_if_pending(conn: AsyncConnection, app_id: str, machine_id: str) -> None:
-    """Take a deleted machine out of the rollouts in which it has neither succeeded nor failed.
-
-    Otherwise they would wait for its result forever.
-    """
-    mine = _table.update().filter_by(app_id=app_id, machine_id=machine_id, failure="")
-    await conn.execute(mine.where(~_table.c.succeeded).values(member=False))
 
 
 async def delete_old(conn: AsyncConnection, before: float, most: int) -> int:
@@ -102,6 +77,8 @@ async def delete_old(conn: AsyncConnection, before: float, most: int) -> int:
         latest.version == columns.version,
     )
     holds_back = columns.member & ~columns.succeeded & (columns.failure != "")
+    # A stage keeps waiting for a machine that updated and then vanished.
+    holds_back |= columns.member & is_current.where(latest.percent < 100)
     old = sa.select(*_table.primary_key).where(
         columns.changed_at < before, ~holds_back, ~(has_machine & is_current)
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 
 import sqlalchemy as sa
@@ -10,15 +10,17 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update_server.errors import ConflictError, InvalidError, NotFoundError
 from services.update_server.model import Group, Plan, Progress, Rollout, RolloutState
-from services.update_server.policy import halts
+from services.update_server.model.files import ServedFiles
 from services.update_server.policy import progress as progress_rules
 from services.update_server.policy import rollouts as rules
+from services.update_server.policy import succession
+from services.update_server.policy.census import Census
 from services.update_server.policy.decision import GroupState
 from services.update_server.store import (
     audit,
     catalog,
+    census,
     groups,
-    machines,
     participants,
     rows,
     schema,
@@ -44,11 +46,15 @@ async def current(conn: AsyncConnection, group: Group) -> Rollout | None:
     return None if group.rollout_id is None else await get(conn, group.rollout_id)
 
 
-async def latest_of(conn: AsyncConnection, group: Group, version: str) -> Rollout | None:
-    """Return a group's latest rollout of a version."""
-    query = _table.select().filter_by(app_id=group.app_id, group_id=group.id, version=version)
-    row = (await conn.execute(query.order_by(_table.c.id.desc()).limit(1))).first()
-    return rows.load(Rollout, row) if row else None
+async def latest_of(
+    conn: AsyncConnection, group: Group, versions: Collection[str]
+) -> dict[str, Rollout]:
+    """Return a group's latest rollouts of some versions."""
+    if not versions:
+        return {}
+    query = _table.select().filter_by(app_id=group.app_id, group_id=group.id)
+    found = await conn.execute(query.where(_table.c.version.in_(versions)).order_by(_table.c.id))
+    return {row.version: rows.load(Rollout, row) for row in found}
 
 
 async def create(
@@ -79,8 +85,9 @@ async def create(
         rules.new(group, version, plan, by, now, paused=paused), creator_subject=subject
     )
     await participants.clear(conn, rollout)
+    previous = state.rollout
     rollout = await _start(conn, state, rollout, now)
-    await groups.save(conn, state.group, halts.lift(state.group, version))
+    await _set_group(conn, state, succession.choose(state.catalog, state.group, previous, rollout))
     return rollout
 
 
@@ -89,10 +96,10 @@ async def follow(conn: AsyncConnection, state: GroupState, now: float) -> None:
     version = rules.version_to_follow(state.catalog, state.group)
     if version is None:
         return
-    if state.rollout and state.rollout.version == version:
-        await _point_group(conn, state, state.rollout)
+    if state.rollout and succession.outlasts(state.group, state.rollout, version):
+        await _set_group(conn, state, succession.adopt(state.catalog, state.group, state.rollout))
         return
-    earlier = await latest_of(conn, state.group, version)
+    earlier = (await latest_of(conn, state.group, [version])).get(version)
     rollout = rules.follow(state.group, state.rollout, version, now, earlier)
     if earlier is None:
         await participants.clear(conn, rollout)
@@ -133,20 +140,16 @@ async def reset(
     return await _change(conn, rollout_id, lambda rollout: rules.reset(rollout, now, retry=retry))
 
 
-async def census(conn: AsyncConnection, rollout: Rollout) -> rules.Census:
-    """Count the machines that a rollout has reached."""
-    counts = await machines.counts_in_share(conn, rollout)
-    return progress_rules.census(rollout, counts, await participants.records(conn, rollout))
-
-
-async def progress(conn: AsyncConnection, rollout: Rollout, now: float) -> Progress:
+async def progress(
+    conn: AsyncConnection, rollout: Rollout, now: float, files: ServedFiles
+) -> Progress:
     """Return how far a rollout has come, and what it waits for."""
     group = await groups.get(conn, rollout.app_id, rollout.group_id)
-    state = GroupState(await catalog.load(conn, rollout.app_id), group, rollout)
+    state = GroupState(await catalog.load(conn, rollout.app_id), group, rollout, files=files)
     if group.rollout_id == rollout.id:
-        whole = await census(conn, replace(rollout, percent=100))
+        whole = await census.of_group(conn, rollout)
     else:
-        whole = rules.Census(rollout.members, rollout.updated)
+        whole = Census(rollout.members, rollout.updated)
     return progress_rules.describe(state, rollout, whole, now)
 
 
@@ -154,7 +157,7 @@ async def save(conn: AsyncConnection, old: Rollout | None, new: Rollout | None) 
     """Store what machines or time did to a rollout, and announce a new stage, stop or finish."""
     if old is None or new is None or old == new:
         return
-    await _write(conn, new)
+    await write(conn, new)
     if new.stage != old.stage:
         await _record(conn, "rollout.stage", new)
     if new.state is not old.state and new.state in (RolloutState.STOPPED, RolloutState.FINISHED):
@@ -173,11 +176,8 @@ async def _change(
         )
     old = await get(conn, rollout_id)
     rollout = change(old)
-    await _write(conn, rollout)
-    if rollout.resets != old.resets:
-        await groups.save(conn, group, halts.lift(group, rollout.version))
-    else:
-        await groups.save(conn, group, rules.remember(group, rollout, rollout.halted_at or 0.0))
+    await write(conn, rollout)
+    await groups.save(conn, group, succession.steered(group, old, rollout))
     if rollout.state is RolloutState.STOPPED:
         await _record(conn, "rollout.stopped", rollout)
     return rollout
@@ -185,30 +185,25 @@ async def _change(
 
 async def _start(conn: AsyncConnection, state: GroupState, rollout: Rollout, now: float) -> Rollout:
     if state.rollout:
-        group = rules.remember(state.group, state.rollout, now, current=False)
-        await groups.save(conn, state.group, group)
-        state.group = group
-        await _write(conn, rules.supersede(state.rollout, now))
+        await _set_group(conn, state, succession.retire(state.group, state.rollout, now))
+        await write(conn, rules.supersede(state.rollout, now))
+    rollout = replace(rollout, unmatched=await census.unmatched(conn, rollout))
     values = rows.dump(rollout)
     del values["id"]
     added = await conn.execute(_table.insert().values(values).returning(_table.c.id))
     rollout = replace(rollout, id=added.scalar_one())
-    await _point_group(conn, state, rollout)
+    state.rollout = rollout
+    await _set_group(conn, state, succession.adopt(state.catalog, state.group, rollout))
     return rollout
 
 
-async def _point_group(conn: AsyncConnection, state: GroupState, rollout: Rollout) -> None:
-    group, table = state.group, schema.groups
-    head = state.catalog.head(group.channel, group.policy.max_version)
-    await conn.execute(
-        table.update()
-        .where(table.c.app_id == group.app_id, table.c.id == group.id)
-        .values(rollout_id=rollout.id, followed=head)
-    )
-    state.group, state.rollout = replace(group, rollout_id=rollout.id, followed=head), rollout
+async def _set_group(conn: AsyncConnection, state: GroupState, group: Group) -> None:
+    await groups.save(conn, state.group, group)
+    state.group = group
 
 
-async def _write(conn: AsyncConnection, rollout: Rollout) -> None:
+async def write(conn: AsyncConnection, rollout: Rollout) -> None:
+    """Store a rollout of a locked group, without announcing anything."""
     values = rows.dump(rollout)
     values["rollout_id"] = values.pop("id")
     await conn.execute(_UPDATE, values)

@@ -99,7 +99,7 @@ groups = sa.Table(
     *_optional(sa.Double, "paused_at"),
     *_optional(sa.BigInteger, "rollout_id"),
     *_optional(sa.Text, "followed"),
-    *_default(sa.JSON, {}, "halts"),
+    *_default(sa.JSON, {}, "halts", "last_plan", "proven"),
     _of_application(),
 )
 
@@ -111,7 +111,7 @@ rollouts = sa.Table(
     *_required(sa.JSON, "plan"),
     *_optional(sa.Text, "approved_by"),
     *_required(sa.Double, "created_at", "stage_started_at", "ticked_at", "retry_before"),
-    *_optional(sa.Double, "halted_at", "ended_at"),
+    *_optional(sa.Double, "halted_at", "ended_at", "soaked_at"),
     *_required(sa.Double, "percent", "elapsed"),
     *_required(sa.Integer, "stage", "members", "updated"),
     *_required(sa.BigInteger, "granted", "succeeded", "failed", "rolled_back", "silent"),
@@ -120,6 +120,8 @@ rollouts = sa.Table(
     *_required(sa.Text, "stuck_reason", "creator_subject"),
     *_required(sa.Boolean, "had_members", "was_paused"),
     *_required(sa.JSON, "skipped", "failed_barriers"),
+    *_required(sa.JSON, "variants", "evidence", "unmatched", "vacancies", "pilots"),
+    *_optional(sa.JSON(none_as_null=True), "cleared"),
     _of_group(),
     sa.Index(None, "app_id", "group_id", "id"),
     sqlite_autoincrement=True,
@@ -132,7 +134,7 @@ participants = sa.Table(
     *map(_key, ("machine_id", "app_id", "group_id", "version")),
     *_required(sa.Double, "changed_at"),
     *_required(sa.Boolean, "member", "succeeded"),
-    *_required(sa.Text, "failure", "detail", "strike"),
+    *_required(sa.Text, "failure", "detail", "strike", "variant"),
     *_optional(sa.BigInteger, "error_code"),
     *_required(sa.Integer, "resets"),
     _of_group(),
@@ -158,7 +160,7 @@ machines = sa.Table(
     *_optional(sa.Double, "ordered_at"),
     *_optional(sa.BigInteger, "error_code"),
     *_optional(sa.Integer, "interval"),
-    *_default(sa.Text, "", "labels", "granted_by", "granted_for", "boot_id", "boots"),
+    *_default(sa.Text, "", "labels", "granted_by", "granted_for", "boot_id", "boots", "variant"),
     *_optional(sa.Text, "installed_in"),
     *_optional(sa.Double, "shared_at"),
     *_default(sa.Integer, 0, "logged"),
@@ -173,13 +175,24 @@ strays = sa.Table(
     "strays",
     metadata,
     *map(_key, ("app_id", "problem", "machine_id")),
-    *_required(sa.Text, "group_id", "alias", "address", "detail"),
+    *_required(sa.Text, "group_id", "alias", "address", "detail", "version", "variant"),
     *_required(sa.Double, "last_seen"),
     _of_application(),
 )
 
 # One row, which the health check writes.
 heartbeat = sa.Table("heartbeat", metadata, _key("id", sa.Integer), *_required(sa.Double, "time"))
+
+# One row, which `store.lineage` explains.
+lineage = sa.Table(
+    "lineage",
+    metadata,
+    _key("id", sa.Integer),
+    *_required(sa.Double, "loaded_at"),
+    *_required(sa.Text, "moved_to"),
+    *_required(sa.BigInteger, "first_audit_id"),
+    *_required(sa.Boolean, "pause_new_groups"),
+)
 
 events = sa.Table(
     "events",
@@ -252,6 +265,9 @@ tokens = sa.Table(
     sa.UniqueConstraint("digest"),
     sa.Index(None, "user_name"),
 )
+
+# The IDs of revoked tokens and deleted webhooks, which no restore may bring back.
+revocations = sa.Table("revocations", metadata, _key("id"))
 
 # It has no foreign keys, because entries outlive their objects.
 audit = sa.Table(

@@ -9,13 +9,17 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update_server.model import Report
+from services.update_server.policy import architecture
 from services.update_server.store.prepared import Rows
 from services.update_server.store.schema import machines, strays
 
 MAX_KEPT = 1000
 """The most rows for one problem of one application."""
 
-_FIELDS = ("app_id", "problem", "machine_id", "group_id", "alias", "address", "detail", "last_seen")
+_FIELDS = (
+    *("app_id", "problem", "machine_id"),
+    *("group_id", "alias", "address", "detail", "last_seen", "version", "variant"),
+)
 _SAVE = Rows(strays, _FIELDS, replace=_FIELDS[3:])
 
 
@@ -39,7 +43,15 @@ async def note(
 ) -> None:
     """Store the requests that showed a problem, each with a sentence."""
     latest = {
-        (r.app_id, r.machine_id): (r.group_id, r.alias, r.address, detail, now)
+        (r.app_id, r.machine_id): (
+            r.group_id,
+            r.alias,
+            r.address,
+            detail,
+            now,
+            r.version,
+            architecture.variant(r.board, r.architecture),
+        )
         for r, detail in found
     }
     values = [(key[0], problem.value, key[1], *rest) for key, rest in sorted(latest.items())]

@@ -229,7 +229,7 @@ def test_search_and_order_with_the_keyboard(page):
     page.wait_for_text("main", "1 matching machine")
     assert page.evaluate("document.activeElement.value") == "N07"
     assert page.machine("n07").reason.text[1:] in page.text("tbody")
-    for _ in range(5):
+    for _ in range(7):
         page.key("Tab")
     page.key("Enter")
     page.wait_for_text("h1", "n07")

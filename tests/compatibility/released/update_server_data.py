@@ -4,28 +4,37 @@ from __future__ import annotations
 
 import json
 import lzma
+import re
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+
+import httpx
 
 from services.lib.proc import ProgramFailed
 from tests.compatibility.released import recorded
 from tests.compatibility.released.programs import get, program, server
 from tests.harness.ports import reserve_one
 from tests.harness.postgres import postgres
-from tests.harness.scenario import expect_equal
+from tests.harness.scenario import expect, expect_equal
 
 _KEEP_MACHINES = ("--gone-after=3650d", "--forget-after=3650d")
 
 
 def check_sqlite(archive: Path, work: Path) -> str:
-    """Serve the data directory, and compare the listings and the routes."""
+    """Serve the data directory and any backup, and compare the listings and the routes."""
     sample = recorded.unpack(archive, work)
     with _serving(sample, f"--data-dir={sample / 'data'}") as url:
         summary = _compare_listings(url, sample / "expected")
         released = _routes(archive.with_name("update-server-openapi.json").read_text())
         expect_equal(released - _routes(get(f"{url}/openapi.json")), set(), "the lost routes")
+        _call_routes(url, released, _tokens(sample / "expected"))
+    if (backup := sample / "backup.db").exists():
+        restored = f"--data-dir={work / 'restored'}"
+        program("update-server", "restore", backup, restored, "--no-pause")
+        with _serving(sample, restored) as url:
+            summary += f", {_compare_listings(url, sample / 'expected')} of the backup"
     return f"{summary}, {len(released)} routes"
 
 
@@ -48,8 +57,25 @@ def _serving(sample: Path, *storage: str) -> Iterator[str]:
         yield f"http://{address}"
 
 
+def _tokens(expected: Path) -> dict[str, str]:
+    return dict(line.split() for line in (expected / "tokens.txt").read_text().splitlines())
+
+
+def _call_routes(url: str, routes: set[str], tokens: dict[str, str]) -> None:
+    """Request every route. A viewer asks for the changes, so that they are refused."""
+    names = {"app_id": "os", "group_id": "db", "rollout_id": "6"}
+    with httpx.Client(base_url=url, timeout=60, trust_env=False) as http:
+        no_route = http.get("/api/v1/no-such-route").text
+        for route in sorted(routes):
+            method, path = re.sub(r"{(\w+)}", lambda name: names.get(name[1], "x"), route).split()
+            token = tokens["admin" if method == "get" else "vera"]
+            response = http.request(method, path, headers={"Authorization": f"Bearer {token}"})
+            is_refused = response.status_code in (400, 403, 404) and response.text != no_route
+            expect(response.is_success or is_refused, f"{route}: {response.text}")
+
+
 def _compare_listings(url: str, expected: Path) -> str:
-    tokens = dict(line.split() for line in (expected / "tokens.txt").read_text().splitlines())
+    tokens = _tokens(expected)
 
     def output(command: str, user: str = "admin") -> str:
         env = {"UPDATECTL_SERVER": url, "UPDATECTL_KEY": tokens[user]}

@@ -1,6 +1,6 @@
 // One machine: what it does and why, its timeline, and orders for it.
 
-import { get, may, path, send } from "./api.js";
+import { get, may, path, send, withQuery } from "./api.js";
 import { ask, field, secondsOf, select, text, timespan } from "./dialog.js";
 import { h } from "./dom.js";
 import { ago, duration, moment, sentence, words } from "./format.js";
@@ -19,8 +19,12 @@ import {
   pager,
   section,
   stateBadge,
+  table,
 } from "./parts.js";
 import { usableVersions } from "./plan.js";
+import { notes, severityBadge } from "./vulnerabilities.js";
+
+const VULNERABILITIES = 10;
 
 const TITLES = {
   registered: ({ version }) => `First seen, with ${version || "no version"}`,
@@ -43,10 +47,15 @@ export async function load(query, appId, id) {
     get(path`/apps/${appId}/machines/${id}`),
     get("/events", { app_id: appId, machine_id: id, offset: query.offset, limit: PAGE_SIZE }),
   ]);
-  return { machine, events, group: await get(path`/apps/${appId}/groups/${machine.group_id}`) };
+  const [group, app] = await Promise.all([
+    get(path`/apps/${appId}/groups/${machine.group_id}`),
+    get(path`/apps/${appId}`),
+  ]);
+  const own = { machine_id: machine.id, limit: VULNERABILITIES };
+  return { machine, events, group, exposure: app.signed && (await get("/vulnerabilities", own)) };
 }
 
-export function view({ machine, events, group }, query) {
+export function view({ machine, events, group, exposure }, query) {
   const { app_id: appId, id } = machine;
   const url = path`/apps/${appId}/machines/${id}`,
     orderUrl = path`/apps/${appId}/orders/${id}`;
@@ -116,6 +125,8 @@ export function view({ machine, events, group }, query) {
           ],
           ["Warning", machine.shared_at && h("span.bad", "Several machines share this ID.")],
           ["OEM", machine.oem],
+          ["Architecture", machine.architecture],
+          ["Flavor", machine.flavor],
           ["Board", machine.board],
           ["Checks", interval && `Every ${duration(interval)}`],
           ["In this state since", moment(machine.changed_at)],
@@ -130,8 +141,36 @@ export function view({ machine, events, group }, query) {
         pager(events.total, query),
       ),
     ),
+    exposure && vulnerabilitiesSection(exposure, id),
   ];
 }
+
+const vulnerabilitiesSection = (page, id) =>
+  section(
+    "vulnerabilities",
+    "Vulnerabilities",
+    page.total > page.items.length &&
+      h("a", { href: withQuery("#/vulnerabilities", { machine_id: id }) }, `All ${page.total}`),
+    notes(page),
+    table(
+      page.items,
+      (row) => row.id,
+      [
+        [
+          "Vulnerability",
+          (row) => [
+            h("a", { href: path`#/vulnerabilities/${row.id}` }, row.id),
+            h("small", row.packages.join(", ")),
+          ],
+          "name",
+        ],
+        ["Severity", (row) => severityBadge(row.severity)],
+        ["Exposure", (row) => (row.affected ? "Affected" : "Possibly")],
+        ["Summary", (row) => row.summary, "long"],
+      ],
+      "No vulnerability is listed.",
+    ),
+  );
 
 function entry(event) {
   const style = FAILED.includes(event.kind) ? ".failed" : event.kind === "complete" ? ".done" : "";

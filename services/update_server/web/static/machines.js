@@ -33,9 +33,13 @@ const ORDERS = [
   ["last_seen", "Longest unseen"],
 ];
 
-function filters({ app_id, group_id, search, state, version, reason, error_code, zone, label }) {
-  return { app_id, group_id, search, state, version, reason, error_code, zone, label };
-}
+const FILTERS = [
+  ...["app_id", "group_id", "search", "state", "version", "reason", "error_code", "zone", "label"],
+  ...["architecture", "flavor"],
+];
+
+const filters = (query) => Object.fromEntries(FILTERS.map((name) => [name, query[name]]));
+const choices = (all, ...names) => [["", all], ...names.map((name) => [name, name])];
 
 export async function load(query) {
   const [page, groups, strays] = await Promise.all([
@@ -95,6 +99,13 @@ export function view({ page, groups, strays }, query) {
         [["", "All versions"], ...versions.map((each) => [each, each])],
         query.version,
       ),
+      filter(
+        "architecture",
+        "Architecture",
+        choices("All architectures", "x86-64", "arm64"),
+        query.architecture,
+      ),
+      filter("flavor", "Flavor", choices("All flavors", "default", "metal"), query.flavor),
       filter("sort", "Order", ORDERS, query.sort),
     ),
     extra.length > 0 &&
@@ -121,6 +132,7 @@ export function view({ page, groups, strays }, query) {
         ["State", (row) => stateBadge(row.state)],
         ["Group", (row) => h("a", { href: groupUrl(row.app_id, row.group_id) }, row.group_id)],
         ["Version", (row) => h("span.clipped", row.version)],
+        ["Variant", (row) => h("span.clipped", `${row.architecture} ${row.flavor}`)],
         ["Why", why, "long"],
         ["Last check", (row) => ago(row.last_seen)],
       ],

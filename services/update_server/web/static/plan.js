@@ -59,7 +59,7 @@ export async function usableVersions(group) {
 export async function startRollout(url, group) {
   const versions = await usableVersions(group);
   const previous = group.rollout;
-  const plan = [group.policy.plan, previous?.plan].find(
+  const plan = [group.policy.plan, group.last_plan].find(
     (each) => each?.stages.length || each?.ramp,
   );
   const replaced = previous && !previous.ended_at;

@@ -87,8 +87,9 @@ const SECTIONS = {
 };
 const FOR_OPERATORS = ["percent", "hold_reboots"];
 
-export function describePolicy({ policy, rollout, halts, require_credential: credential }) {
-  const plan = policy.plan ?? rollout?.plan;
+export function describePolicy(group) {
+  const { policy, rollout, halts, proven, require_credential: credential } = group;
+  const plan = policy.plan ?? (rollout && group.last_plan);
   const limits = [
     policy.max_concurrent && `${number(policy.max_concurrent)} at once`,
     policy.max_per_zone && `${number(policy.max_per_zone)} at once per zone`,
@@ -116,6 +117,7 @@ export function describePolicy({ policy, rollout, halts, require_credential: cre
         : policy.download_early && "Within the windows; downloads at any time",
     ],
     ["Halted versions", Object.keys(halts).join(", ")],
+    ["Proven versions", Object.keys(proven).slice(-5).join(", ")],
     ["Highest version", policy.max_version],
     ["Excluded OEMs", policy.oem_blacklist.join(", ")],
     ["Checks", policy.interval && `Every ${duration(policy.interval)}`],
@@ -206,11 +208,11 @@ const edited = (before, after) =>
     ),
   );
 
-function ownPlan({ policy, rollout, machines }) {
+function ownPlan({ policy, last_plan: lastPlan, machines }) {
   const fields = h(
     "fieldset.plain",
     { hidden: !policy.plan, disabled: !policy.plan },
-    planFields(policy.plan ?? rollout?.plan ?? { stages: [] }, machines),
+    planFields(policy.plan ?? lastPlan, machines),
   );
   const toggle = checkbox(
     "own_plan",

@@ -106,6 +106,8 @@ export function rolloutCard(rollout, group) {
     ),
     progress.status !== state &&
       h(tone ? `p.note.${tone}` : "p", { id: "status" }, sentence(progress.status)),
+    current && progress.hint && h("p.soft", { id: "hint" }, withCommands(progress.hint)),
+    progress.warnings.map((text) => h("p.note.warn", withCommands(text))),
     figures(
       current
         ? [
@@ -138,6 +140,12 @@ export function rolloutCard(rollout, group) {
     ),
   );
 }
+
+/** A sentence in which backticks mark commands. */
+const withCommands = (text) =>
+  sentence(text)
+    .split("`")
+    .map((part, index) => (index % 2 ? h("code", part) : part));
 
 function timeFigure(rollout) {
   const left = rollout.progress.seconds_left;
@@ -279,6 +287,13 @@ export function failuresSection(failures, scope, current) {
           "name",
         ],
         ["Outcome", (row) => stateBadge(row.state)],
+        [
+          "Variants",
+          (row) =>
+            Object.entries(row.variants)
+              .map(([variant, total]) => `${number(total)} ${variant}`)
+              .join(", "),
+        ],
         [
           "Examples",
           (row) =>

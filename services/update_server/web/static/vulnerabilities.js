@@ -29,7 +29,11 @@ export const groupChoice = (groups, query) =>
 
 export async function load(query) {
   const [page, groups] = await Promise.all([
-    get("/vulnerabilities", { ...paging(query), search: query.search }),
+    get("/vulnerabilities", {
+      ...paging(query),
+      search: query.search,
+      machine_id: query.machine_id,
+    }),
     groupsOfTheSystem(),
   ]);
   return { page, groups };
@@ -40,7 +44,7 @@ export function view({ page, groups }, query) {
     h("a", { href: withQuery(path`#/vulnerabilities/${id}`, { group_id: query.group_id }) }, label);
   const wanted = (query.search ?? "").toUpperCase();
   return [
-    head("Vulnerabilities", asOf(page.as_of)),
+    head(["Vulnerabilities", query.machine_id && ` of ${query.machine_id}`], asOf(page.as_of)),
     notes(page),
     h(
       "div.filters",

@@ -5,4 +5,5 @@ The parts, from top to bottom:
     v0001_first_schema  the first schema
     v0002_participants  counts machines in place of attempts, and remembers stops beyond their
                         rollouts
+    v0003_evidence      evidence by variant, proven versions, revocations and moves
 """

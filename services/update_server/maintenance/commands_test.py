@@ -127,3 +127,22 @@ def test_the_data_moves_to_postgresql_and_back_and_is_never_left_behind(old, tmp
     with pytest.raises(ConflictError, match="is empty, but .* was used with postgresql"):
         start(old / "server.db")
     start(old / "server.db", start_empty=True)
+
+
+def test_a_damaged_backup_is_refused_and_replaces_nothing(old, tmp_path, capsys):
+    file, database = tmp_path / "backup", (old / "server.db").read_bytes()
+    assert main(["backup", str(file), f"--data-dir={old}"]) == 0
+    whole = file.read_bytes()
+    flipped = [whole[:n] + bytes([whole[n] ^ 1]) + whole[n + 1 :] for n in (68, 9000, -80, -5)]
+    for damaged in (*flipped, whole[:-8], whole[: len(database)], database[:-8], b""):
+        file.write_bytes(damaged)
+        assert main(["restore", str(file), f"--data-dir={old}", "--replace"]) == 1
+        assert "not an intact backup" in capsys.readouterr().err
+    assert (old / "server.db").read_bytes() == database
+
+
+def test_the_database_from_before_a_restore_is_refused(old):
+    assert main(["restore", str(old / "server.db"), f"--data-dir={old}", "--replace"]) == 0
+    (former,) = old.glob("replaced-*/server.db")
+    with pytest.raises(ConflictError, match="after a later restore"):
+        opening(former, lambda db: data_dir.require_own_database(old, db, start_empty=False))

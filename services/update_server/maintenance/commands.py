@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import shutil
 import sqlite3
 import tempfile
 import time
@@ -20,17 +19,18 @@ import sqlalchemy as sa
 
 from services.lib import files
 from services.update_server import data_dir
-from services.update_server.errors import ConflictError, DamagedError, InvalidError
-from services.update_server.model import OS_APP_ID
-from services.update_server.store import audit, postgresql, schema
+from services.update_server.errors import ConflictError, DamagedError, InvalidError, ServerError
+from services.update_server.maintenance import backup_file, safeguards
+from services.update_server.store import lineage, postgresql
 from services.update_server.store.copy import copy, is_used
 from services.update_server.store.database import FILE_NAME, Database
-from services.update_server.store.migrations import revision_of
+from services.update_server.store.migrations import revision_of, upgrade
 
 Place = Path | str
 """A data directory, or the URL of a PostgreSQL database."""
 Say = Callable[[str], None]
 
+_NO_IDLE_TIMEOUT = sa.text("SET LOCAL idle_in_transaction_session_timeout = 0")
 _SERVERS = sa.text(
     "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()"
     " AND application_name = :name AND pid != pg_backend_pid()"
@@ -44,7 +44,9 @@ async def backup(source: Place, file: Path, say: Say) -> None:
     if isinstance(source, Path) and file.resolve() == (source / FILE_NAME).resolve():
         raise InvalidError(f"{file} is the database itself", "name another file")
     with tempfile.TemporaryDirectory(prefix=".backup-", dir=file.parent) as work:
-        _install(await _snapshot(source, Path(work), say), file)
+        snapshot = await _snapshot(source, Path(work), say)
+        backup_file.seal(snapshot)
+        _install(snapshot, file)
     say(f"wrote the backup {file}")
 
 
@@ -52,48 +54,95 @@ async def restore(file: Path, target: Place, say: Say, *, replace: bool, pause: 
     """Load a backup. With `pause`, pause its groups, because it knows no later stop."""
     if not file.is_file():
         raise InvalidError(f"there is no file {file}")
+    if isinstance(target, Path) and (other := data_dir.moved_to(target)):
+        raise ConflictError(
+            f"the data of {target} is in {other}",
+            "restore into that with --database URL or --data-dir, or name a new data directory",
+        )
     with _work_for(target) as work:
         snapshot = work / FILE_NAME
-        snapshot.touch(0o600)
-        shutil.copyfile(file, snapshot)
-        if Path(f"{file}-wal").exists():
-            shutil.copyfile(f"{file}-wal", f"{snapshot}-wal")
         try:
+            has_checksum = backup_file.unpack(file, snapshot)
             async with _opened(snapshot, None) as db:
                 await _revision(db)
         except (InvalidError, DamagedError) as error:
+            cause = f": {error.message}" if isinstance(error, DamagedError) else ""
             raise InvalidError(
-                f"{file} is not an intact backup of an update server",
+                f"{file} is not an intact backup of an update server{cause}",
                 "use a file from `update-server backup`; load the output of pg_dump with psql",
             ) from error
-        paused = await _pause_groups(snapshot) if pause else []
+        replaced = await _read_replaced(target, work, say) if replace else None
+        async with _opened(snapshot) as db, db.write() as conn:
+            lines = await safeguards.apply(conn, replaced, time.time(), pause=pause)
         await _load(snapshot, target, say, replace=replace)
-    say(f"restored {file}")
-    if paused:
-        say(
-            f"paused the groups {', '.join(paused)}, because the backup knows no later stop; check"
-            " each, and run `updateservicectl group unpause --group-id GROUP`"
-        )
+    say(f"restored {file} into {_name(target)}")
+    if not has_checksum:
+        say("the file has no checksum, so only its structure was verified")
+    for line in lines:
+        say(line)
 
 
 async def move(source: Place, target: Place, say: Say, *, replace: bool) -> None:
-    """Copy the data of stopped servers to another database. The source keeps its rows."""
+    """Copy the data of stopped servers to another database. The source keeps its rows, unused."""
     with contextlib.ExitStack() as stack:
         if isinstance(source, Path):
             _require_file(source)
             if isinstance(target, Path) and target.resolve() == source.resolve():
                 raise InvalidError("--from and --to are the same directory")
             stack.enter_context(data_dir.locked(source, shared=False))
+        elif _name(source) == _name(target):
+            raise InvalidError("--from and --to are the same database")
         else:
             async with _opened(source, None) as db:
                 await _require_no_server(db)
         work = stack.enter_context(_work_for(target, source))
-        await _load(await _snapshot(source, work, lambda _: None), target, say, replace=replace)
-        name = str(target) if isinstance(target, Path) else postgresql.parse(target).name
-        if isinstance(source, Path):
-            data_dir.remember(source, name)
+        snapshot = await _snapshot(source, work, lambda _: None)
+        async with _retiring(source, _name(target)):
+            await _load(snapshot, target, say, replace=replace)
     flag = "--data-dir" if isinstance(target, Path) else "--database"
-    say(f"moved the data to {name}; start the server with {flag} for it")
+    say(f"moved the data to {_name(target)}; start the server with {flag} for it")
+
+
+@contextlib.asynccontextmanager
+async def _retiring(source: Place, successor: str) -> AsyncIterator[None]:
+    """Mark a database as a former one if the block succeeds."""
+    if isinstance(source, Path):
+        yield
+        data_dir.remember(source, successor)
+        return
+    # A source that cannot take the mark fails the move before it has begun.
+    async with _opened(source, None) as db, db.write() as conn:
+        await conn.execute(_NO_IDLE_TIMEOUT)
+        await conn.run_sync(upgrade)
+        await lineage.change(conn, moved_to=successor)
+        yield
+
+
+async def _read_replaced(target: Place, work: Path, say: Say) -> safeguards.Replaced | None:
+    """Read the database that a restore replaces, without changing it. None if that fails."""
+    location = target
+    if isinstance(target, Path):
+        if not (target / FILE_NAME).exists():
+            return None
+        location = work / "replaced.db"
+    else:
+        async with _opened(target, None) as db:
+            await _require_no_server(db)
+            async with db.read() as conn:
+                await lineage.require_current(conn, db.name)
+    try:
+        if isinstance(target, Path):
+            backup_file.unpack(target / FILE_NAME, Path(location))
+        async with _opened(location, None) as db, db.read() as conn:
+            await conn.run_sync(upgrade)  # It is never committed.
+            return await safeguards.read(conn)
+    except (ServerError, sa.exc.DBAPIError, ValueError) as error:
+        say(f"cannot read the database that is replaced: {str(error).splitlines()[0]}")
+        return None
+
+
+def _name(place: Place) -> str:
+    return str(place.absolute()) if isinstance(place, Path) else postgresql.parse(place).name
 
 
 @contextlib.asynccontextmanager
@@ -136,6 +185,8 @@ async def _snapshot(source: Place, work: Path, say: Say) -> Path:
     file = work / FILE_NAME
     async with _opened(_require_file(source) if isinstance(source, Path) else source, None) as db:
         revision = await _revision(db)
+        async with db.read() as conn:
+            await lineage.require_current(conn, db.name)
         if isinstance(source, Path):
             await asyncio.to_thread(_copy_file, source / FILE_NAME, file)
         else:
@@ -158,43 +209,25 @@ def _copy_file(source: Path, target: Path) -> None:
         raise InvalidError(f"cannot copy {source}: {error}") from error
 
 
-async def _pause_groups(file: Path) -> list[str]:
-    groups = schema.groups
-    async with _opened(file) as db, db.write() as conn:
-        active = sa.select(groups.c.app_id, groups.c.id).where(groups.c.paused_at.is_(None))
-        paused = sorted((str(row.app_id), str(row.id)) for row in await conn.execute(active))
-        # Orders override an earlier pause, so the groups that were paused get a new time too.
-        await conn.execute(groups.update().values(paused_at=time.time()))
-        for app_id, name in paused:
-            details = {"reason": "a backup was restored"}
-            await audit.record(
-                conn,
-                audit.SERVER,
-                "group.paused",
-                app_id=app_id,
-                group_id=name,
-                target=name,
-                details=details,
-            )
-    return [name if app_id == OS_APP_ID else f"{app_id}/{name}" for app_id, name in paused]
-
-
 async def _load(snapshot: Path, target: Place, say: Say, *, replace: bool) -> None:
+    # It is migrated, and its log is merged, before anything is replaced.
+    async with _opened(snapshot) as db, db.write() as conn:
+        loaded_at = max(time.time(), (await lineage.load(conn)).loaded_at + 0.001)
+        await lineage.change(conn, loaded_at=loaded_at)
     if isinstance(target, Path):
-        async with _opened(snapshot):
-            pass  # It is migrated, and its log is merged, before anything is replaced.
         _set_aside(target, say, replace=replace)
         if os.geteuid() == 0:  # The server runs as the directory's owner.
             os.chown(snapshot, target.stat().st_uid, target.stat().st_gid)
         _install(snapshot, target / FILE_NAME)
         data_dir.remember(target, FILE_NAME)
+        data_dir.remember_load(target, loaded_at)
         return
     async with _opened(target, None) as db:
         await _require_no_server(db)
     async with _opened(snapshot) as source, _opened(target) as db, db.write() as conn:
         if not replace and await is_used(conn):
             raise ConflictError(f"{db.name} has data", "pass --replace to delete it")
-        await conn.execute(sa.text("SET LOCAL idle_in_transaction_session_timeout = 0"))
+        await conn.execute(_NO_IDLE_TIMEOUT)
         await copy(source, conn, say)
 
 

@@ -1,0 +1,72 @@
+"""A backup is an SQLite file, followed by a line with its SHA-256, which SQLite ignores.
+
+The header's application ID says that the line must be there, so a truncated backup does not pass
+for one of an earlier version, which has neither.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import shutil
+import sqlite3
+from pathlib import Path
+
+from services.update_server.errors import DamagedError
+
+_ID_OFFSET = 68
+_APPLICATION_ID = b"UpdB"
+_LABEL = b"\nupdate-server backup sha256:"
+_TRAILER_SIZE = len(_LABEL) + 64 + 1
+
+
+def seal(file: Path) -> None:
+    """Verify a closed SQLite file, and turn it into a backup. Raises DamagedError."""
+    _verify(file)
+    with file.open("r+b") as opened:
+        os.pwrite(opened.fileno(), _APPLICATION_ID, _ID_OFFSET)
+        opened.seek(0, os.SEEK_END)
+        opened.write(_trailer(file))
+
+
+def unpack(backup: Path, target: Path) -> bool:
+    """Copy a backup or a database to a verified SQLite file. Return whether it had a checksum.
+
+    Raises:
+        DamagedError: the file is not intact.
+    """
+    target.touch(0o600)
+    shutil.copyfile(backup, target)
+    size = max(target.stat().st_size - _TRAILER_SIZE, 0)
+    with target.open("r+b") as opened:
+        trailer = os.pread(opened.fileno(), _TRAILER_SIZE, size)
+        application_id = os.pread(opened.fileno(), len(_APPLICATION_ID), _ID_OFFSET)
+        sealed = application_id == _APPLICATION_ID or trailer.startswith(_LABEL)
+        if sealed:
+            opened.truncate(size)
+            if trailer != _trailer(target):
+                raise DamagedError("its checksum does not match")
+            os.pwrite(opened.fileno(), bytes(len(_APPLICATION_ID)), _ID_OFFSET)
+    if not sealed and Path(f"{backup}-wal").exists():
+        shutil.copyfile(f"{backup}-wal", f"{target}-wal")
+    _verify(target)
+    return sealed
+
+
+def _trailer(file: Path) -> bytes:
+    with file.open("rb") as opened:
+        return _LABEL + hashlib.file_digest(opened, "sha256").hexdigest().encode() + b"\n"
+
+
+def _verify(file: Path) -> None:
+    try:
+        with contextlib.closing(sqlite3.connect(file)) as db:
+            (result,) = db.execute("PRAGMA integrity_check(1)").fetchone()
+            (page_size,) = db.execute("PRAGMA page_size").fetchone()
+    except (sqlite3.Error, UnicodeError) as error:
+        raise DamagedError(f"SQLite cannot read it: {error}") from error
+    if file.stat().st_size % page_size:
+        raise DamagedError("it is truncated")
+    if result != "ok":
+        raise DamagedError(f"the database is damaged: {result.splitlines()[-1]}")

@@ -1,0 +1,238 @@
+"""What a restore must not undo, and what an operator has to check after it.
+
+If the database that a backup replaces can be read, its revocations, halts, pauses and reboot locks
+are carried over. Whatever remains uncertain is listed.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import AsyncConnection
+
+from services.update_server.auth.roles import Role
+from services.update_server.auth.tokens import revoke, unexpired
+from services.update_server.model import OS_APP_ID, Group
+from services.update_server.policy import rollouts as rules
+from services.update_server.policy import succession
+from services.update_server.policy.waits import moment
+from services.update_server.store import audit, groups, lineage, rollouts, rows, schema
+from services.update_server.store.database import insert
+
+_MAX_CHANGES = 200
+_KEPT_ACTIONS = (
+    *("token.revoked", "user.deleted", "user.logged-in", "webhook.deleted"),
+    *("group.paused", "rollout.paused", "rollout.cancelled", "lock.released", "lock.updated"),
+)
+_LOCK_TABLES = (schema.lock_groups, schema.lock_clients)
+
+
+@dataclass(frozen=True, slots=True)
+class Replaced:
+    """What a restore needs of the database that it replaces.
+
+    Attributes:
+        paused_rollouts: the keys of the groups whose rollout is paused.
+        locks: the rows of `_LOCK_TABLES`.
+        changes: the newest audit entries about operators' changes that a restore would undo.
+        last_entry: the time of the newest audit entry, and `last_audit_id` the highest used ID.
+    """
+
+    tokens: set[str]
+    revoked: set[str]
+    groups: list[Group]
+    paused_rollouts: set[tuple[str, str]]
+    locks: list[list[dict[str, Any]]]
+    changes: Sequence[sa.Row[Any]]
+    last_entry: float
+    last_audit_id: int
+
+
+async def read(conn: AsyncConnection) -> Replaced:
+    """Read the database that is about to be replaced."""
+    found, paused = await _groups(conn), set()
+    for group in found:
+        if (rollout := await rollouts.current(conn, group)) and rules.is_paused(rollout):
+            paused.add((group.app_id, group.id))
+    locks = [await conn.execute(table.select()) for table in _LOCK_TABLES]
+    log = schema.audit.c
+    changes = schema.audit.select().where(
+        log.actor != audit.SERVER.name, log.action.not_in(_KEPT_ACTIONS)
+    )
+    return Replaced(
+        set(await conn.scalars(sa.select(schema.tokens.c.id))),
+        set(await conn.scalars(schema.revocations.select())),
+        found,
+        paused,
+        [[row._asdict() for row in table] for table in locks],
+        (await conn.execute(changes.order_by(log.id.desc()).limit(_MAX_CHANGES))).all(),
+        await _last_entry(conn),
+        await conn.scalar(sa.select(sa.func.max(log.id))) or 0,
+    )
+
+
+async def apply(
+    conn: AsyncConnection, replaced: Replaced | None, now: float, *, pause: bool
+) -> list[str]:
+    """Make a backup safe to serve, and return the lines that its operator has to read."""
+    backed_up = await _last_entry(conn)
+    own_tokens: set[str] = set(await conn.scalars(sa.select(schema.tokens.c.id)))
+    # No server has written an entry for each millisecond, so no lost entry has such an ID.
+    first_id = max(int(now * 1000), replaced.last_audit_id + 1 if replaced else 0)
+    await lineage.change(conn, first_audit_id=first_id, pause_new_groups=pause)
+    await conn.execute(schema.tokens.delete().filter_by(kind="session"))
+    lines = []
+    if replaced:
+        lines += await _keep_revocations(conn, replaced)
+        lines += await _keep_halts(conn, replaced, now)
+        lines += _undone([entry for entry in replaced.changes if entry.time > backed_up])
+    # A new database, or an older copy, does not know what happened after the backup.
+    is_related = replaced and own_tokens & (replaced.tokens | replaced.revoked)
+    if replaced and is_related and replaced.last_entry >= backed_up:
+        lines += await _keep_locks(conn, replaced)
+        lines += await _doubtful_tokens(conn, replaced.tokens, now)
+    else:
+        lines.append(
+            "no database shows what happened after the backup: repeat any later stop, pause,"
+            " downgrade, change of a plan or policy, and deletion of a webhook"
+        )
+        lines += await _doubtful_locks(conn)
+        lines += await _doubtful_tokens(conn, set(), now)
+    lines += await _orders(conn)
+    if pause:
+        lines += await _pause_groups(conn, now)
+    return lines
+
+
+async def _keep_revocations(conn: AsyncConnection, replaced: Replaced) -> list[str]:
+    await revoke(conn, replaced.revoked)
+    tokens, hooks, revoked = schema.tokens, schema.webhooks, schema.revocations.select()
+    found = await conn.execute(tokens.delete().where(tokens.c.id.in_(revoked)).returning(tokens))
+    lines = _listed("these tokens stay revoked", map(_token, found))
+    deleted: Iterable[str] = await conn.scalars(
+        hooks.delete().where(hooks.c.id.in_(revoked)).returning(hooks.c.id)
+    )
+    roles: Iterable[list[str]] = await conn.scalars(sa.select(tokens.c.roles).filter_by(kind="api"))
+    if lines and not any(Role.ADMIN in granted for granted in roles):
+        lines.append("no admin token is left: start the server with --new-admin-token")
+    return lines + _listed("these webhooks stay deleted", deleted)
+
+
+async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> list[str]:
+    known = {(group.app_id, group.id): group for group in await _groups(conn)}
+    apps: set[str] = set(await conn.scalars(sa.select(schema.applications.c.id)))
+    channels: set[str] = set(
+        await conn.scalars(sa.select(schema.channels.c.name).filter_by(app_id=OS_APP_ID))
+    )
+    kept = []
+    for later in replaced.groups:
+        key = later.app_id, later.id
+        is_paused = key in replaced.paused_rollouts
+        if old := known.get(key):
+            rollout = await rollouts.current(conn, old)
+            group, rollout = succession.restored(old, rollout, later, now)
+            if rollout and is_paused and rollout.state in rules.SERVING:
+                rollout = rules.pause(rollout, now)
+            elif is_paused and not (rollout and rules.is_paused(rollout)):
+                group = replace(group, paused_at=now)
+            await groups.save(conn, old, group)
+            if rollout:
+                await rollouts.write(conn, rollout)
+        elif key == (OS_APP_ID, later.channel) and OS_APP_ID in apps and later.id not in channels:
+            # The server would create the group of this new channel again, without its rules.
+            paused_at = now if is_paused else later.paused_at
+            group = replace(later, rollout_id=None, followed=None, proven={}, paused_at=paused_at)
+            await conn.execute(schema.groups.insert().values(rows.dump(group)))
+        else:
+            continue
+        new = later.halts.keys() - (old.halts if old else ())
+        kept += [f"{version} in {_name(later)}" for version in sorted(new)]
+    return _listed("these versions stay halted", kept)
+
+
+def _undone(changes: Sequence[sa.Row[Any]]) -> list[str]:
+    lines = []
+    for entry in reversed(changes):
+        place = f" in {entry.group_id}" if entry.group_id else ""
+        what = f"{entry.action} {entry.target!r}{place} by {entry.actor}"
+        lines.append(f"{moment(entry.time)}: {what} {json.dumps(entry.details)}")
+    which = f"these {_MAX_CHANGES} and earlier" if len(changes) == _MAX_CHANGES else "these"
+    return _listed(f"the restore undoes {which} changes; repeat those that you still want", lines)
+
+
+async def _keep_locks(conn: AsyncConnection, replaced: Replaced) -> list[str]:
+    await conn.execute(schema.lock_groups.delete())
+    for table, found in zip(_LOCK_TABLES, replaced.locks, strict=True):
+        if found:
+            await conn.execute(insert(conn, table), found)
+    return ["kept the reboot locks of the replaced database"] if any(replaced.locks) else []
+
+
+async def _doubtful_locks(conn: AsyncConnection) -> list[str]:
+    holders = await conn.execute(schema.lock_clients.select().filter_by(holding=True))
+    return [
+        "reboot locks that were taken after the backup are free again: make sure that no machine"
+        " is down after a reboot before you start the server",
+        *_listed(
+            "these reboot locks are held again; check them with `updateservicectl lock list`",
+            (f"{holder.group_name} by {holder.id!r}" for holder in holders),
+        ),
+    ]
+
+
+async def _doubtful_tokens(conn: AsyncConnection, still_valid: set[str], now: float) -> list[str]:
+    found = await conn.execute(schema.tokens.select().where(unexpired(now)))
+    return _listed(
+        "these tokens are valid; if you revoked one later, repeat `updateservicectl token revoke`",
+        (_token(token) for token in found if token.id not in still_valid),
+    )
+
+
+async def _orders(conn: AsyncConnection) -> list[str]:
+    ordered = schema.machines.select().where(schema.machines.c.ordered_version.is_not(None))
+    return _listed(
+        "these orders are in force; end one with `updateservicectl instance cancel-order`",
+        (f"{row.ordered_version} for {row.id!r}" for row in await conn.execute(ordered)),
+    )
+
+
+async def _pause_groups(conn: AsyncConnection, now: float) -> list[str]:
+    active = [group for group in await _groups(conn) if group.paused_at is None]
+    # Orders override an earlier pause, so the groups that were paused get a new time too.
+    await conn.execute(schema.groups.update().values(paused_at=now))
+    for group in active:
+        await groups.record_restore_pause(conn, group)
+    lines = ["the group of a channel that the backup does not know starts paused"]
+    if active:
+        lines.append(
+            f"paused the groups {', '.join(map(_name, active))}, because the backup knows no later"
+            " failure; check each, and run `updateservicectl group unpause --group-id GROUP`"
+        )
+    return lines
+
+
+async def _groups(conn: AsyncConnection) -> list[Group]:
+    found = await conn.execute(schema.groups.select().order_by(*schema.groups.primary_key))
+    return [rows.load(Group, row) for row in found]
+
+
+async def _last_entry(conn: AsyncConnection) -> float:
+    newest = sa.select(schema.audit.c.time).order_by(schema.audit.c.id.desc()).limit(1)
+    return await conn.scalar(newest) or 0.0
+
+
+def _name(group: Group) -> str:
+    return group.id if group.app_id == OS_APP_ID else f"{group.app_id}/{group.id}"
+
+
+def _token(token: sa.Row[Any]) -> str:
+    return f"{token.id} of {token.user_name} ({', '.join(token.roles)})"
+
+
+def _listed(heading: str, entries: Iterable[str]) -> list[str]:
+    lines = [f"  {entry}" for entry in entries]
+    return [f"{heading}:", *lines] if lines else []

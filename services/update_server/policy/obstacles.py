@@ -1,0 +1,80 @@
+"""What keeps machines from a running rollout's version. Timers and the status both ask here."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from services.update_server.model import Rollout
+from services.update_server.policy import architecture, halts
+from services.update_server.policy.catalog import above
+from services.update_server.policy.decision import GroupState
+
+REPAIR_REPOSITORY = "see the server's log, and check the repository with `./strake verify`"
+
+
+class Obstacle(NamedTuple):
+    """What a rollout waits for, and how an operator can go on."""
+
+    text: str
+    hint: str = ""
+
+
+def suspension(state: GroupState, rollout: Rollout) -> Obstacle | None:
+    """Return why the group must not give out the version at all, or None."""
+    group, catalog, version = state.group, state.catalog, rollout.version
+    if group.paused_at is not None:
+        return Obstacle("updates are paused for the group", "run `group unpause`")
+    if wait := catalog.refusal(catalog.source(group.channel), version):
+        return Obstacle(wait.text, "run `rollout start` with another version")
+    if problem := catalog.application.problem:
+        return Obstacle(f"the release repository cannot be used: {problem}", REPAIR_REPOSITORY)
+    if above(version, group.policy.max_version):
+        return Obstacle(
+            f"{version} is above the group's highest version",
+            "raise it with `group update --max-version`",
+        )
+    if wait := halts.wait(group, version, version):
+        return Obstacle(wait.text, "run `rollout reset` to allow the version again")
+    return None
+
+
+def missing_files(state: GroupState, rollout: Rollout) -> Obstacle | None:
+    """Return why this replica cannot serve the version to the rollout's machines, or None."""
+    catalog, files, version = state.catalog, state.files, rollout.version
+    source = catalog.source(state.group.channel)
+    if not catalog.application.signed:
+        return None
+    if files.moved:
+        return Obstacle(files.outage, "restart the server with the --repository that its log names")
+    if files.outage:
+        return Obstacle(files.outage, REPAIR_REPOSITORY)
+    if catalog.refusal(source, version):
+        return None
+    built = architecture.builds(catalog, source, version)
+    missing = [variant for variant in built if not files.has(source, version, variant)]
+    if missing == built or any(variant in rollout.evidence for variant in missing):
+        text = f"the repository lacks the files of {version} for: {', '.join(missing)}"
+        return Obstacle(text, REPAIR_REPOSITORY)
+    return None
+
+
+def restriction(state: GroupState, rollout: Rollout) -> Obstacle | None:
+    """Return what keeps machines in the rollout's share from booting a usable version, or None."""
+    policy, catalog = state.group.policy, state.catalog
+    if policy.percent < rollout.percent or not policy.percent:
+        return Obstacle(
+            f"the group limits updates to {policy.percent:g}% of machines",
+            "raise the limit with `group percent`",
+        )
+    signed = catalog.offer(catalog.source(state.group.channel), rollout.version).percent
+    if signed < rollout.percent or not signed:
+        return Obstacle(
+            f"{rollout.version} is signed for only {signed}% of machines",
+            "raise the share with `./strake rollout`",
+        )
+    if policy.hold_reboots:
+        return Obstacle(
+            "machines download, and the group holds their reboots",
+            "run `group update --hold-reboots=false`",
+        )
+    return None

@@ -1,0 +1,60 @@
+"""Pilots: the single machines that try a release for a variant without other evidence.
+
+A variant gets one if the rollout's share has none of its machines, or if the rollout has widened
+without it. The pilot is the first machine that asks and may update, so it is known to be alive.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from services.update_server.model import MachineRecord, Participant, Reason, Rollout
+from services.update_server.policy import architecture, rollouts, shares
+from services.update_server.policy.waits import Wait
+
+
+def fills_vacancy(rollout: Rollout, machine: MachineRecord) -> bool:
+    """Return whether a machine outside the rollout's share may be the pilot of its variant."""
+    # While a fleet registers, the share's own machines may yet arrive.
+    is_known = machine.first_seen < machine.last_seen
+    return is_known and architecture.counted_as(machine.variant) in rollout.vacancies
+
+
+def wait(rollout: Rollout, machine: MachineRecord) -> Wait | None:
+    """Return why no further machine of this machine's variant gets the version, or None."""
+    variant, version = architecture.counted_as(machine.variant), rollout.version
+    if variant in rollouts.failing_variants(rollout):
+        return Wait(Reason.UNPROVEN, f"{version} has only failed on {variant} machines")
+    if variant in rollout.vacancies or variant not in rollouts.untested_variants(rollout):
+        return None
+    return Wait(Reason.UNPROVEN, f"another {variant} machine tries {version} first")
+
+
+def enlist(rollout: Rollout, machine: MachineRecord) -> Rollout:
+    """Return a rollout after its grant to a machine, which may make that machine a pilot."""
+    variant = architecture.counted_as(machine.variant)
+    is_late = rollout.cleared is not None and variant not in (*rollout.cleared, *rollout.pilots)
+    if variant not in rollout.vacancies and not (is_late and shares.reaches(rollout, machine)):
+        return rollout
+    return replace(
+        rollout,
+        pilots=rollout.pilots | {variant: machine.id},
+        vacancies=tuple(other for other in rollout.vacancies if other != variant),
+    )
+
+
+def heard_from(rollout: Rollout, machine: MachineRecord, record: Participant) -> Rollout:
+    """Return a rollout after a request of a machine that runs its version."""
+    variant = architecture.counted_as(machine.variant)
+    if rollout.cleared is None or variant in rollout.cleared or not record.succeeded:
+        return rollout
+    if machine.last_seen < record.changed_at + soak(rollout):
+        return rollout
+    return replace(rollout, cleared=tuple(sorted({*rollout.cleared, variant})))
+
+
+def soak(rollout: Rollout) -> float:
+    """Return how long a late pilot must run the version: the longest soak that it has missed."""
+    if rollout.plan.ramp:
+        return rollout.plan.ramp.frame
+    return max((stage.soak for stage in rollout.plan.stages[: rollout.stage]), default=0)

@@ -1,0 +1,85 @@
+"""Plans, pauses, ways back and proven versions outlast their rollouts."""
+
+import pytest
+
+from services.update_server.model import Plan, SlotFile, Stage
+from services.update_server.policy.testkit import NEW, NEWEST, OLD, World
+
+FILE = SlotFile("root", 1, "AAAA")
+CAREFUL = Plan((Stage(0.001, confirm=True), Stage(100)))
+
+
+def publish(world, version=NEWEST, **terms):
+    world.sign(version, **terms)
+    world.follow()
+
+
+@pytest.fixture
+def world():
+    """NEW has finished, and the rollout of NEWEST has begun, which has only the default variant."""
+    world = World()
+    world.sign(NEW, architectures={"arm64": FILE}, flavors={"metal": FILE})
+    world.update(["first"])
+    world.wait(10)
+    publish(world)
+    return world
+
+
+def test_the_forward_plan_outlasts_a_cancellation_and_a_downgrade():
+    world = World(CAREFUL)
+    world.steer("cancel")
+    world.start(NEW)
+    world.start(OLD, Plan(downgrade=True))
+    publish(world)
+    assert (world.rollout.version, world.rollout.plan) == (NEWEST, CAREFUL)
+
+
+def test_a_way_back_outlasts_a_later_release_and_its_withdrawal():
+    world = World(CAREFUL)
+    world.start(OLD, Plan(downgrade=True))
+    publish(world)
+    assert world.check("straggler", NEW) == OLD
+    publish(world, withdrawn="bad")
+    assert (world.check("good"), world.check("straggler", NEW)) == ("cancelled", OLD)
+    world.start(NEW, Plan())
+    assert world.check("good") == NEW
+
+
+def test_a_pause_outlasts_a_rollout_that_waited_for_approval():
+    world = World()
+    world.steer("pause")
+    world.set(require_approval=True)
+    publish(world)
+    world.set(require_approval=False)
+    publish(world, "4.0.0")
+    assert world.rollout.state == "paused"
+
+
+@pytest.mark.parametrize("board", ["aarch64-metal", "x86_64-metal"])
+def test_a_dropped_variant_gets_the_last_release_that_has_it(world, board):
+    assert (world.check("other", board=board), world.check("pc")) == (NEW, NEWEST)
+
+
+def test_a_late_machine_gets_the_proven_release_within_the_limits_until_that_fails(world):
+    world.steer("cancel")
+    world.set(max_concurrent=1)
+    assert [world.check(name) for name in "ab"] == [NEW, "max-concurrent"]
+    world.roll_back("a")
+    assert world.check("b") == "cancelled"
+
+
+def test_the_proven_release_does_not_erase_a_rollback(world):
+    assert world.check("a") == NEWEST
+    world.roll_back("a")
+    assert world.update(["a"]) == ["a"]
+    world.reset()
+    assert world.check("a", NEW) == "rolled-back"
+
+
+def test_a_pinned_agent_is_listed_with_what_it_does(world):
+    agent = {"pin": NEWEST, "channel": "alpha"}
+    world.steer("pause")
+    assert world.check("a", **agent) == "pinned"
+    world.steer("cancel")
+    assert world.check("a", **agent) == "cancelled"
+    assert world.check("a", **agent, staged=NEWEST) == "pinned"

@@ -1,0 +1,536 @@
+"""Random histories of one group, and the rules that hold after each of their steps.
+
+A history keeps its own record of what machines and operators did, and judges the policy by that.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import random
+from collections import Counter, defaultdict
+from dataclasses import dataclass, field, replace
+
+from services.update_server.errors import ConflictError, InvalidError
+from services.update_server.model import (
+    Event,
+    EventKind,
+    Plan,
+    Ramp,
+    Rollout,
+    SlotFile,
+    Stage,
+    TimeWindow,
+)
+from services.update_server.policy import shares
+from services.update_server.policy.testkit import NEW, OLD, World
+
+RULES = {
+    "evidence": "a rollout widens only on a machine that updated, and was heard after the soak",
+    "variant": "until then, one machine of a variant at most gets it beyond the first stage",
+    "failure": "a stage that needs all its machines does not pass after one has failed",
+    "canaries": "the canaries' stage passes only if each entry matches a machine",
+    "idle time": "a ramp stands still while no machine can update",
+    "plan": "a rollout without a plan of its own has the last forward plan",
+    "pause": "a paused rollout, and those that follow it, reach no machine",
+    "halt": "a stopped or cancelled version reaches no machine, also after a restore",
+    "way back": "a version that the group went back from reaches no machine",
+    "rollback": "a rollback stops the rollout",
+    "usable": "what is offered is not withdrawn, and has its files in the current repository",
+    "downgrade": "no machine is downgraded unless an operator meant that",
+    "proven": "a machine gets at least the newest proven release that fits it",
+    "once": "each machine counts once",
+    "hint": "a rollout that time will not move on says how to go on",
+    "progress": "a stage of healthy machines passes, or says how to go on",
+}
+OPERATIONS = {
+    "update": 8,
+    "all_update": 8,
+    "time_passes": 8,
+    "calm": 2,
+    "long_silence": 2,
+    "join": 3,
+    "die": 2,
+    "revive": 1,
+    "leave": 1,
+    "reinstall": 1,
+    "delete": 1,
+    "order": 1,
+    "publish": 3,
+    "withdraw": 1,
+    "lose_files": 1,
+    "move_repository": 1,
+    "close": 2,
+    "open": 5,
+    "start": 3,
+    "go_back": 1,
+    "steer": 4,
+    "back_up": 1,
+    "restore": 1,
+    "finish": 2,
+}
+"""The methods of `History` with their weights. Each returns whether it took effect."""
+
+_SOAK = 40
+_TICK = 20
+_BOARDS = {
+    "x86_64-default": "default",
+    "": "default",
+    "x86_64-metal": "metal",
+    "aarch64-metal": "arm64",
+    "arm64-usr": "arm64",
+}
+_PLANS = (
+    Plan(),
+    Plan((Stage(50, 100, _SOAK), Stage(100))),
+    Plan((Stage(1, 50, _SOAK), Stage(40, 50, _SOAK), Stage(100, 50))),
+    Plan((Stage(20, 90, _SOAK, confirm=True), Stage(100))),
+    Plan((Stage(0, 50, _SOAK), Stage(100)), canaries=("m0", "m1", "m2")),
+    Plan((Stage(0, 90, _SOAK), Stage(100)), canaries=("m0", "m9")),
+    Plan(ramp=Ramp(4 * _SOAK, _SOAK)),
+)
+_FATES = ("works",) * 8 + ("error", "rollback", "never boots", "dies later", "dies later")
+_CLOSURES = ({"windows": (TimeWindow("Sat 03:00", "1h"),)}, {"hold_reboots": True}, {"percent": 0})
+_FILE = SlotFile("root", 1, "AAAA")
+
+
+@dataclass
+class _Host:
+    id: str
+    board: str
+    version: str
+    dead: bool = False
+    troubled: bool = False
+    updated_at: float | None = None
+
+    @property
+    def variant(self) -> str:
+        return _BOARDS[self.board]
+
+
+@dataclass
+class _Memory:
+    """What the server must know, and what a restore takes back."""
+
+    plan: Plan = Plan()
+    paused: bool = False
+    forced: bool = False
+    finished: set[str] = field(default_factory=set)
+    early: set[str] = field(default_factory=set)
+    failed: set[str] = field(default_factory=set)
+    soaked: set[tuple[str, str]] = field(default_factory=set)
+
+
+class History:
+    """One seeded history. `counts` gains the operations that took effect and the rules applied."""
+
+    def __init__(self, seed: int, counts: Counter[str]) -> None:
+        self.seed = seed
+        self.random = random.Random(seed)
+        self.counts = counts
+        self.trace: list[str] = []
+        self.memory = _Memory(self.random.choice(_PLANS))
+        self.world = World(self.memory.plan, silence_timeout=200, retry_after=0, interval=60)
+        self.hosts: list[_Host] = []
+        self.builds: dict[str, set[str]] = {}
+        self.floors: dict[str, str | None] = {}
+        self.withdrawn: set[str] = set()
+        self.missing: set[tuple[str, str]] = set()
+        self.halted: set[str] = set()
+        self.left_behind: set[str] = set()
+        self.ways_back: set[str] = set()
+        self.doubtful: set[str] = set()
+        self.witnessed: defaultdict[str, set[str]] = defaultdict(set)
+        self.closed = self.moved = False
+        self.backup: tuple[World, _Memory] | None = None
+        for version in (OLD, NEW):
+            self._sign(version, arm64=True, floor=None)
+        for _ in range(self.random.choice((0, 3, 6, 8))):
+            self.join()
+
+    def run(self, steps: int) -> None:
+        for name in self.random.choices(list(OPERATIONS), list(OPERATIONS.values()), k=steps):
+            self.trace.append(name)
+            self.world.now += 0.01
+            with contextlib.suppress(ConflictError, InvalidError):
+                if getattr(self, name)():
+                    self.counts[name] += 1
+            self._observe()
+
+    def expect(self, rule: str, holds: object) -> None:
+        self.counts[rule] += 1
+        assert holds, f"history {self.seed}: {RULES[rule]}\n{self.trace}\n{self.world.rollout}"
+
+    # Machines
+
+    def join(self) -> bool:
+        version = self.random.choice((OLD, OLD, OLD, self.world.rollout.version))
+        host = _Host(f"m{len(self.hosts)}", self.random.choice(list(_BOARDS)), version)
+        self.hosts.append(host)
+        self._send(host)
+        return True
+
+    def update(self) -> bool:
+        host = self._living_host()
+        return host is not None and self._update(host, self.random.choice(_FATES))
+
+    def all_update(self) -> bool:
+        """Let all machines check. The release may be bad for one variant, or for all."""
+        fate = self.random.choice(_FATES)
+        struck = self.random.choice((None, "arm64", "metal"))
+        updated = [
+            self._update(host, fate if struck in (None, host.variant) else "works")
+            for host in self._living()
+        ]
+        return any(updated)
+
+    def die(self) -> bool:
+        if host := self._living_host():
+            host.dead = True
+        return host is not None
+
+    def revive(self) -> bool:
+        dead = [host for host in self.hosts if host.dead]
+        for host in dead:
+            host.dead = False
+            self._send(host)
+        return bool(dead)
+
+    def leave(self) -> bool:
+        if host := self._living_host():
+            host.dead = True
+            self.world.machines.pop(host.id, None)
+        return host is not None
+
+    def reinstall(self) -> bool:
+        host, version = self._living_host(), self.world.rollout.version
+        if host is None or host.version >= version or host.troubled:
+            return False
+        host.version = version
+        host.updated_at = None
+        self._send(host)
+        return True
+
+    # Time
+
+    def time_passes(self) -> bool:
+        for _ in range(self.random.choice((1, 4))):
+            self._tick()
+        return True
+
+    def long_silence(self) -> bool:
+        self.world.now += 300
+        for host in self._living():
+            self._send(host)
+        self.world.age(gone=self.random.random() < 0.5)
+        self._tick()
+        return True
+
+    def calm(self) -> bool:
+        """Let everything work for longer than a stage needs."""
+        self.open()
+        self.revive()
+        before = self.world.rollout
+        if before.state != "running" or before.percent >= 100:
+            return False
+        for _ in range(14):
+            for host in self.hosts:
+                self._update(host, "works")
+            self._tick()
+            if self.world.rollout.percent > before.percent:
+                break
+        widened = self.world.rollout.percent > before.percent
+        self.expect("progress", widened or self.world.progress().seconds_left is None)
+        return True
+
+    def finish(self) -> bool:
+        """Let the rollout finish. Then a new release appears, and a machine joins late."""
+        for _ in range(3):
+            self.calm()
+        for _ in range(3):
+            for host in self.hosts:
+                self._update(host, "works")
+            self._tick()
+        return self.world.rollout.state == "finished" and self.publish() and self.join()
+
+    # The repository
+
+    def publish(self) -> bool:
+        if len(self.builds) == 9:  # Versions are compared as text.
+            return False
+        floor = max(self.builds) if self.random.random() < 0.15 else None
+        self._sign(f"{len(self.builds) + 1}.0.0", arm64=self.random.random() < 0.8, floor=floor)
+        return True
+
+    def withdraw(self) -> bool:
+        version = max(self.builds.keys() - self.withdrawn)
+        if version == OLD:
+            return False
+        self.withdrawn.add(version)
+        self.world.sign(version, percent=0, withdrawn="bad")
+        self._follow()
+        return True
+
+    def lose_files(self) -> bool:
+        lost = self.random.choice((["metal"], ["arm64"], ["default", "metal", "arm64"]))
+        self.missing |= {(self.world.rollout.version, variant) for variant in lost}
+        self._serve()
+        return True
+
+    def move_repository(self) -> bool:
+        self.moved = True
+        self._serve()
+        return True
+
+    # Operators
+
+    def close(self) -> bool:
+        if self.world.rollout.plan.ramp:
+            self.calm()  # Only a ramp that has its evidence could go on.
+        self.closed = True
+        self.world.set(**self.random.choice(_CLOSURES))
+        return True
+
+    def open(self) -> bool:
+        was_closed = self.closed or self.moved or bool(self.missing)
+        self.closed = self.moved = False
+        self.missing.clear()
+        self.world.set(windows=(), hold_reboots=False, percent=100)
+        self._serve()
+        return was_closed
+
+    def start(self) -> bool:
+        plan = self.random.choice((None, None, *_PLANS))
+        self._start(max(self.builds.keys() - self.withdrawn), plan)
+        self.memory.plan = plan or self.memory.plan
+        self.expect("plan", self.world.rollout.plan == self.memory.plan)
+        return True
+
+    def go_back(self) -> bool:
+        bad = self.world.rollout.version
+        older = sorted(version for version in self.builds.keys() - self.withdrawn if version < bad)
+        if not older:
+            return False
+        version = self.random.choice(older[-2:])
+        plan = self.random.choice((Plan(), self.memory.plan))
+        self._start(version, replace(plan, downgrade=True))
+        self.left_behind.add(bad)
+        self.ways_back.add(version)
+        self.doubtful.update(newer for newer in self.builds if newer > version)
+        return True
+
+    def steer(self) -> bool:
+        action = self.random.choice(("pause", "resume", "resume", "cancel", "reset", "advance"))
+        before = self.world.rollout
+        self.world.steer(action)
+        self.trace.append(action)
+        if action == "advance":
+            self.memory.forced = True
+        else:
+            self.memory.paused = self.world.rollout.state == "paused"
+        if action == "reset":
+            self._allow(before.version)
+        return True
+
+    def order(self) -> bool:
+        host, version = self._living_host(), self.world.rollout.version
+        if host is None or host.version >= version or self.floors[version]:
+            return False
+        self._send(host)
+        self.world.order(host.id, version)
+        updated = self._update(host, "works", ordered=True)
+        self.world.order(host.id, None)
+        return updated
+
+    def delete(self) -> bool:
+        dead = [host for host in self.hosts if host.dead and host.id in self.world.machines]
+        for host in dead:
+            self.world.delete(host.id)
+            self.memory.early.discard(host.id)
+        return bool(dead)
+
+    def back_up(self) -> bool:
+        self.backup = self.world.backup(), copy.deepcopy(self.memory)
+        return True
+
+    def restore(self) -> bool:
+        if self.backup is None:
+            return False
+        backup, self.memory = self.backup
+        self.backup = None
+        self.world.restore(backup)
+        self.open()
+        self._follow()
+        for host in self.hosts:
+            host.troubled = True
+        self.memory.early.clear()
+        self.memory.failed.clear()
+        return True
+
+    # The steps that operations share, with the rules
+
+    def _living(self) -> list[_Host]:
+        return [host for host in self.hosts if not host.dead]
+
+    def _living_host(self) -> _Host | None:
+        living = self._living()
+        return self.random.choice(living) if living else None
+
+    def _sign(self, version: str, *, arm64: bool, floor: str | None) -> None:
+        others = {"arm64": _FILE} if arm64 else {}
+        self.builds[version] = {"default", "metal", *others}
+        self.floors[version] = floor
+        self.world.sign(version, floor=floor, architectures=others, flavors={"metal": _FILE})
+        self._serve()
+        self._follow()
+
+    def _serve(self) -> None:
+        built = {(version, name) for version, names in self.builds.items() for name in names}
+        self.world.serve(built - self.missing, moved=self.moved)
+
+    def _follow(self) -> None:
+        before = self.world.rollout
+        self.world.follow()
+        if self.world.rollout.version != before.version:
+            self._replaced(before)
+            self.expect("plan", self.world.rollout.plan == self.memory.plan)
+
+    def _start(self, version: str, plan: Plan | None) -> None:
+        before = self.world.rollout
+        self.world.start(version, plan)
+        self._replaced(before)
+        self._allow(version)
+        self.memory.paused = False
+
+    def _replaced(self, rollout: Rollout) -> None:
+        if rollout.state == "finished":
+            self.memory.finished.add(rollout.version)
+        else:
+            self.memory.finished.discard(rollout.version)
+        self.memory.forced = False
+        self.memory.early.clear()
+        self.memory.failed.clear()
+        self.memory.soaked = {
+            pair for pair in self.memory.soaked if pair[0] != self.world.rollout.version
+        }
+
+    def _allow(self, version: str) -> None:
+        self.halted -= {version, self.floors[version]}
+        self.left_behind.discard(version)
+
+    def _send(self, host: _Host, *events: Event, check: bool = False) -> None:
+        world = self.world
+        change = world.send(host.id, host.version, board=host.board, events=events, check=check)
+        world.last = change.decision or world.last
+        if host.updated_at is not None and world.now >= host.updated_at + _SOAK:
+            self.witnessed[host.version].add(host.variant)
+            if host.version == world.rollout.version and host.updated_at > world.rollout.created_at:
+                self.memory.soaked.add((host.version, host.variant))
+
+    def _update(self, host: _Host, fate: str, *, ordered: bool = False) -> bool:
+        self._send(host, check=True)
+        decision = self.world.last
+        if not ordered:
+            self._judge_fallback(host, decision.goal if decision.package else "")
+        if decision.package is None:
+            return False
+        version = decision.package.version
+        if not ordered:
+            self._judge_offer(host, version, decision.goal)
+        if decision.wait:
+            host.troubled = True
+            self._send(host, Event(EventKind.DECLINED))
+            return False
+        self._install(host, version, fate)
+        if host.version == version:
+            self.memory.failed.discard(host.id)
+        else:
+            host.troubled = True
+            self.doubtful |= {version, decision.goal}
+        if fate in ("error", "rollback") and decision.goal == self.world.rollout.version:
+            self.memory.failed.add(host.id)
+            if fate == "rollback":
+                self.expect("rollback", self.world.rollout.state == "stopped")
+        return True
+
+    def _install(self, host: _Host, version: str, fate: str) -> None:
+        if fate == "error":
+            self._send(host, Event(EventKind.FAILED, error_code=9))
+            return
+        self._send(host, Event(EventKind.INSTALLED))
+        if fate == "rollback":
+            self._send(host, Event(EventKind.ROLLED_BACK, target=version, error_code=44))
+        elif fate != "never boots":
+            host.version = version
+            host.updated_at = self.world.now
+            self._send(host, Event(EventKind.REBOOTED))
+        host.dead = fate in ("never boots", "dies later")
+
+    def _judge_offer(self, host: _Host, version: str, goal: str) -> None:
+        rollout = self.world.rollout
+        # A machine that is in the middle of its update may have downloaded the files.
+        has_files = host.troubled or (version, host.variant) not in self.missing
+        is_built = host.variant in self.builds[version] and version not in self.withdrawn
+        self.expect("usable", has_files and is_built and not self.moved)
+        if self.halted:
+            self.expect("halt", version not in self.halted)
+        if self.left_behind:
+            self.expect("way back", version not in self.left_behind)
+        if version < host.version:
+            self.expect("downgrade", version in self.ways_back)
+        if goal != rollout.version:
+            return
+        self.expect("pause", not self.memory.paused)
+        plan = rollout.plan
+        first = plan.stages[0].percent if plan.stages else 25 if plan.ramp else 100
+        if self.memory.forced or host.id in plan.canaries or shares.includes(first, host.id, goal):
+            return
+        self.memory.early.add(host.id)
+        alike = {other.id for other in self.hosts if other.variant == host.variant}
+        is_alone = len(alike & self.memory.early) == 1
+        self.expect("variant", is_alone or host.variant in self.witnessed[goal])
+
+    def _judge_fallback(self, host: _Host, goal: str) -> None:
+        if self.closed or self.moved or host.troubled:
+            return
+        for version in self.memory.finished - self.withdrawn - self.doubtful:
+            key = version, host.variant
+            fits = key in self.memory.soaked and key not in self.missing
+            between = host.version < version < self.world.rollout.version
+            if fits and between and not self.floors[version]:
+                self.expect("proven", goal >= version)
+
+    def _tick(self) -> None:
+        before = self.world.rollout
+        self.world.wait(_TICK, _TICK)
+        plan, version = before.plan, before.version
+        widened = self.world.rollout.percent > before.percent
+        if plan.ramp and (self.closed or self.moved or (version, "default") in self.missing):
+            self.expect("idle time", not widened)
+        if not widened:
+            return
+        self.expect("evidence", self.witnessed[version])
+        if plan.stages and plan.stages[before.stage].success_percent == 100:
+            self.expect("failure", not self.memory.failed)
+        if not before.percent and not plan.downgrade:
+            self.expect("canaries", {host.id for host in self.hosts} >= set(plan.canaries))
+
+    def _observe(self) -> None:
+        rollout = self.world.rollout
+        if rollout.state in ("stopped", "cancelled"):
+            self.halted.add(rollout.version)
+            self.doubtful.add(rollout.version)
+        self.expect("once", max(rollout.granted, rollout.failed) <= len(self.hosts))
+        progress = self.world.progress()
+        if progress.seconds_left is None:
+            self.expect("hint", progress.hint)
+
+
+def search(first_seed: int, histories: int, steps: int = 50) -> Counter[str]:
+    """Run histories with consecutive seeds. Return how often each operation and rule counted."""
+    counts: Counter[str] = Counter()
+    for seed in range(first_seed, first_seed + histories):
+        History(seed, counts).run(steps)
+    unused = [name for name in (*OPERATIONS, *RULES) if not counts[name]]
+    assert not unused, f"these never took effect: {unused}"
+    return counts

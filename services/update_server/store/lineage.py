@@ -1,0 +1,53 @@
+"""What a database knows of the restores and moves that led to it, or away from it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import AsyncConnection
+
+from services.update_server.errors import ConflictError
+from services.update_server.store import rows
+from services.update_server.store.schema import lineage
+
+
+@dataclass(frozen=True, slots=True)
+class Lineage:
+    """The one row of the table `lineage`.
+
+    Attributes:
+        loaded_at: the time of the last restore or move. Of two copies, the later one is current.
+        moved_to: the database that has replaced this one, or empty.
+        first_audit_id: the lowest ID for new audit entries. A restore has lost some below it.
+        pause_new_groups: whether the repository has yet to be read after a restore that paused.
+    """
+
+    loaded_at: float = 0.0
+    moved_to: str = ""
+    first_audit_id: int = 0
+    pause_new_groups: bool = False
+
+
+async def load(conn: AsyncConnection) -> Lineage:
+    """Return the row of a database with today's schema."""
+    return rows.load(Lineage, (await conn.execute(lineage.select())).one())
+
+
+async def change(conn: AsyncConnection, **values: object) -> None:
+    """Set some fields."""
+    await conn.execute(lineage.update().values(values))
+
+
+async def require_current(conn: AsyncConnection, name: str) -> Lineage:
+    """Like `load`, for any schema. Raises ConflictError if the data has moved elsewhere."""
+    if not await conn.run_sync(lambda sync: sa.inspect(sync).has_table(lineage.name)):
+        return Lineage()
+    found = await load(conn)
+    if found.moved_to:
+        raise ConflictError(
+            f"{name} is out of date, because its data has moved to {found.moved_to}",
+            "use that database, or bring the data back with `update-server move --replace`; to use"
+            " the old data, run UPDATE lineage SET moved_to = '' in it",
+        )
+    return found
