@@ -29,6 +29,10 @@ class PeerError(ServerError):
     """A peer connection failed, was rejected, or violated the protocol."""
 
 
+class UpstreamPeerError(PeerError):
+    """The peer is upstream etcd, which speaks another peer protocol."""
+
+
 class CorruptionError(ServerError):
     """This member's data differs from its peers' data."""
 

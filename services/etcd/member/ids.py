@@ -18,10 +18,14 @@ def member_id(peer_urls: Iterable[str], token: str, added: int | None = None) ->
     return int.from_bytes(hashlib.sha1(text.encode()).digest()[:8], "big")
 
 
-def cluster_id(members: Iterable[int]) -> int:
-    """Compute the cluster ID from the IDs of the initial members."""
+def cluster_id(members: Iterable[int], origin: bytes = b"") -> int:
+    """Compute the cluster ID from the IDs of the initial members.
+
+    `origin` identifies the snapshot of a restored cluster. Unlike in upstream etcd, the cluster
+    from which the snapshot was taken therefore has another ID, even with the same flags.
+    """
     joined = b"".join(member.to_bytes(8, "big") for member in sorted(members))
-    return int.from_bytes(hashlib.sha1(joined).digest()[:8], "big")
+    return int.from_bytes(hashlib.sha1(joined + origin).digest()[:8], "big")
 
 
 class RequestIds:

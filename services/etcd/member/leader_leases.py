@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 from services.etcd.api.errors import ErrorCode, EtcdError
@@ -44,7 +45,10 @@ class Leases:
     async def handle_renew(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle the `renew` RPC on the leader."""
         lease_id = int(request["lease"])
-        await self._wait_until_current(lease_id)
+        with suppress(LeaseNotFoundError, NotPrimaryError):
+            # The lease must not expire while its renewal waits.
+            self._machine.store.lessor.renew(lease_id, self._now())
+        await self._confirm_leadership()
         try:
             renewal = self._machine.store.lessor.renew(lease_id, self._now())
         except LeaseNotFoundError:
@@ -53,13 +57,13 @@ class Leases:
             raise EtcdError(ErrorCode.NOT_PRIMARY_LESSOR) from None
         self._machine.observe("etcd_debugging_lease_renewed_total", 1)
         if renewal.reset_checkpoint:
-            self._periodic.forget_checkpoint(lease_id)
+            await self._periodic.forget_checkpoint(lease_id)
         return {"ttl": renewal.ttl}
 
     async def handle_view(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle the `lease` RPC on the leader: return the lease's TTL and keys."""
         lease_id = int(request["lease"])
-        await self._wait_until_current(lease_id)
+        await self._confirm_leadership()
         lessor = self._machine.store.lessor
         if not lessor.primary:
             raise EtcdError(ErrorCode.NOT_PRIMARY_LESSOR)
@@ -73,19 +77,15 @@ class Leases:
             "keys": [key.hex() for key in view.keys] if request["keys"] else [],
         }
 
-    async def _wait_until_current(self, lease_id: int) -> None:
-        """Wait until every acknowledged grant or revocation of the lease is applied locally.
+    async def _confirm_leadership(self) -> None:
+        """Wait until a quorum has confirmed this leader, and all acknowledged writes are applied.
 
-        Another member may already have applied and acknowledged such a change. If the lease is
-        unknown, or this process has been stalled, a quorum must first confirm that this member is
-        still the leader. Clients abandon a lease that is reported as not found, so that response
-        must never be stale.
+        The timers of a deposed leader mean nothing. A new leader may have its predecessor's
+        revocation of the lease in its log. Requests that arrive together share one confirmation.
         """
         replica = self._replica
-        if not replica.is_leader:
-            raise EtcdError(ErrorCode.NOT_LEADER)
-        if replica.stalled or lease_id not in self._machine.store.lessor:
+        term = replica.term
+        if replica.leads_now:
             await wait_for_callback(replica.read_barrier)
-        elif replica.applied < replica.committed:
-            committed = replica.committed
-            await wait_for_callback(lambda done: replica.wait_applied(committed, done))
+        if not replica.leads_now or replica.term != term:
+            raise EtcdError(ErrorCode.NOT_LEADER)

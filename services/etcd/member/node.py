@@ -22,6 +22,8 @@ from services.etcd.member.applier import MachineApplier
 from services.etcd.member.ids import RequestIds
 from services.etcd.member.leader_leases import Leases
 from services.etcd.member.periodic_tasks import V2_HISTORY, PeriodicTasks
+from services.etcd.member.probes.history import History
+from services.etcd.member.probes.prober import Prober, ProberHooks
 from services.etcd.member.reconfiguration import Reconfiguration
 from services.etcd.member.replication.interfaces import Hooks, StopReason, Timing
 from services.etcd.member.replication.keepalive import Keepalive
@@ -132,6 +134,16 @@ class Node:
             timing,
             config.extra["pre_vote"],
         )
+        self.replica.is_connected = lambda member: self.hub.active_since(member) > 0
+        self.prober = Prober(
+            self.cluster_id,
+            self.replica,
+            machine,
+            self.hub,
+            History(data, self.identity, self.replica, machine),
+            contexts.client,
+            ProberHooks(urls_changed=self._set_members, refuse=self._stop_refused),
+        )
         machine.store.set_pause_callback(Keepalive(self.replica, self.hub, config.heartbeat).beat)
         self.snapshotter = Snapshotter(
             self.replica,
@@ -154,6 +166,7 @@ class Node:
             config.compaction,
             attributes,
             V2_HISTORY if config.extra["enable_v2"] else 0,
+            self.prober.clock.time_ns,
         )
         leader = peer_rpc.LeaderClient(
             self.member_id,
@@ -171,16 +184,16 @@ class Node:
         )
         self._rpc_handlers = {
             "hash": self.corruption.handle_hash,
-            "members": self._handle_members,
+            "members": self.prober.handle_members,
             "renew": self.leases.handle_renew,
             "lease": self.leases.handle_view,
             "promote": self.membership.handle_promote,
         }
         self._gate = second_founding.Gate(
             self.member_id,
-            lambda peer, current: self.hub.call(peer, {"ask": "members", "linearizable": current}),
+            self.prober.ask,
             self._has_published,
-            self.replica.receive,
+            self._deliver,
             self._stop_refused,
             timing.request_timeout,
             _ELECTIONS_BEFORE_CHECK * config.election,
@@ -249,12 +262,16 @@ class Node:
         self._request_stop(StopReason(error.message))
 
     def _receive(self, messages: list[Message]) -> None:
-        if self._unconfirmed:
+        if self._unconfirmed or not messages:
             return
-        if self.replica.leader or not messages or self.now() < self._gated_from:
-            self.replica.receive(messages)
+        if self.replica.leader or self.now() < self._gated_from:
+            self._deliver(messages)
         else:
             self._gate.receive(messages[0].sender, messages)
+
+    def _deliver(self, messages: list[Message]) -> None:
+        if messages[0].sender not in self.prober.foreign:
+            self.replica.receive(messages)
 
     async def _has_published(self) -> bool:
         before = self._committed_before
@@ -313,11 +330,13 @@ class Node:
 
     async def stop(self) -> None:
         """Stop all components and unlock the data directory. Acknowledged writes are durable."""
+        self.stopping = True
         if self._periodic_timer is not None:
             self._periodic_timer.cancel()
         if self._confirming is not None:
             await tasks.cancel(self._confirming)
         await self._gate.stop()
+        await self.prober.stop()
         await self.corruption.stop()
         await self.snapshotter.stop()
         self.replica.stop()
@@ -327,6 +346,7 @@ class Node:
     def _tick(self) -> None:
         self._periodic_timer = self._loop.call_later(_PERIOD_SECONDS, self._tick)
         self.periodic_tasks.tick()
+        self.prober.tick()
         self.alarm_report.check()
         self.snapshotter.check()
         self.hub.reverify()
@@ -336,19 +356,16 @@ class Node:
     def _on_conf_change(self, request: int, refusal: ErrorCode | None) -> None:
         """Update the peer connections after a membership change was applied or rejected."""
         # Keep a removed member connected for now, so that it learns that its removal committed.
-        self.hub.set_members({**self.hub.members, **self._members()})
+        self.hub.set_members({**self.hub.members, **self.prober.peer_urls()})
         self._loop.call_later(self.config.election, self._set_members)
         self.membership.done(request, refusal)
         if self.member_id in self.machine.cluster.removed and not self.stopping:
             # Keep running until the other members have received the new commit index.
             self._loop.call_later(self.config.election, self._request_stop, _REMOVED)
 
-    def _members(self) -> dict[int, tuple[str, ...]]:
-        return {m.member_id: m.peer_urls for m in self.machine.cluster.members}
-
     def _set_members(self) -> None:
         if not self.stopping:
-            self.hub.set_members(self._members())
+            self.hub.set_members(self.prober.peer_urls())
 
     # --- maintenance
 
@@ -368,29 +385,6 @@ class Node:
 
     async def _handle_rpc(self, request: dict[str, Any]) -> dict[str, Any]:
         return await peer_rpc.dispatch(request, self._rpc_handlers)
-
-    async def _handle_members(self, request: dict[str, Any]) -> dict[str, Any]:
-        is_current = bool(request.get("linearizable") and self.replica.leader)
-        if is_current:
-            await wait_for_callback(self.replica.read_barrier)
-        # Before the first election, a member has cast no vote and holds no entry to lose.
-        heard = self.hub.received_bytes if self.replica.term > 1 else {}
-        return {
-            "cluster": f"{self.cluster_id:x}",
-            "index": self.machine.index,
-            "linearizable": is_current,
-            "heard": [f"{member:x}" for member in heard],
-            "members": [
-                {
-                    "id": f"{m.member_id:x}",
-                    "name": m.name,
-                    "peerURLs": list(m.peer_urls),
-                    "clientURLs": list(m.client_urls),
-                    "isLearner": m.is_learner,
-                }
-                for m in self.machine.cluster.members
-            ],
-        }
 
     # --- replica callbacks
 
@@ -445,7 +439,7 @@ class Node:
                 extra={"fields": {"hint": error.hint}},
             )
         else:
-            self._request_stop(StopReason(f"error: {error.message}"))
+            self._request_stop(StopReason(ServerError(error.message, error.hint).render()))
 
     def _request_stop(self, stop_reason: StopReason) -> None:
         if not self.ended.done():

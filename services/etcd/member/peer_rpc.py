@@ -69,13 +69,16 @@ class LeaderClient:
         return response
 
     async def _call_while_leader(self, leader: int, request: Payload) -> Payload:
-        """Send a request to a remote leader and return its response.
+        """Send a request to the leader and return its response.
 
         Raises:
             TimeoutError: the leader changed. A leader that has lost power never responds or closes
-                the connection, so this is polled.
+                the connection, and neither does one whose disk hangs, so this is polled.
         """
-        pending = asyncio.ensure_future(self._call_remote(leader, request))
+        if leader == self._own:
+            pending = asyncio.ensure_future(self._call_local(request))
+        else:
+            pending = asyncio.ensure_future(self._call_remote(leader, request))
         try:
             while not (await asyncio.wait((pending,), timeout=_RETRY_INTERVAL))[0]:
                 if self._current_leader() != leader:
@@ -88,13 +91,10 @@ class LeaderClient:
         self, request: Payload, non_retryable: Collection[ErrorCode]
     ) -> Payload | None:
         leader = self._current_leader()
+        if not leader:
+            return None
         try:
-            if leader == self._own:
-                response = await self._call_local(request)
-            elif leader:
-                response = await self._call_while_leader(leader, request)
-            else:
-                return None
+            response = await self._call_while_leader(leader, request)
         except (PeerError, OSError, TimeoutError):
             return None
         if "refused" not in response:

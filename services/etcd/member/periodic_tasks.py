@@ -1,7 +1,8 @@
 """Background tasks that run several times per second.
 
 They expire leases and v2 nodes, run auto-compaction, check the quota, set the cluster version, and
-publish this member's name and client URLs.
+publish this member's name and client URLs. What the leader decides goes through `_decide`, which
+binds it to the leader's term.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from services.etcd.auth.model import ANONYMOUS, ROOT, AuthInfo
 from services.etcd.daemon.config import Compaction
 from services.etcd.member.replication.replica import Replica
 from services.etcd.state.backend import VERSION
-from services.etcd.state.results import Result
+from services.etcd.state.results import Result, ResultCallback, wait_for_callback
 from services.etcd.state.state_machine import RequestField, StateMachine
 from services.etcd.state.wire import entry
 from services.etcd.v2.store.expiry import Expiry
@@ -35,6 +36,10 @@ _RETRY = 2.0
 Request = internal_pb2.InternalRaftRequest
 
 
+def _ignore(result: Result) -> None:
+    """Discard the result of a background proposal."""
+
+
 class PeriodicTasks:
     """The background tasks. They run on the event loop and make changes by raft proposals."""
 
@@ -47,8 +52,10 @@ class PeriodicTasks:
         quota: int,
         compaction: Compaction,
         attributes: membership_pb2.Attributes,
-        history: int = 0,
+        history: int,
+        time_ns: Callable[[], int],
     ) -> None:
+        self._time_ns = time_ns
         self._replica, self._machine = replica, machine
         self._next_id, self._now = next_id, now
         self._quota, self._compaction = quota, compaction
@@ -67,6 +74,8 @@ class PeriodicTasks:
             lessor.promote(self._now(), election)
         elif not self._replica.is_leader and lessor.primary:
             lessor.demote()
+        if self._replica.leader and not self.published:
+            self._replica.wait_applied(self._replica.applied + 1, lambda _: self._publish())
 
     def tick(self) -> None:
         """Run each task once."""
@@ -115,28 +124,36 @@ class PeriodicTasks:
             if auth.enabled:
                 # Revoke as root, because the lease's keys may belong to any user.
                 request.header.username, request.header.auth_revision = ROOT, auth.revision
-            self.propose(request)
+            self._decide(request)
         if points := lessor.due_checkpoints(now):
             self._checkpoint({point.id: point.remaining for point in points})
 
     def _expire_v2_nodes(self) -> None:
         auth = self._machine.auth
-        for txn in self._v2_expiry.due(time.time_ns(), self._now(), self._replica.is_leader):
+        replica = self._replica
+        # A follower proposes only what is right under any leader: it has seen a whole TTL pass.
+        propose = replica.propose_as_leader if replica.is_leader else replica.propose
+        for txn in self._v2_expiry.due(self._time_ns(), self._now(), replica.is_leader):
             info = AuthInfo(ROOT, auth.revision) if auth.enabled else ANONYMOUS
             request_id = self._next_id()
             data = entry(request_id, info, RequestField.TXN, txn.encode())
-            self._replica.propose(data, request_id, _ignore)
+            propose(data, request_id, _ignore)
 
-    def forget_checkpoint(self, lease: int) -> None:
-        """Clear the checkpointed remaining TTL of a lease that was renewed."""
-        self._checkpoint({lease: 0})
+    async def forget_checkpoint(self, lease: int) -> None:
+        """Commit the removal of a renewed lease's checkpoint. Raises EtcdError."""
+        await wait_for_callback(
+            lambda done: self._checkpoint({lease: 0}, lambda result: done(result.error_code))
+        )
 
-    def _checkpoint(self, remaining: Mapping[int, int]) -> None:
+    def _checkpoint(self, remaining: Mapping[int, int], done: ResultCallback = _ignore) -> None:
         points = [rpc_pb2.LeaseCheckpoint(ID=i, remaining_TTL=ttl) for i, ttl in remaining.items()]
         request = rpc_pb2.LeaseCheckpointRequest(checkpoints=points)
-        self.propose(Request(lease_checkpoint=request))
+        self._decide(Request(lease_checkpoint=request), done)
 
     def _publish(self) -> None:
+        # Peers take published URLs as proof that this member has stored an entry.
+        if self._machine.term != self._replica.node.hard_state.term:
+            return
         member = self._replica.member
         if self._machine.cluster.get(member) is not None and not self.published:
             request = membership_pb2.ClusterMemberAttrSetRequest(
@@ -145,9 +162,9 @@ class PeriodicTasks:
             self._propose_once("publish", Request(cluster_member_attr_set=request))
 
     def _set_version(self) -> None:
-        if not self._machine.cluster.version:
+        if not self._machine.cluster.version and self._is_due("version"):
             request = membership_pb2.ClusterVersionSetRequest(ver=CLUSTER_VERSION)
-            self._propose_once("version", Request(cluster_version_set=request))
+            self._decide(Request(cluster_version_set=request))
 
     def _check_quota(self) -> None:
         if not self._quota or self._machine.store.size <= self._quota:
@@ -169,25 +186,28 @@ class PeriodicTasks:
             revision = min(revision, store.revision - self._history)
         if revision > max(0, self._machine.store.compacted):
             log.info("automatic compaction", extra={"fields": {"revision": revision}})
-            self.propose(Request(compaction=rpc_pb2.CompactionRequest(revision=revision)))
+            self._decide(Request(compaction=rpc_pb2.CompactionRequest(revision=revision)))
 
     # --- proposing
 
-    def propose(self, request: Request) -> None:
-        """Propose a request and ignore the result. A later tick retries if necessary."""
+    def _decide(self, request: Request, done: ResultCallback = _ignore) -> None:
+        """Propose a request as the leader of this term. A later tick retries if necessary."""
         request.header.ID = self._next_id()
-        self._replica.propose(request.SerializeToString(), request.header.ID, _ignore)
+        self._replica.propose_as_leader(request.SerializeToString(), request.header.ID, done)
 
     def _propose_once(self, name: str, request: Request) -> None:
-        """Propose a request, at most once per `name` within the retry interval."""
+        """Propose what any member may propose, unless it was proposed a moment ago."""
+        if self._is_due(name):
+            request.header.ID = self._next_id()
+            self._replica.propose(request.SerializeToString(), request.header.ID, _ignore)
+
+    def _is_due(self, name: str) -> bool:
+        """Return True at most once per `name` within the retry interval."""
         now = self._now()
-        if now - self._proposed.get(name, -_RETRY) >= _RETRY:
-            self._proposed[name] = now
-            self.propose(request)
-
-
-def _ignore(result: Result) -> None:
-    """Discard the result of a background proposal."""
+        if now - self._proposed.get(name, -_RETRY) < _RETRY:
+            return False
+        self._proposed[name] = now
+        return True
 
 
 class Compactor:

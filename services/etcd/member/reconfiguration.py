@@ -106,23 +106,23 @@ class Reconfiguration:
             reason = error.error_code.text
             machine.observe("etcd_server_learner_promote_failures", 1, reason)
             raise
-        await self._change(conf_changes.promotion(member))
+        await self._change(conf_changes.promotion(member), as_leader=True)
         machine.observe("etcd_server_learner_promote_successes", 1)
         return {"applied": replica.applied}
 
     # --- proposals
 
-    async def _change(self, change: ConfChange) -> None:
+    async def _change(self, change: ConfChange, as_leader: bool = False) -> None:
         """Propose a change and wait until it is applied locally. The caller sets the timeout.
 
         The change is validated against the membership at apply time, in log order with all other
-        changes.
+        changes. With `as_leader`, it is never forwarded to another leader.
         """
         request = self._next_id()
         change = replace(change, id=request)
         future = self._waiting[request] = asyncio.get_running_loop().create_future()
         try:
-            while not self._try_propose(change):
+            while not self._try_propose(change, as_leader):
                 await asyncio.sleep(self._config.heartbeat)
             refusal = await future
         finally:
@@ -130,13 +130,15 @@ class Reconfiguration:
         if refusal is not None:
             raise EtcdError(refusal)
 
-    def _try_propose(self, change: ConfChange) -> bool:
+    def _try_propose(self, change: ConfChange, as_leader: bool) -> bool:
         """Try to propose a change, and return whether raft accepted it.
 
         A leader silently drops a change while another may still be unapplied, for example at the
         start of its term. In that case nothing is proposed, and the caller retries.
         """
         replica = self._replica
+        if as_leader and not replica.leads_now:
+            raise EtcdError(ErrorCode.NOT_LEADER)
         if replica.is_leader and replica.node.status().change_pending:
             return False
         try:

@@ -58,7 +58,7 @@ class Renewal(NamedTuple):
 
     ttl: int
     reset_checkpoint: bool
-    """Whether the caller must first propose a checkpoint that resets the remaining TTL to 0."""
+    """Whether the caller must first commit a checkpoint that resets the remaining TTL to 0."""
 
 
 class Checkpoint(NamedTuple):
@@ -69,7 +69,7 @@ class Checkpoint(NamedTuple):
 
 
 class _Lease:
-    __slots__ = ("checkpoint_scheduled", "expiry", "id", "keys", "remaining", "ttl")
+    __slots__ = ("checkpoint_scheduled", "expiry", "id", "keys", "proposed", "remaining", "ttl")
 
     def __init__(self, lease_id: int, ttl: int, remaining: int) -> None:
         self.id = lease_id
@@ -78,6 +78,8 @@ class _Lease:
         self.expiry = math.inf
         self.keys: set[bytes] = set()
         self.checkpoint_scheduled = False
+        self.proposed = 0
+        """The remaining TTL in a checkpoint that was proposed and is not yet applied, or 0."""
 
     def effective_ttl(self) -> int:
         """Return the lease's lifetime in seconds, counted from the lessor's promotion."""
@@ -146,6 +148,8 @@ class Lessor:
         lease = self._leases.get(lease_id)
         if lease is not None:
             lease.remaining = remaining
+            if lease.proposed == remaining:
+                lease.proposed = 0
             if self._primary:
                 self._schedule_checkpoint(lease, now)
 
@@ -227,7 +231,7 @@ class Lessor:
         if lease.expiry <= now:
             raise LeaseNotFoundError
         lease.expiry = now + lease.ttl
-        return Renewal(lease.ttl, lease.remaining > 0)
+        return Renewal(lease.ttl, lease.remaining > 0 or lease.proposed > 0)
 
     def expired(self, now: float, limit: int = REVOKE_RATE // 2) -> list[int]:
         """Return the IDs of up to `limit` expired leases, for the caller to revoke.
@@ -250,6 +254,7 @@ class Lessor:
             lease.checkpoint_scheduled = False
             remaining = math.ceil(lease.expiry - now)
             if 0 < remaining < lease.ttl:
+                lease.proposed = remaining
                 found.append(Checkpoint(lease.id, remaining))
             self._schedule_checkpoint(lease, now)
         return found

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -82,7 +83,10 @@ def restore(path: Path, target: Target, skip_hash_check: bool, bump: int = 0) ->
     own = next(member for member in members if member.name == target.name)
     for member in members:
         machine.cluster.add(member)
-    identity = Identity(cluster_id(m.member_id for m in members), own.member_id, target.name)
+    with path.open("rb") as file:
+        origin = b"%s+%d" % (hashlib.file_digest(file, "sha256").digest(), bump)
+    restored_id = cluster_id((m.member_id for m in members), origin)
+    identity = Identity(restored_id, own.member_id, target.name)
     data = DataDir(target.data_dir.absolute(), target.wal_dir)
     data.prepare()
     data.lock()

@@ -1,3 +1,3 @@
 python_sources(sources=["*.py", "!*_test.py"])
 
-python_tests(name="tests")
+python_tests(name="tests", extra_env_vars=["HOME", "XDG_CACHE_HOME"])

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from services.etcd.daemon.errors import PeerError
+from services.etcd.peers.strangers import refuse_upstream
 from services.etcd.peers.stream import Stream, dial
 from services.etcd.peers.wire import ConnectionPurpose, FrameKind, Hello
 
@@ -75,7 +76,11 @@ async def call_url(
 
     Raises PeerError, OSError, TimeoutError.
     """
-    stream = await dial(url, Hello(ConnectionPurpose.RPC, 0, 0, 0), context)
+    try:
+        stream = await dial(url, Hello(ConnectionPurpose.RPC, 0, 0, 0), context)
+    except TimeoutError:
+        await refuse_upstream(url, context)
+        raise
     try:
         return await _exchange(stream, request)
     finally:

@@ -1,10 +1,15 @@
-"""Explanations for HTTP requests that arrive at the peer port, from upstream etcd or a client."""
+"""Recognizes upstream etcd as a peer, and clients that use the peer port by mistake."""
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import re
+import ssl
 from functools import lru_cache
+
+from services.etcd.daemon.errors import UpstreamPeerError
+from services.etcd.urls import address_of
 
 log = logging.getLogger("strake.etcd.peers")
 
@@ -14,6 +19,8 @@ _UPSTREAM = (
     "start all members with one implementation, and with a new discovery token; "
     "move existing data with a snapshot or with etcdctl import",
 )
+_UPSTREAM_PATHS = (b"/raft", b"/downgrade/", b"/members/", b"/leases")
+_PROBE_SECONDS = 2.0
 _CLIENT = ("this is a peer URL, which serves no clients", "use a client URL, usually on port 2379")
 
 
@@ -22,12 +29,34 @@ def refuse_http(data: bytes, host: str) -> bytes:
     request = _REQUEST.match(data)
     if request is None:
         return b""
-    message, hint = _UPSTREAM if request[1].startswith(b"/raft") else _CLIENT
+    message, hint = _UPSTREAM if request[1].startswith(_UPSTREAM_PATHS) else _CLIENT
     if request[1] != b"/version":  # Upstream's members ask for it too.
         _warn_once(host, message, hint)
     body = f"{message}; {hint}\n"
     head = f"HTTP/1.1 404 Not Found\r\nContent-Length: {len(body)}\r\nConnection: close"
     return f"{head}\r\nContent-Type: text/plain\r\n\r\n{body}".encode()
+
+
+async def refuse_upstream(url: str, context: ssl.SSLContext | None) -> None:
+    """Raise UpstreamPeerError if upstream etcd serves a peer URL.
+
+    It takes our handshake for an incomplete HTTP request, and so it never responds to that.
+    """
+    address = address_of(url)
+    if address.path:
+        return
+    try:
+        async with asyncio.timeout(_PROBE_SECONDS):
+            tls = context if address.tls else None
+            reader, writer = await asyncio.open_connection(address.host, address.port, ssl=tls)
+            try:
+                writer.write(b"GET /version HTTP/1.0\r\n\r\n")
+                await reader.readuntil(b'"etcdserver"')
+            finally:
+                writer.close()
+    except (OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
+        return
+    raise UpstreamPeerError(*_UPSTREAM)
 
 
 @lru_cache(256)

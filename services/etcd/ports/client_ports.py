@@ -175,4 +175,4 @@ def _v2_api(node: Node) -> V2Api:
     from services.etcd.ports.v2_stats import RaftStats
     from services.etcd.v2.router import V2Api
 
-    return V2Api(node, RaftStats(node))
+    return V2Api(node, RaftStats(node), node.prober.clock.time_ns)

@@ -187,8 +187,10 @@ class Log:
         if self.committed < index:
             if self.last_index() < index:
                 raise InvariantError(
-                    f"commit index {index} is beyond the last entry {self.last_index()}",
-                    "the log was corrupted, truncated or lost; restore this node as a new member",
+                    f"this member has lost entries that it had acknowledged: commit index {index} "
+                    f"is beyond the last entry {self.last_index()}",
+                    "its disk was reverted to an earlier state, or has lost writes; remove the "
+                    "member from the cluster, and add it again with an empty data directory",
                 )
             self.committed = index
 

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 from collections.abc import Callable, Coroutine, Mapping
 from pathlib import Path
 from typing import Any
 
+from services.etcd.api.internal_pb2 import InternalRaftRequest
 from services.etcd.auth.tokens import create_token_provider
 from services.etcd.client.options.sources import parse
 from services.etcd.daemon.config import Config, configure
@@ -15,9 +17,11 @@ from services.etcd.member.node import Node
 from services.etcd.member.startup import bootstrap
 from services.etcd.mvcc.lessor import Lessor
 from services.etcd.mvcc.store import Store
+from services.etcd.offline.restore import Target, restore
 from services.etcd.peers.hub import TlsContexts
 from services.etcd.raft.tracker import ProgressState
 from services.etcd.state.backend import Settings
+from services.etcd.state.results import Result
 from services.etcd.state.state_machine import StateMachine
 from services.etcd.storage.layout import DataDir
 from tests.harness import ports
@@ -32,6 +36,19 @@ class Group:
         self._directory, self.options = directory, dict(options or {})
         self._urls = {name: f"http://127.0.0.1:{ports.reserve_one()}" for name in NAMES}
         self.nodes: dict[str, Node] = {}
+
+    def new_url(self, name: str) -> str:
+        """Give a new or existing member another peer URL for its next start, and return it."""
+        self._urls[name] = f"http://127.0.0.1:{ports.reserve_one()}"
+        return self._urls[name]
+
+    def restore(self, name: str, snapshot: Path) -> None:
+        """Replace a stopped member's data with a snapshot, and keep all its flags."""
+        config = self._config(name)
+        shutil.rmtree(config.data_dir)
+        initial = ",".join(f"{other}={url}" for other, url in self._urls.items())
+        target = Target(config.data_dir, None, name, initial, config.token, (self._urls[name],))
+        restore(snapshot, target, skip_hash_check=False)
 
     def _config(self, name: str) -> Config:
         initial = ",".join(f"{other}={url}" for other, url in self._urls.items())
@@ -131,3 +148,12 @@ def in_group(
             await group.stop()
 
     asyncio.run(body())
+
+
+async def apply(node: Node, **fields: Any) -> Result:
+    """Propose an `InternalRaftRequest` with these fields, and return its result."""
+    request = InternalRaftRequest(**fields)
+    request.header.ID = node.next_id()
+    future: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
+    node.replica.propose(request.SerializeToString(), request.header.ID, future.set_result)
+    return await future

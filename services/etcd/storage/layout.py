@@ -2,7 +2,7 @@
 
     DIR/member/wal/       WAL segments
     DIR/member/snap/      snapshot files
-    DIR/member/identity   the cluster ID and member ID, as JSON
+    DIR/member/identity   the cluster ID, member ID and history ID, as JSON
     DIR/member/unconfirmed  the ID of a founding member, until it first takes part in raft
     DIR/member/lock       locked while a process uses the directory
     DIR/proxy/cluster     instead of member/, in a proxy: the cluster's peer URLs, as JSON
@@ -36,6 +36,8 @@ class Identity:
     cluster: int
     member: int
     name: str = ""
+    history: str = ""
+    """Tells clusters with the same ID apart, once it is known. See `member.probes.history`."""
 
 
 class DataDir:
@@ -125,14 +127,15 @@ class DataDir:
         path = self.member / "identity"
         try:
             raw = json.loads(path.read_text())
-            return Identity(int(raw["cluster"], 16), int(raw["member"], 16), raw.get("name", ""))
+            cluster, member = int(raw["cluster"], 16), int(raw["member"], 16)
+            return Identity(cluster, member, raw.get("name", ""), raw.get("history", ""))
         except (ValueError, KeyError, OSError) as error:
             raise DataDirError(f"{path}: not readable: {error}") from error
 
     def write_identity(self, identity: Identity) -> None:
         """Durably write the identity file. This is the last step of initializing a member."""
         ids = {"cluster": f"{identity.cluster:x}", "member": f"{identity.member:x}"}
-        text = json.dumps({**ids, "name": identity.name})
+        text = json.dumps({**ids, "name": identity.name, "history": identity.history})
         files.write(self.member / "identity", f"{text}\n".encode())
 
     def unconfirmed(self) -> int:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import time
+from collections.abc import Callable
+
 from services.etcd.state.backend import Backend
 from services.etcd.v2.admin.api import AdminApi, RaftView
 from services.etcd.v2.admin.credentials import Authenticator
@@ -17,8 +20,10 @@ _KEYS = "/v2/keys"
 class V2Api:
     """The v2 endpoints. As upstream, a request that has arrived completes without its client."""
 
-    def __init__(self, node: Backend, raft: RaftView) -> None:
-        self.store = V2Store(node)
+    def __init__(
+        self, node: Backend, raft: RaftView, clock: Callable[[], int] = time.time_ns
+    ) -> None:
+        self.store = V2Store(node, clock)
         authenticator = Authenticator(node)
         self.keys = KeysApi(node, self.store, authenticator)
         self._admin = AdminApi(node, raft, self.store, authenticator)

@@ -20,7 +20,7 @@ from services.etcd.api.errors import ErrorCode, StateMachineError
 from services.etcd.member.replication.batch_delay import BatchDelay
 from services.etcd.member.replication.commit_delay import CommitDelay
 from services.etcd.member.replication.interfaces import Applier, Hooks, Network, Timing
-from services.etcd.member.replication.step_down import leadership_transfer_messages
+from services.etcd.member.replication.step_down import leadership_transfer_messages, successor
 from services.etcd.member.replication.waiters import (
     AppliedWaits,
     Callbacks,
@@ -59,6 +59,7 @@ _APPLY_BYTES = 256 << 10
 """The bytes of committed entries to apply before returning to the event loop for I/O."""
 _UNCOMMITTED_BYTES = 1 << 30
 _RETRY_READ = 0.5
+_MAX_HELD = 1024
 _NO_CHANGE = ConfChange(ChangeType.ADD_NODE, NONE)
 
 
@@ -121,6 +122,12 @@ class Replica:
         self._scheduled = False
         self._sent = self._write_deferred = False
         self._ticker: asyncio.TimerHandle | None = None
+        self._ticks_behind = 0
+        """For how many ticks this leader has had committed entries and has applied none."""
+        self._held: list[tuple[float, Message]] = []
+        """Proposals that followers forwarded during a leadership transfer, with their deadlines."""
+        self.is_connected: Callable[[int], bool] = lambda member: True
+        """Tells whether a message to a member can be sent now."""
 
     # --- lifecycle
 
@@ -155,6 +162,25 @@ class Replica:
         if not self._scheduled:
             self.schedule()
 
+    def propose_as_leader(self, data: bytes, request_id: int, done: ResultCallback) -> None:
+        """Propose what only the leader may decide, or fail with NOT_LEADER.
+
+        The entry is appended at once, in the term in which it was decided. It is never queued or
+        forwarded, because under a later leader the decision may be wrong.
+        """
+        if self.leads_now and self._append(data):
+            self.proposals.expect(request_id, done, self._loop.time())
+            self.schedule()
+        else:
+            done(Result(request_id, error_code=ErrorCode.NOT_LEADER))
+
+    def _append(self, data: bytes) -> bool:
+        try:
+            self.node.propose(data)
+        except ProposalDroppedError:
+            return False
+        return True
+
     def read_barrier(self, done: BarrierCallback) -> None:
         if self.frozen:
             done(ErrorCode.STOPPED)
@@ -183,10 +209,9 @@ class Replica:
         return self.role is Role.LEADER
 
     @property
-    def stalled(self) -> bool:
-        """Whether ticks are overdue, so that this member may have missed an election."""
-        late = self._loop.time() - self._ticker.when() if self._ticker is not None else 0.0
-        return late > 2 * self.timing.heartbeat
+    def leads_now(self) -> bool:
+        """Like `is_leader`, but also false if a message of this loop iteration has deposed it."""
+        return self.is_leader and not self.frozen and self.node.soft_state.role is Role.LEADER
 
     # --- input
 
@@ -216,7 +241,10 @@ class Replica:
     def _step(self, message: Message) -> None:
         try:
             self.node.step(message)
-        except (ProposalDroppedError, StepPeerNotFoundError):
+        except ProposalDroppedError:
+            if len(self._held) < _MAX_HELD:
+                self._held.append((self._loop.time() + 2 * self.timing.election, message))
+        except StepPeerNotFoundError:
             return  # the sender retries if necessary
         except RaftError as error:
             self._fatal(error)
@@ -229,6 +257,7 @@ class Replica:
         self._commit_delay.tick()
         if not self.frozen:
             self.node.tick()
+            self._step_down_if_stuck()
         if self.storage.take_snapshot_request():
             self._hooks.snapshot_needed()
         self.reads_retried += self._reads.retry(now - _RETRY_READ)
@@ -239,6 +268,24 @@ class Replica:
             self._check_leaderless()
         self._hooks.flush()
         self.schedule()
+
+    def _step_down_if_stuck(self) -> None:
+        """Transfer leadership if the followers commit entries while this member's disk hangs.
+
+        Such a leader still sends heartbeats, so nobody would replace it. But it applies nothing,
+        and so it cannot renew leases.
+        """
+        if not self.leads_now or self.applied >= self.committed:
+            self._ticks_behind = 0
+            return
+        self._ticks_behind += 1
+        if self._ticks_behind * self.timing.heartbeat < self.timing.election:
+            return
+        self._ticks_behind = 0
+        target = successor(self.node)
+        if target:
+            log.warning("the disk does not respond; transferring leadership to %x", target)
+            self.node.transfer_leader(target)
 
     def _check_leaderless(self) -> None:
         if time.monotonic() - self._leaderless_since > 3 * self.timing.election:
@@ -318,14 +365,28 @@ class Replica:
         """Feed queued proposals and reads into raft.
 
         Proposals are held back while the disk or the quorum is behind, so that they form a larger
-        batch.
+        batch. They also wait while the leader is disconnected, because they would be lost.
         """
+        if self._held and self.leader:
+            self._held = [held for held in self._held if not self._retry(held[0], held[1])]
         full = self.wal_writer.busy or (self.is_leader and self._pipeline.full(self.committed))
         queued = self.proposals.queued
-        if queued and self.leader and not full and not self._delays(len(queued)):
+        if queued and not full and self._reaches_leader() and not self._delays(len(queued)):
             self._propose(queued)
         if self._reads.waiting and self.leader:
             self.node.read_index(self._reads.begin(self._loop.time()))
+
+    def _reaches_leader(self) -> bool:
+        return self.is_leader or (self.leader != 0 and self.is_connected(self.leader))
+
+    def _retry(self, deadline: float, proposal: Message) -> bool:
+        """Pass a held proposal to raft again. Return whether it was taken or has expired."""
+        try:
+            if self._loop.time() < deadline:
+                self.node.step(proposal)
+        except ProposalDroppedError:
+            return False
+        return True
 
     def _delays(self, queued: int) -> bool:
         """Return whether to wait for more proposals. This polls, because timers are too coarse."""
@@ -414,6 +475,7 @@ class Replica:
                 self._apply_change(entry)
             self._apply_normal(run)
         self.applied = entries[-1].index
+        self._ticks_behind = 0
         if len(self._waits):
             self._waits.reached(self.applied)
         self._hooks.flush()  # respond first, so that clients proceed while raft is updated
@@ -437,6 +499,7 @@ class Replica:
         error_code = self._applier.refusal(change)
         self.node.apply_conf_change(change if error_code is None else _NO_CHANGE, entry.index)
         self.storage.membership_changed(entry.index)
+        self.wal_writer.sync_commit_index()  # or a crash would bring the old peer URLs back
         self._applier.change(entry, change, error_code)
 
     def _update_leader(self, state: SoftState) -> None:

@@ -1,4 +1,4 @@
-"""Leadership transfer after the leader's disk has failed."""
+"""Leadership transfer after the leader's disk has failed or stalled."""
 
 from __future__ import annotations
 
@@ -7,22 +7,27 @@ from services.etcd.raft.model import Message, MessageType
 from services.etcd.raft.node import Node
 
 
+def successor(node: Node) -> int:
+    """Return the other voter with the longest log, or 0 if there is none."""
+    others = [
+        (progress.match, member)
+        for member, progress in node.status().progress.items()
+        if member != node.id and not progress.is_learner
+    ]
+    return max(others)[1] if others else 0
+
+
 def leadership_transfer_messages(node: Node) -> list[Message]:
     """Return the TIMEOUT_NOW message that makes the most up-to-date voter campaign.
 
     This requires no disk write. The list is empty if no voter can take over. The raft node must not
     be used afterwards.
     """
-    status = node.status()
-    others = [
-        (progress.match, member)
-        for member, progress in status.progress.items()
-        if member != node.id and not progress.is_learner
-    ]
-    if not others:
+    target = successor(node)
+    if not target:
         return []
     try:
-        node.transfer_leader(max(others)[1])
+        node.transfer_leader(target)
         ready = node.ready()
     except RaftError:
         return []

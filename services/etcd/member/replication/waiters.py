@@ -28,6 +28,10 @@ class Proposals:
         self._waiting[request_id] = (done, now + self._timeout)
         self.queued[request_id] = data
 
+    def expect(self, request_id: int, done: ResultCallback, now: float) -> None:
+        """Wait for the result of a proposal that is already in the log."""
+        self._waiting[request_id] = (done, now + self._timeout)
+
     def resolve(self, result: Result) -> None:
         """Pass the result of an applied entry to its proposer, if that is still waiting."""
         waiting = self._waiting.pop(result.request_id, None)

@@ -103,6 +103,7 @@ class WalWriter:
         self._state, _ = storage.initial_state()
         self._unwritten: HardState | None = None
         self._paused = False
+        self._sync_due = False
         self.best_latency = _INLINE_MAX_SECONDS
         """The best recent latency of a write and sync, in seconds.
 
@@ -136,10 +137,14 @@ class WalWriter:
         """Queue the mark of a local snapshot. `done` is called when the mark is durable."""
         self._marks.append((mark, done))
 
+    def sync_commit_index(self) -> None:
+        """Have the next `flush` write the commit index, even if there is nothing else to write."""
+        self._sync_due = True
+
     @property
     def waiting(self) -> bool:
         """Whether `flush` has something to do."""
-        return bool(self._queue or self._marks) and not self._paused
+        return (self._sync_due or bool(self._queue or self._marks)) and not self._paused
 
     def flush(self, inline: bool = False) -> bool:
         """Submit queued work to the sync thread, up to `IN_FLIGHT` batches.
@@ -200,6 +205,9 @@ class WalWriter:
                 break
         if mark is None and self._marks:
             mark, done = self._marks.popleft()
+        if self._sync_due and not self._queue:
+            self._sync_due = False
+            sync |= self._unwritten is not None
         batch = _Batch(tuple(messages), done)
         if runs or mark or sync:
             write = self._wal.append_runs(runs, self._unwritten, mark)

@@ -14,7 +14,7 @@ from itertools import chain
 from typing import Any
 
 from services.etcd.daemon.config import Config
-from services.etcd.daemon.errors import BootstrapError
+from services.etcd.daemon.errors import BootstrapError, UpstreamPeerError
 from services.etcd.member.ids import cluster_id, member_id
 from services.etcd.member.replication.wal_writer import LogStorage
 from services.etcd.member.startup import lost_data
@@ -255,6 +255,9 @@ async def _fetch_from_peers(
     outcomes = await lost_data.ask_all(fetch_members, _other_urls(config))
     if responses := [found for found in outcomes.values() if isinstance(found, dict)]:
         return sorted(responses, key=lambda response: -response.get("index", 0))
+    for url, error in outcomes.items():
+        if isinstance(error, UpstreamPeerError):
+            raise BootstrapError(f"cannot join {url}: {error.message}", error.hint)
     problems = [f"{url}: {str(error) or type(error).__name__}" for url, error in outcomes.items()]
     raise BootstrapError(
         "cannot fetch the member list from any peer: " + ("; ".join(problems) or "none is listed"),
