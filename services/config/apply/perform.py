@@ -38,11 +38,12 @@ from services.config.encryption import volumes
 from services.config.encryption.state import State
 from services.config.errors import ConfigError
 from services.config.machine import DEVICE_TIMEOUT_S, LocalMachine
-from services.lib import files
+from services.lib import files, proc
 from services.lib.errors import StrakeError
 from services.lib.systemd import systemctl
 
 HOSTNAME = Path("/etc/hostname")
+_RESTARTS_AFTER_TIMEOUT = 2
 _ROOT = Owner()
 
 
@@ -197,7 +198,7 @@ def _ensure_filesystem(step: EnsureFilesystem) -> None:
 def _run(step: Run) -> None:
     for argv, stdin in step.processes():
         if argv[0] == "systemctl":
-            done = systemctl.run(*argv[1:], check=False)
+            done = _systemctl(*argv[1:])
             status, errors = done.returncode, done.stderr.decode(errors="replace")
         else:
             process = subprocess.run(
@@ -207,6 +208,19 @@ def _run(step: Run) -> None:
         if status:
             lines = [line.strip() for line in errors.splitlines() if line.strip()]
             raise ConfigError(" ".join(lines[-2:]) or f"exit status {status}")
+
+
+def _systemctl(*words: str) -> proc.Completed:
+    """Run systemctl. If a unit's start times out and systemd restarts it, wait for that result."""
+    done = systemctl.run(*words, check=False)
+    for _ in range(_RESTARTS_AFTER_TIMEOUT):
+        timed_out = len(words) == 2 and b"a timeout was exceeded" in done.stderr
+        if not (timed_out and words[0].endswith("start")):
+            break
+        if systemctl.value(words[1], "ActiveState", check=False) not in ("activating", "active"):
+            break
+        done = systemctl.run("start", words[1], check=False)
+    return done
 
 
 def _write(step: Write, path: Path, undo: ExitStack | None) -> None:
