@@ -166,7 +166,7 @@ class Node:
             config.compaction,
             attributes,
             V2_HISTORY if config.extra["enable_v2"] else 0,
-            self.prober.clock.time_ns,
+            self.prober.clock,
         )
         leader = peer_rpc.LeaderClient(
             self.member_id,

@@ -15,6 +15,7 @@ from collections.abc import Callable, Mapping
 from services.etcd.api import internal_pb2, membership_pb2, rpc_pb2
 from services.etcd.auth.model import ANONYMOUS, ROOT, AuthInfo
 from services.etcd.daemon.config import Compaction
+from services.etcd.member.probes.clock import ClusterClock
 from services.etcd.member.replication.replica import Replica
 from services.etcd.state.backend import VERSION
 from services.etcd.state.results import Result, ResultCallback, wait_for_callback
@@ -53,9 +54,9 @@ class PeriodicTasks:
         compaction: Compaction,
         attributes: membership_pb2.Attributes,
         history: int,
-        time_ns: Callable[[], int],
+        clock: ClusterClock,
     ) -> None:
-        self._time_ns = time_ns
+        self._clock = clock
         self._replica, self._machine = replica, machine
         self._next_id, self._now = next_id, now
         self._quota, self._compaction = quota, compaction
@@ -133,7 +134,8 @@ class PeriodicTasks:
         replica = self._replica
         # A follower proposes only what is right under any leader: it has seen a whole TTL pass.
         propose = replica.propose_as_leader if replica.is_leader else replica.propose
-        for txn in self._v2_expiry.due(self._time_ns(), self._now(), replica.is_leader):
+        trusts_clock = replica.is_leader and not self._clock.is_disputed()
+        for txn in self._v2_expiry.due(self._clock.time_ns(), self._now(), trusts_clock):
             info = AuthInfo(ROOT, auth.revision) if auth.enabled else ANONYMOUS
             request_id = self._next_id()
             data = entry(request_id, info, RequestField.TXN, txn.encode())

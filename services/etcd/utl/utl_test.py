@@ -105,7 +105,7 @@ def test_version_completion_and_defrag(tmp_path: Path, capsys: pytest.CaptureFix
     assert main(["defrag", "--data-dir", str(tmp_path)]) == 1
     path, new = save_snapshot(tmp_path / "s", machine_with(3)), str(tmp_path / "new")
     assert main(["snapshot", "restore", str(path), "--data-dir", new]) == 0
-    assert '\tinfo\tadded member\t{"cluster-id": "cdf81' in capsys.readouterr().err
+    assert '\tinfo\tadded member\t{"cluster-id": "' in capsys.readouterr().err
     assert main(["defrag", "--data-dir", new]) == 0
     assert "finished defragmenting directory" in capsys.readouterr().err
 
@@ -113,7 +113,9 @@ def test_version_completion_and_defrag(tmp_path: Path, capsys: pytest.CaptureFix
 def test_restore_then_verify_then_dump(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path, new = save_snapshot(tmp_path / "s", machine_with(10)), tmp_path / "new"
     assert main(["snapshot", "restore", str(path), "--data-dir", str(new)]) == 0
-    assert "member 8e9e05c52164694d of cluster cdf818194e3a8c32" in capsys.readouterr().out
+    shown = capsys.readouterr().out
+    assert "member 8e9e05c52164694d of cluster " in shown
+    assert "cdf818194e3a8c32" not in shown  # the ID of a cluster that was founded with these flags
     assert main(["verify", "--data-dir", str(new)]) == 0
     assert "the newest at revision 22\nno corruption found" in capsys.readouterr().out
     assert main(["dump", "--data-dir", str(new)]) == 0

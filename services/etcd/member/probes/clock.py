@@ -44,3 +44,10 @@ class ClusterClock:
         now = self._monotonic()
         agreed = median_low([local, *(now + offset for offset in self._offsets.values())])
         return agreed if abs(agreed - local) > TOLERANCE_NS else local
+
+    def is_disputed(self) -> bool:
+        """Return whether a peer's clock is behind, and too few are known to tell who is right."""
+        if len(self._offsets) >= self._majority:
+            return False
+        own = self.wall() - self._monotonic()
+        return any(own - offset > TOLERANCE_NS for offset in self._offsets.values())

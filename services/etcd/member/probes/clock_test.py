@@ -13,6 +13,7 @@ SECOND = 10**9
         (100, [900, 101], 100),
         (100, [5, 900], 100),
         (100, [900], 100),
+        (100, [5], 100),
         (100, [], 100),
     ],
 )
@@ -22,3 +23,4 @@ def test_only_a_majority_overrules_the_local_clock(local, peers, agreed):
     for peer, seconds in enumerate(peers):
         clock.record(peer, seconds * SECOND)
     assert clock.time_ns() == agreed * SECOND
+    assert clock.is_disputed() == (peers == [5])

@@ -13,8 +13,8 @@ import logging
 from dataclasses import replace
 
 from services.etcd.api.internal_pb2 import InternalRaftRequest
+from services.etcd.member.peer_rpc import Payload
 from services.etcd.member.replication.replica import Replica
-from services.etcd.member.startup.lost_data import Response
 from services.etcd.raft.model import Entry
 from services.etcd.state.state_machine import StateMachine
 from services.etcd.storage.layout import DataDir, Identity
@@ -53,7 +53,7 @@ class History:
                     break
         return self._identity.history
 
-    def differs(self, response: Response) -> bool:
+    def differs(self, response: Payload) -> bool:
         """Return whether a peer's response to `members` proves that it has another history."""
         theirs: str = response.get("history", "")
         if not theirs:

@@ -5,13 +5,14 @@ from __future__ import annotations
 import base64
 import json
 import secrets
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
 from services.etcd.api import rpc_pb2
+from services.etcd.auth.ranges import KeySet, interval
 from services.etcd.client import Client, methods
 from services.etcd.client.results import Permission, PermissionType
-from services.etcd.v2.admin.patterns import KeyRange, to_range
+from services.etcd.v2.admin.patterns import KeyRange, to_pattern, to_range
 from services.etcd.v2.migrate.documents import MALFORMED
 from services.etcd.v2.migrate.errors import MigrationError
 from services.etcd.v2.migrate.tree import Tree, split
@@ -135,7 +136,46 @@ async def compare(etcd: Client, wanted: Accounts) -> Accounts:
             todo.users[name] = User(user.password, user.roles & {*roles, *todo.roles, _ROOT})
         else:
             todo.warnings.append(f"user {name} exists, and keeps its password and roles")
+    todo.warnings += await _changed_rights(etcd, todo, roles)
     return todo
+
+
+async def _changed_rights(etcd: Client, todo: Accounts, roles: Collection[str]) -> list[str]:
+    """Say what writing `todo` changes for anonymous clients and for the holders of `roles`."""
+    is_enabled = await etcd.auth.enabled()
+    changes = []
+    for name, after in todo.roles.items():
+        if name == _GUEST:
+            who = "anonymous clients, which have the role guest,"
+        elif name in roles:
+            who = f"the users with the role {name}"
+        else:
+            continue
+        before = await etcd.auth.permissions(name) if name in roles else ()
+        when = "" if is_enabled else " once authentication is enabled"
+        if gained := _beyond(after, before):
+            changes.append(f"the import lets {who} {gained}{when}")
+        if lost := _beyond(before, after):
+            changes.append(f"the import no longer lets {who} {lost}{when}")
+    if is_enabled:
+        admins = (name for name, user in todo.users.items() if _ROOT in user.roles)
+        changes += (f"the import adds the user {name} with the role root" for name in admins)
+    return changes
+
+
+def _beyond(permissions: Collection[Permission], others: Collection[Permission]) -> str:
+    """Describe what `permissions` allow and `others` do not, as in `read /a* and write /b`."""
+    parts = []
+    for access, opposite in (("read", PermissionType.WRITE), ("write", PermissionType.READ)):
+        allowed = KeySet(interval(p.key, p.range_end) for p in others if p.type != opposite)
+        patterns = sorted(
+            to_pattern(p.key, p.range_end).decode(errors="backslashreplace")
+            for p in permissions
+            if p.type != opposite and not allowed.covers(p.key, p.range_end)
+        )
+        if patterns:
+            parts.append(f"{access} {', '.join(patterns)}")
+    return " and ".join(parts)
 
 
 async def write(etcd: Client, todo: Accounts) -> None:

@@ -253,6 +253,21 @@ def test_a_source_without_a_guest_stays_closed(new):
     assert statuses == [401, 401]
 
 
+@pytest.mark.parametrize(("role", "who"), [("guest", "anonymous"), ("app", "the users with")])
+def test_what_a_replaced_role_changes_is_announced(new, role, who):
+    read, both = PermissionType.READ, PermissionType.READWRITE
+    wanted = accounts.Accounts(roles={role: frozenset({Permission(both, b"/pub", b"/puc")})})
+
+    async def compare(etcd):
+        await etcd.auth.add_role(role)
+        await etcd.auth.grant_permission(role, Permission(read, b"/p", b"/q"))
+        return (await accounts.compare(etcd, wanted)).warnings
+
+    gained, lost = with_client(new, compare)
+    assert f"import lets {who}" in gained and "write /pub*" in gained and "read" not in gained
+    assert f"no longer lets {who}" in lost and "read /p*" in lost
+
+
 def test_patterns_that_allow_less_are_named():
     role = {"read": ["/pub", "/pub/x", "/a*/b", "/ok*"], "write": ["/queue", "/ok/*", "/blind"]}
     warnings = accounts.accounts_of(store_with(role)).warnings
