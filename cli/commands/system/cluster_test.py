@@ -142,6 +142,8 @@ def test_a_lifetime_beyond_the_cas_is_capped(tmp_path):
     ("option", "cause"),
     [
         ("--advertise-subnet=10.244.1.0/24", "the members' subnet"),
+        ("--network=10.88.0.0/16", "podman"),
+        ("--network=172.16.0.0/12", "Docker"),
         ("--network=169.254.0.0/16", "DNS server"),
         ("--metadata=role=", "needs a value"),
         ("--metadata=a=b;c=d", "separate pairs"),

@@ -91,7 +91,7 @@ def health(flags: Arguments) -> int:
     arguments.expect(flags)
     with ExitStack() as cleanup:
         found = _examine(flags.options, _ask_all(flags.options, cleanup))
-    found.problems += _of_credentials(flags.options)
+    found.problems = _with_credentials(found.problems, flags.options)
     found.problems = list({(each.kind, each.subject): each for each in found.problems}.values())
     if flags.json:
         print(json.dumps(_to_json(found), indent=2))
@@ -150,7 +150,8 @@ def _outside() -> Problem | None:
         if markers.LEFT.get(PATHS):
             hint = "run `fleetctl health` on another machine, or see `fleetctl help join`"
             return Problem("not-joined", "this machine has left its cluster", hint, "critical")
-        if not PATHS.settings.exists() or markers.JOINING.get(PATHS) in (Stage.FOUNDER, Stage.NEW):
+        is_joining = markers.JOINING.get(PATHS) in (Stage.FOUNDER, Stage.NEW)
+        if not PATHS.settings.exists() or is_joining or markers.CLONE.get(PATHS):
             message = PATHS.problem.read_text().strip()
             return Problem("not-joined", message, "see `journalctl -u fleet-join`", "critical")
     return None
@@ -255,6 +256,15 @@ def _of_configs(configs: Json, judge_scheduler: bool) -> Iterator[Problem]:
     elif configs["stalled"] and configs["groups"]:
         message = f"rollouts of configs are paused: {configs['stalled']}"
         yield Problem("configs-paused", message, "see `fleetctl config status`")
+
+
+def _with_credentials(found: list[Problem], options: Options) -> list[Problem]:
+    """Add the problem of the user's certificate. An expired one is why nothing responds."""
+    own = list(_of_credentials(options))
+    if any(problem.severity == "critical" for problem in own):
+        following = ("api", "etcd-access", "etcd-quorum")
+        return own + [problem for problem in found if problem.kind not in following]
+    return found + own
 
 
 def _of_credentials(options: Options) -> Iterator[Problem]:

@@ -108,3 +108,12 @@ def test_an_older_server_gives_a_summary(run, errors, status, text):
     with server(backend=Backend(MACHINES)) as url:
         found, out, _ = run(url, "health")
     assert found == status and text in out
+
+
+def test_an_expired_certificate_is_not_blamed_on_the_members(run, monkeypatch):
+    expired = diagnosis.expiry("your certificate", 1, 1, 2, "get new credentials")
+    monkeypatch.setattr(health, "_of_credentials", lambda options: [expired])
+    with server(GOOD) as closed:
+        pass
+    status, out, _ = run(closed, "health")
+    assert status == 1 and out.count("hint:") == 1 and "hint: get new credentials" in out

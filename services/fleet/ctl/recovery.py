@@ -20,7 +20,7 @@ from services.fleet.features.backup import archive, restoring
 from services.fleet.features.backup.archive import BackupError, Manifest
 from services.fleet.features.backup.restored_registry import RestoredCluster
 from services.fleet.features.ca.seed import MemberSeed
-from services.fleet.features.setup import member, system
+from services.fleet.features.setup import clones, member, system
 from services.fleet.features.setup.etcd_api import LOOPBACK
 from services.lib.machine import identity
 from services.lib.machine.identity import MEMBER_SEED, PATHS
@@ -61,6 +61,8 @@ def restore(flags: Arguments) -> int:
     since = backups.timestamp(manifest.time) if manifest else "the snapshot"
     say(f"The cluster {found.name} is running. Everything written after {since} is lost.")
     say("Evict the machines, and revoke the users, tokens and grants, that you had removed since")
+    if lost := [host for host in findings.other_members if host not in members]:
+        say(f"Do not start etcd with its old data on {', '.join(lost)}: units would run twice")
     if members[1:]:
         say(f"Now run the same command on {', '.join(members[1:])}")
     else:
@@ -123,6 +125,8 @@ def rejoin(flags: Arguments) -> int:
     given, own_address = local.hosts(*flags.args), local.hosts(flags.address)
     with local.reporting("join again"):
         local.require_root("a member that the cluster has lost")
+        if (own := identity.load()) and clones.original_runs(own):
+            raise clones.ClonedMemberError(own.address)
         address, found = _place(known := _own_seed(), own_address, given)
         seen = restoring.look_around(found, given or known.members, address)
         if seen.quorum is None:

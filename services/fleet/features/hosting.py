@@ -53,9 +53,9 @@ class FeatureHost:
     """`create` may append a function that must return before the agent loads its first unit."""
     on_reload: list[Callable[[], object]]
     """`create` may append a function to call after the settings have been reloaded."""
-    on_eviction: list[Callable[[str], Awaitable[None]]]
+    on_eviction: list[Callable[[GatewayClient, str], Awaitable[None]]]
     """`create` may append a function that frees what the machine with an ID has held. The leader
-    calls it until it raises no StoreError."""
+    calls it until it raises no StoreError. It must write through the given client."""
 
 
 class Feature(Protocol):

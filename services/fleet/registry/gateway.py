@@ -47,7 +47,7 @@ class GatewayStore:
                     put["lease"] = str(change.lease)
                 operations.append({"request_put": put})
             operations += [{"request_delete_range": {"key": self._key(k)}} for k in change.deletes]
-        request = {"compare": [self._compare(guard) for guard in guards], "success": operations}
+        request = {"compare": [self.compare(guard) for guard in guards], "success": operations}
         result = await self._client.call("kv/txn", request, mutating=True)
         return bool(result.get("succeeded"))
 
@@ -97,7 +97,8 @@ class GatewayStore:
         value = None if kind == "DELETE" else b64decode(kv.get("value", ""))
         return Item(name, value, int(kv["mod_revision"]))
 
-    def _compare(self, guard: Guard) -> Json:
+    def compare(self, guard: Guard) -> Json:
+        """Return a guard as a comparison of a transaction."""
         key = self._key(guard.key)
         if guard.value is not None:
             return {"key": key, "target": "VALUE", "value": _base64(guard.value)}

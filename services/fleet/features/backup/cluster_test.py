@@ -1,12 +1,15 @@
 """Backups of a real etcd, through the member's API."""
 
 import json
+import time
 from contextlib import ExitStack
+from dataclasses import replace
 
 import pytest
 
 from services.fleet.api.routes import RequestError
-from services.fleet.features.backup import archive, restored_registry, scheduler
+from services.fleet.features.backup import archive, job, restored_registry, scheduler
+from services.fleet.features.backup import status as stored
 from services.fleet.features.backup.routes import Backups
 from services.fleet.features.ca import admission, records, token
 from services.fleet.features.ca.joining import JoinError
@@ -17,7 +20,8 @@ from services.fleet.registry.store import PREFIX
 
 def routes(cluster, config):
     lease = cluster.lease = []
-    made = scheduler.Scheduler(cluster.store, cluster.identity, lambda: lease[0])
+    made = scheduler.Scheduler(cluster.store, cluster.identity, lambda: lease[0], config)
+    cluster.scheduler = made
     return Backups(cluster.store, cluster.identity, config, PREFIX, made).routes
 
 
@@ -67,6 +71,51 @@ def test_a_schedule_keeps_the_newest_and_survives_a_bad_successor(backed_up, tmp
     assert code == 1 and "has not been changed" in error
     found = status(backed_up)
     assert (found["schedule"]["destination"], found["problem"]) == (str(tmp_path), None)
+
+
+def plan(cluster, directory):
+    schedule = stored.Schedule(str(directory), 3600, created=time.time())
+    cluster.run(cluster.store.commit([Change(puts=((stored.SCHEDULE, schedule.encode()),))]))
+    return schedule
+
+
+def test_backups_go_on_while_etcd_is_full(backed_up, tmp_path):
+    def alarm(action):
+        request = {"action": action, "alarm": "NOSPACE", "memberID": "1"}
+        backed_up.run(backed_up.etcd.call("maintenance/alarm", request))
+
+    plan(backed_up, tmp_path)
+    alarm("ACTIVATE")
+    try:
+        assert backed_up.attempt("backup", "status")[0] == 1
+        for _ in range(2):
+            backed_up.run(backed_up.scheduler.run_if_due())
+        found = status(backed_up)
+    finally:
+        alarm("DEACTIVATE")
+    [backup] = map(str, tmp_path.iterdir())
+    assert found["lastGood"]["destination"] == backup and "is full" in found["problem"]["message"]
+    backed_up.run(backed_up.scheduler.run_if_due())
+    assert backed_up.run(stored.read(backed_up.store)).last_good.destination == backup
+
+
+@pytest.mark.parametrize("skew", [-864000, 864000])
+def test_another_members_wrong_clock_causes_no_extra_backups(backed_up, tmp_path, skew):
+    schedule, ca = plan(backed_up, tmp_path), backed_up.state().trust.issuer
+    first = stored.Attempt(
+        time.time(), "192.0.2.2", ca=ca, scheduled=True, schedule=schedule.created
+    )
+    for attempt in (first, replace(first, time=first.time + skew)):
+        backed_up.run(backed_up.store.commit([stored.recording(attempt)]))
+        backed_up.run(backed_up.scheduler.run_if_due())
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_refused_certificate_is_not_blamed_on_the_destination(backed_up, tmp_path):
+    schedule, worker = stored.Schedule(str(tmp_path)), backed_up.join(backed_up.token())
+    outcome = job.run(schedule, "prod", (), f"https://127.0.0.1:{backed_up.port}", worker.paths)
+    report = stored.Report(schedule, scheduled=stored.Attempt(error=outcome.error))
+    assert "check the certificates" in stored.problem(report, "", 0).hint
 
 
 def test_workers_that_do_not_know_the_new_address_keep_their_registration(backed_up):

@@ -26,6 +26,6 @@ def create(host: FeatureHost) -> Feature | None:
     from services.fleet.features.backup.scheduler import Scheduler
 
     store, config = host.registry.store, host.settings()
-    scheduler = Scheduler(store, host.identity, lambda: host.lease.current)
+    scheduler = Scheduler(store, host.identity, lambda: host.lease.current, config.etcd)
     backups = Backups(store, host.identity, config.etcd, config.etcd_key_prefix, scheduler)
     return BackupFeature(backups.routes, scheduler.run)

@@ -14,11 +14,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from services.fleet.client.errors import FleetError
 from services.fleet.client.options import Options
 from services.fleet.features.backup import saving
 from services.fleet.features.backup.archive import BackupError
 from services.fleet.features.backup.destinations import Remote
-from services.fleet.features.backup.status import Outcome, Schedule
+from services.fleet.features.backup.status import SOURCE_FAILED, Outcome, Schedule
 from services.lib.errors import StrakeError
 from services.lib.machine.identity import Paths
 
@@ -36,6 +37,8 @@ def run(
         if schedule.destination.startswith("/"):
             return _to_directory(schedule, options, cluster, name, paths)
         return _to_remote(schedule, options, name, stored, paths)
+    except FleetError as error:
+        return Outcome(error=f"{SOURCE_FAILED}: {_describe(error)}", stored=tuple(stored))
     except (StrakeError, OSError) as error:
         return Outcome(error=_describe(error), stored=tuple(stored))
 

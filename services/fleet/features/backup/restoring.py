@@ -171,7 +171,7 @@ def _replacing_state(say: Say) -> Iterator[None]:
         if aside := system.set_aside_etcd_data():
             say(f"The earlier data of etcd is now in {aside}; delete it when all is well")
         markers.OVERRIDES_SEED.set(PATHS)
-        for marker in (markers.LEFT, markers.WANTED_ROLE):
+        for marker in (markers.LEFT, markers.WANTED_ROLE, markers.CLONE):
             marker.clear(PATHS)
         system.enable(system.ETCD, system.FLEET)
         yield

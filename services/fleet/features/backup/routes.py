@@ -47,9 +47,10 @@ class Backups:
         )
 
     async def _status(self, _request: Request) -> HttpResponse:
-        report, now = await status.read(self._store), time.time()
+        report, now = await self._scheduler.report(), time.time()
         issuer = (await records.read(self._store, records.TRUST)).trust.issuer
-        schedule, problem = report.schedule, status.problem(report, issuer, now)
+        schedule = report.schedule
+        problem = status.problem(report, issuer, now, (await self._scheduler.own_etcd()).is_full)
         return reply(
             {
                 "schedule": schedule

@@ -24,9 +24,13 @@ FORMAT = 1
 PREFIX = "backup/"
 SCHEDULE, LAST, LAST_GOOD = "backup/schedule", "backup/last", "backup/last-good"
 SCHEDULED, STORED, RUNNING = "backup/scheduled", "backup/stored", "backup/running"
+SOURCE_FAILED, PROCESS_FAILED = "cannot read the cluster's data", "its process has failed"
+"""How the errors begin that are not the destination's."""
 RETRY_S = 300.0
 """A scheduled backup that has failed is tried again after this time, or after its interval."""
-_OVERDUE_S = 3600.0
+MAX_SKEW_S = 60.0
+_MIN_OVERDUE_S, _MAX_OVERDUE_S = 120.0, 3600.0
+"""A backup is overdue once it is late by its interval, within these limits."""
 _R = TypeVar("_R", bound=Record)
 
 
@@ -147,13 +151,24 @@ def due(report: Report, issuer: str, now: float) -> float | None:
     return last.time + schedule.every if last.ca == issuer else now
 
 
-def problem(report: Report, issuer: str, now: float) -> Problem | None:
-    """Judge the backups of a cluster whose signing CA has the fingerprint `issuer`."""
+def problem(report: Report, issuer: str, now: float, is_full: bool = False) -> Problem | None:
+    """Judge the backups of a cluster whose signing CA has the fingerprint `issuer`.
+
+    `is_full` is whether etcd refuses writes, and so the records may be outdated.
+    """
     schedule, last, good = report.schedule, report.scheduled, report.last_good
     if schedule and last and last.error and last.schedule == schedule.created:
         message = f"the scheduled backup of {_when(last.time)} failed: {last.error}"
-        return Problem(message, "repair the destination, then run `fleetctl backup run`", True)
-    if (when := due(report, issuer, now)) is not None and now > when + _OVERDUE_S:
+        return Problem(message, f"{_remedy(last)}, then run `fleetctl backup run`", True)
+    when = due(report, issuer, now)
+    if is_full and when is not None:
+        message = (
+            "etcd is full, so backups are not recorded; only etcd's leader makes and lists them"
+        )
+        hint = "run `fleetctl backup save FILE` before you delete keys; see `fleetctl health`"
+        return Problem(message, hint, now > when)
+    allowed = min(max(schedule.every if schedule else 0, _MIN_OVERDUE_S), _MAX_OVERDUE_S)
+    if when is not None and now > when + allowed:
         message = f"the scheduled backup has been due since {_when(when)}"
         return Problem(message, "see `journalctl -u fleet` on the members", True)
     save = "run `fleetctl backup run`" if schedule else "run `fleetctl backup save FILE`"
@@ -162,9 +177,22 @@ def problem(report: Report, issuer: str, now: float) -> Problem | None:
         return Problem("the cluster has no backup", hint, False)
     if good.ca != issuer:
         return Problem("the last backup is from before the CA was rotated", save, False)
+    if good.time > now + MAX_SKEW_S:
+        message = f"the last backup is dated {_when(good.time)}, which is in the future"
+        return Problem(message, "check the members' clocks: see `fleetctl health`", False)
     if good.warning:
         return Problem(good.warning, "let the members delete files at the destination", False)
     return None
+
+
+def _remedy(failed: Attempt) -> str:
+    if failed.error.startswith(SOURCE_FAILED):
+        return (
+            f"check the certificates, the clock and etcd on {failed.machine} with `fleetctl health`"
+        )
+    if failed.error.startswith(PROCESS_FAILED):
+        return f"see `journalctl -u fleet` on {failed.machine}"
+    return "repair the destination"
 
 
 def _when(seconds: float) -> str:

@@ -109,7 +109,8 @@ async def clear(member: Member, machine_id: str, evicted: float) -> bool:
     registration = f"machines/{machine_id}"
     for permission in permissions.own(member.prefix, machine_id):
         if permission.kind != "READ" and permission.key != (member.prefix + registration).encode():
-            await member.etcd.call("kv/deleterange", key_range(permission))
+            deletion = {"success": [{"request_delete_range": key_range(permission)}]}
+            await member.etcd.call("kv/txn", deletion, mutating=True)
     if time.time() < evicted + _MAX_LEASE_S and await member.store.get([registration]):
         placed, _ = await member.store.read(f"placed/{machine_id}/")
         if any(changes.load(item.value or b"{}").get("alone") for item in placed):

@@ -15,7 +15,7 @@ from dataclasses import replace
 from services.fleet.features.ca import etcd_members, eviction, records, rotation
 from services.fleet.features.ca.member import Member
 from services.fleet.features.ca.records import Record, Rotation, State
-from services.fleet.registry import Change, Guard
+from services.fleet.registry import Change
 
 log = logging.getLogger("strake.fleet.authority")
 
@@ -27,12 +27,13 @@ _FORGET_S = 90 * 86400
 
 
 class Leader:
-    """One leadership's work. `release` frees what a machine holds in the other features."""
+    """One leadership's work. `release` frees what a machine holds in the other features.
 
-    def __init__(
-        self, member: Member, release: Callable[[str], Awaitable[None]], leader: Guard
-    ) -> None:
-        self._member, self._release, self._leader = member, release, leader
+    `member` must have a `FencedClient`, because a leader notices late that it has been replaced.
+    """
+
+    def __init__(self, member: Member, release: Callable[[str], Awaitable[None]]) -> None:
+        self._member, self._release = member, release
         self._progress: tuple[str, int] = ("", 0)
         self._progress_time = 0.0
 
@@ -98,5 +99,4 @@ class Leader:
                 log.info("the cluster's CA has been rotated")
 
     async def _commit(self, change: Change) -> bool:
-        guarded = replace(change, guards=(*change.guards, self._leader))
-        return await records.commit(self._member.store, guarded)
+        return await records.commit(self._member.store, change)

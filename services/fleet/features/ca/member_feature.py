@@ -17,6 +17,8 @@ from services.fleet.features.ca.signer import Signer
 from services.fleet.features.hosting import FeatureHost
 from services.fleet.features.supervision import supervise
 from services.fleet.registry import Guard
+from services.fleet.registry.fencing import FencedClient
+from services.fleet.registry.gateway import GatewayStore
 from services.lib.machine.identity import Identity
 from services.lib.runtime.tasks import until_first_error
 
@@ -75,8 +77,12 @@ class MemberFeature:
             await self._interrupted.wait()
 
     async def _lead(self, leader: Guard) -> None:
-        await Leader(self.member, self._on_eviction, leader).run()
+        host = self._host
+        still_leads = GatewayStore(host.etcd, self.member.prefix).compare(leader)
+        etcd = FencedClient(host.settings().etcd, lambda: host.etcd.servers, still_leads)
+        with closing(etcd):
+            await Leader(replace(self.member, etcd=etcd), partial(self._on_eviction, etcd)).run()
 
-    async def _on_eviction(self, machine_id: str) -> None:
+    async def _on_eviction(self, etcd: GatewayClient, machine_id: str) -> None:
         for release in self._host.on_eviction:
-            await release(machine_id)
+            await release(etcd, machine_id)

@@ -9,6 +9,8 @@
     cluster/users/NAME     `Enrollment` of a person; it remains after a revocation
     cluster/status/ID      `Status`, which each machine writes about itself
     cluster/status/ID/role `RoleOrder`, which that machine can only read
+    conflicts/clone/IP     the address of the member of which IP is a clone, as text; it expires
+    conflicts/successor/IP a marker that IP runs a restored copy of this cluster; it expires
 
 Times are seconds since the epoch, and a CA is named by its fingerprint. Decoding ignores unknown
 JSON keys.
@@ -32,6 +34,7 @@ BOOTSTRAPPED, TRUST, ROTATION = "cluster/bootstrapped", "cluster/trust", "cluste
 TOKENS, MACHINES = "cluster/tokens/", "cluster/machines/"
 USERS, STATUS = "cluster/users/", "cluster/status/"
 BOUND_GROUPS = "cluster/bound-groups"
+CLONES, SUCCESSORS = "conflicts/clone/", "conflicts/successor/"
 AWAITED = "awaited"
 """The field in a worker's registration by which a restore says that it only keeps the place."""
 MEMBER, WORKER = "member", "worker"

@@ -157,7 +157,9 @@ class SecureCluster:
             registry=Registry(self.store),
             users=users,
             leadership=leadership,
-            on_eviction=[Subnets(self.etcd, permissions=EtcdAuth(self.etcd)).release],
+            on_eviction=[
+                lambda etcd, gone: Subnets(etcd, permissions=EtcdAuth(etcd)).release(gone)
+            ],
         )
         credentials = Credentials(MEMBER_ID, self.paths, signer, dial=self.dial)
         renewal = Renewal(credentials, self.etcd, self.store, metrics, lambda: asyncio.sleep(0))

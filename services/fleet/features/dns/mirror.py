@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+from collections.abc import Container
 from contextlib import suppress
 from pathlib import Path
 
@@ -25,6 +26,7 @@ from services.lib.runtime.tasks import until_first_error
 log = logging.getLogger("strake.fleet.dns")
 
 HOLD_S = 60.0
+_MAX_HISTORY_READS = 20
 _RETRY_DELAY_S = 0.5
 _SAVE_DELAY_S, _SAVE_DELAY_PER_RECORD_S = 0.2, 0.002
 """The pause between two saves. It grows with the zone, which bounds their share of the CPU."""
@@ -45,6 +47,7 @@ class Mirror:
         """Set while the zone follows etcd."""
         self._store, self._zone, self._path, self._on_disk = store, zone, path, on_disk
         self._marker, self._revision = "", 0
+        self._cluster = ""
         self._held: dict[str, set[str]] = {}
         """The keys of the held records, by unit."""
         self._former: list[tuple[str, str]] = []
@@ -100,7 +103,13 @@ class Mirror:
                 found[item.key] = known if known is not None and known == record else record
 
         revision = await self._store.scan(records.MARKER, receive)
-        if self._marker and (marker != self._marker or revision < self._revision):
+        cluster = await self._store.cluster_id(records.MARKER)
+        if (
+            self._marker not in ("", marker)
+            or self._cluster not in ("", cluster)
+            or revision < self._revision
+            or await self._has_other_history(found)
+        ):
             self._hold()
         for record in list(self._zone):
             if record.key not in found and record.key not in self._held.get(record.unit, ()):
@@ -108,8 +117,23 @@ class Mirror:
         for record in found.values():
             self._put(record)
         self._marker, self._revision = marker, revision
+        self._cluster = cluster
         self._zone.is_loaded = True
         self._unsaved.set()
+
+    async def _has_other_history(self, found: Container[str]) -> bool:
+        """Return whether a record is gone that this etcd has never had, and so has not deleted."""
+        if not self._revision:
+            return False
+        gone = [
+            record.key
+            for record in self._zone
+            if record.key not in found and record.key not in self._held.get(record.unit, ())
+        ]
+        for key in gone[:_MAX_HISTORY_READS]:
+            if await self._store.lacked(key, self._revision):
+                return True
+        return False
 
     def _apply(self, item: Item) -> None:
         if item.key == records.MARKER:
@@ -166,7 +190,12 @@ class Mirror:
         """Write a header and a line for each record, and return the number of records."""
         self._unsaved.clear()
         self._uncopied.set()
-        header = {"marker": self._marker, "revision": self._revision, "held": bool(self._held)}
+        header = {
+            "cluster": self._cluster,
+            "marker": self._marker,
+            "revision": self._revision,
+            "held": bool(self._held),
+        }
         count = 0
         # Without the file, the next process only has to wait for etcd.
         with suppress(OSError), files.atomic_writer(self._path, mode=0o600) as file:
@@ -182,6 +211,7 @@ class Mirror:
             for line in file:
                 self._zone.put(records.decode(line))
             self._marker, self._revision = header["marker"], header["revision"]
+            self._cluster = header.get("cluster", "")
             self._zone.is_loaded = True
             if header["held"]:
                 self._hold()
@@ -189,7 +219,7 @@ class Mirror:
     def _load_after_boot(self, machine_id: str) -> None:
         """Load the records of the other machines. This one's units have ended with the reboot."""
         with suppress(OSError, *DECODE_ERRORS), self._on_disk.open("rb") as file:
-            json.loads(file.readline())
+            self._cluster = json.loads(file.readline()).get("cluster", "")
             for record in map(records.decode, file):
                 if record.machine != machine_id:
                     self._zone.put(record)

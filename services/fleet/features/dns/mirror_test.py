@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import json
 from contextlib import AsyncExitStack
 
 import pytest
@@ -174,3 +175,26 @@ def test_the_records_of_a_lost_registry_are_held_for_a_while(run, monkeypatch):
         await until(lambda: not found(zone))
 
     run(lose)
+
+
+@pytest.mark.parametrize("new_id", [True, False])
+def test_a_restore_is_noticed_although_the_revision_is_higher(run, tmp_path, new_id):
+    async def restore(cluster):
+        await cluster.two_units()
+        await cluster.stop()
+        await cluster.delete("services/db/")
+        header, _, rest = (tmp_path / "run").read_text().partition("\n")
+        # The copy is from another history, in which the record existed at the present revision.
+        other = {"cluster": "1"} if new_id else {"revision": (await cluster.store.read(""))[1]}
+        (tmp_path / "run").write_text(f"{json.dumps(json.loads(header) | other)}\n{rest}")
+        await cluster.delete(f"placed/{TWO}/")
+        keeping = FleetMachine(TWO, "192.0.2.2", kept=("db.service",))
+        await cluster.store.commit([Change(puts=changes.join(keeping, 0).puts)])
+        zone, copy = cluster.mirror()
+        cluster.start(copy.run())
+        await copy.is_current.wait()
+        assert len(found(zone)) == 2
+        cluster.start(publisher.run(cluster.store, ONE, 30, copy.former))
+        await until(lambda: any(record.kept for record in zone))
+
+    run(restore)

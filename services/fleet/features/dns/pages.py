@@ -5,6 +5,7 @@ from __future__ import annotations
 from base64 import b64encode
 from collections.abc import Callable
 
+from services.etcd.client.errors import ResponseError
 from services.fleet.registry import Item
 from services.fleet.registry.gateway import GatewayStore
 
@@ -26,3 +27,18 @@ class PagedStore(GatewayStore):
             if not page.get("more"):
                 return revision
             request["key"] = b64encode(f"{self._prefix}{items[-1].key}\0".encode()).decode()
+
+    async def cluster_id(self, key: str) -> str:
+        """Return etcd's cluster ID, which a restore changes. `key` is any readable key."""
+        found = await self._client.call("kv/range", {"key": self._key(key)})
+        return str(found["header"].get("cluster_id", ""))
+
+    async def lacked(self, key: str, revision: int) -> bool:
+        """Return whether etcd's history shows that a key did not exist at a revision."""
+        request = {"key": self._key(key), "revision": str(revision)}
+        try:
+            return not (await self._client.call("kv/range", request)).get("kvs")
+        except ResponseError as error:
+            if "compacted" not in error.message:
+                raise
+            return False

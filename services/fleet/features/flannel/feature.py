@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING
 
+from services.etcd.client.gateway import GatewayClient
 from services.fleet.api.access import Role
 from services.fleet.api.routes import Request, RequestError, Route, reply
 from services.fleet.features.flannel import handover, moves
@@ -107,7 +108,7 @@ class Flannel:
             raise RequestError(400, f"the lease is invalid: {error}") from None
         try:
             async with self._allocating:
-                acquired = await _subnets(self._host).acquire(claim)
+                acquired = await _subnets(self._host.etcd).acquire(claim)
         except (ExhaustedError, ConfigError) as error:
             raise RequestError(NO_SUBNET, describe(error)) from None
         return reply({"subnet": str(acquired.subnet), "revision": acquired.revision})
@@ -117,12 +118,12 @@ def create(host: FeatureHost) -> Flannel:
     """Return the feature. Until flanneld starts, it only listens on a socket."""
     feature = Flannel(host)
     host.start_barrier.append(feature.await_network)
-    host.on_eviction.append(lambda machine_id: _subnets(host).release(machine_id))
+    host.on_eviction.append(lambda etcd, machine_id: _subnets(etcd).release(machine_id))
     return feature
 
 
-def _subnets(host: FeatureHost) -> Subnets:
+def _subnets(etcd: GatewayClient) -> Subnets:
     from services.fleet.features.ca.etcd_auth import EtcdAuth
     from services.fleet.features.flannel.subnets import Subnets
 
-    return Subnets(host.etcd, permissions=EtcdAuth(host.etcd))
+    return Subnets(etcd, permissions=EtcdAuth(etcd))

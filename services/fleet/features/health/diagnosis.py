@@ -23,6 +23,7 @@ _FREE_SPACE = (
     " and run `etcdctl defrag --cluster`"
 )
 _MAX_NAMES = 5
+_MAX_SKEW_S = 30
 _FIELDS = ("kind", "message", "hint", "severity", "subject")
 
 
@@ -153,6 +154,32 @@ def fullest_of(members: Iterable[EtcdMember]) -> EtcdMember | None:
 def describe_space(member: EtcdMember) -> str:
     percent = 100 * member.size // member.quota
     return f"{megabytes_of(member.size, member.quota, '.0f')}, {percent}%"
+
+
+def of_clocks(members: Sequence[EtcdMember]) -> Iterator[Problem]:
+    """Name the clocks that differ from those of most members."""
+    skews = {member.host: member.skew for member in members if member.skew is not None}
+    if not skews:
+        return
+    ordered = sorted(skews.values())
+    usual = min(ordered[(len(ordered) - 1) // 2], ordered[len(ordered) // 2], key=abs)
+    hint = "check `timedatectl`, because certificates, tokens and backups depend on the time"
+    for host, skew in skews.items():
+        if abs(skew - usual) > _MAX_SKEW_S:
+            message = f"the clock of the member {host} is {_relation(skew - usual)} the others"
+            yield Problem("clock", message, hint, subject=host)
+    if all(abs(skew) > _MAX_SKEW_S for skew in ordered):
+        yield Problem(
+            "own-clock", f"this machine's clock is {_relation(-usual)} the members'", hint
+        )
+
+
+def _relation(skew: int) -> str:
+    direction = "ahead of" if skew > 0 else "behind"
+    for unit, seconds in (("days", 86400), ("hours", 3600), ("minutes", 60)):
+        if abs(skew) >= 2 * seconds:
+            return f"{abs(skew) / seconds:.0f} {unit} {direction}"
+    return f"{abs(skew)} seconds {direction}"
 
 
 def no_scheduler() -> Problem:

@@ -103,3 +103,17 @@ def test_scheduling():
     ]
     (waiting,) = diagnosis.of_units(units, machines)
     assert waiting.message.endswith(": stranded")
+
+
+@pytest.mark.parametrize(
+    ("skews", "named"),
+    [
+        ((0, 1, None), []),
+        ((0, 0, 864000), ["the clock of the member 2 is 10 days ahead of the others"]),
+        ((-864000, -864000, 0), ["the clock of the member 2 is 10 days ahead of the others"]),
+        ((600, 600, 600), ["this machine's clock is 10 minutes behind the members'"]),
+    ],
+)
+def test_a_wrong_clock_is_named(skews, named):
+    listed = [EtcdMember(host=str(number), skew=skew) for number, skew in enumerate(skews)]
+    assert [problem.message for problem in diagnosis.of_clocks(listed)] == named

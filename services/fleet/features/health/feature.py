@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from services.fleet import architecture
 from services.fleet.api import schema
@@ -21,7 +22,7 @@ from services.fleet.api.routes import Json, Request, Route, reply
 from services.fleet.client.members import MemberError
 from services.fleet.features.health import diagnosis
 from services.fleet.features.health.diagnosis import decode, encode
-from services.fleet.features.health.survey import EtcdMember, Surveyor
+from services.fleet.features.health.survey import EtcdMember, State, Surveyor
 from services.fleet.features.hosting import FeatureHost
 from services.fleet.registry import StoreError, changes
 from services.lib.machine import problems
@@ -29,6 +30,9 @@ from services.lib.machine.identity import API_PORT, Identity
 from services.lib.machine.problems import Problem
 from services.lib.runtime.tasks import until_first_error
 from services.lib.transport.http import HttpResponse
+
+if TYPE_CHECKING:
+    from services.fleet.features.health.conflicts import ConflictSearch
 
 log = logging.getLogger("strake.fleet")
 
@@ -39,7 +43,13 @@ _READ_S = 8.0
 _CA_NOTICE_S = 90 * 86400
 _OVERDUE = 0.25
 """A machine renews its certificate before only this part of the lifetime is left."""
-_OF_THIS_MACHINE = ("not-registered", "no-member-api", "metadata-overridden", "certificate-expiry")
+_OF_THIS_MACHINE = (
+    "not-registered",
+    "no-member-api",
+    "metadata-overridden",
+    "certificate-expiry",
+    "own-clock",
+)
 _CUT_OFF = ("etcd-quorum", "etcd-access", "no-registry")
 _NOT_AT_LOGIN = ("no-backup", "group-claims", "etcd-learner", "metadata-overridden", "machine-disk")
 _POSTED_BY_ETCD = {"cluster-full": "etcd-nospace", "cluster-corrupt": "etcd-corrupt"}
@@ -62,6 +72,13 @@ class Monitor:
         self._host, self._directory = host, directory
         self._is_worker = host.identity is not None and not host.identity.is_member
         self._surveyor, self._checking = Surveyor(host.settings().etcd), asyncio.Lock()
+        self._conflicts: ConflictSearch | None = None
+        if host.identity and host.identity.is_member:
+            from services.fleet.features.health import conflicts  # Others save the memory.
+
+            self._conflicts = conflicts.ConflictSearch(
+                host.identity, host.settings().etcd_key_prefix
+            )
         self._seen: set[tuple[str, str]] = set()
         self._logged: dict[tuple[str, str], Problem] = {}
         self._posted: list[Problem] | None = None
@@ -125,6 +142,9 @@ class Monitor:
             await self._survey(report, fresh)
             if diagnosis.has_quorum(report.members):
                 await self._read_registry(report)
+            if self._conflicts:
+                out = (m.host for m in report.members if m.state is not State.HEALTHY)
+                report.problems += await self._conflicts.probe(out)
         elif fresh:
             await until_first_error(self._survey(report, fresh), self._ask_member(report, "health"))
             if diagnosis.has_quorum(report.members):
@@ -143,6 +163,7 @@ class Monitor:
     async def _survey(self, report: Report, fresh: bool) -> None:
         report.members = await self._surveyor.survey(self._host.etcd.servers, fresh)
         report.problems += diagnosis.of_etcd(report.members, self._host.identity is not None)
+        report.problems += diagnosis.of_clocks(report.members)
 
     async def _ask_member(self, report: Report, path: str) -> bool:
         """Add what a member knows about the cluster. Return whether one could say."""
@@ -173,7 +194,8 @@ class Monitor:
                 await self._check_registration(report)
                 if not self._is_worker:
                     await self._check_scheduler(report)
-                if self._host.identity and not self._is_worker:
+                if self._conflicts:
+                    report.problems += await self._conflicts.read(self._host.registry.store)
                     await self._check_backups(report)
         except (StoreError, TimeoutError) as error:
             message = f"fleet cannot read its registry: {str(error) or 'request timed out'}"
@@ -250,7 +272,8 @@ class Monitor:
                 "destination": last.destination,
                 "encrypted": last.encrypted,
             }
-            if problem := status.problem(found, issuer=issuer, now=time.time()):
+            is_full = "NOSPACE" in diagnosis.alarms(report.members)
+            if problem := status.problem(found, issuer, time.time(), is_full):
                 text = problem.message, problem.hint
                 failing = Problem("backup", *text, "critical")
                 report.problems.append(failing if problem.failing else Problem("no-backup", *text))

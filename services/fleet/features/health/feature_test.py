@@ -53,6 +53,7 @@ def test_whatever_stops_writes_or_scheduling_is_found(tmp_path):
             (member,) = report.members
             assert (report.problems, report.facts) == ([], {"scheduler": ME.id})
             assert (member.state, member.leader, member.quota) == (State.HEALTHY, True, 2 << 30)
+            assert member.skew == 0
 
             await registry.change_machine(ME.id, {"role": "db"}, cordoned=True)
             assert await kinds(monitor) == ["all-cordoned", "metadata-overridden"]

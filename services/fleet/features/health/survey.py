@@ -8,6 +8,8 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+import ssl
+import time
 from collections.abc import Iterable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
@@ -62,6 +64,8 @@ class EtcdMember:
     size: int = 0
     quota: int = 0
     alarms: tuple[str, ...] = ()
+    skew: int | None = None
+    """By how many seconds its clock is ahead of this machine's."""
 
     def to_json(self) -> Json:
         return {name: getattr(self, name) for name in self.__dataclass_fields__}
@@ -152,7 +156,7 @@ class Surveyor:
         with closing(session.connection):
             try:
                 status = await session.call("maintenance/status", {})
-                member = _described(member, status)
+                member = replace(_described(member, status), skew=session.skew)
             except _FAILURES as error:
                 return _Reply(_failed(member, error))
             listed, has_leader = list[Json](), bool(int(status.get("leader", 0)))
@@ -180,6 +184,7 @@ class _Session:
 
     def __init__(self, connection: AsyncConnection, host: str, config: GatewayConfig) -> None:
         self.connection, self._config = connection, config
+        self.skew: int | None = None
         self._headers = {"Host": host, "Content-Type": "application/json"}
 
     async def call(self, path: str, request: Json) -> Json:
@@ -199,17 +204,30 @@ class _Session:
         )
 
     async def send(self, method: str, target: str, body: bytes | None = None) -> bytes:
+        sent = time.time()
         async with asyncio.timeout(self._config.request_timeout):
             response = await self.connection.send(
                 encode_request(method, target, self._headers, body)
             )
             data = await self.connection.read_body()
+        self.skew = _skew(response.headers.get("date", ""), sent, time.time())
         if response.status == 200:
             return data
         message = f"status {response.status}"
         with suppress(ValueError, LookupError, TypeError):
             message = str(json.loads(data)["message"])
         raise ResponseError(response.status, message)
+
+
+def _skew(date: str, sent: float, received: float) -> int | None:
+    """Return by how much a response's `Date` is outside the time that the request took."""
+    try:
+        _, day, month, year, clock, zone = date.split()
+        # This parser is loaded already, while `email.utils` would cost memory.
+        theirs = ssl.cert_time_to_seconds(f"{month} {day} {clock} {year} {zone}")
+    except ValueError:
+        return None
+    return int(theirs - min(max(theirs, sent), received))
 
 
 def _described(member: EtcdMember, status: Json) -> EtcdMember:

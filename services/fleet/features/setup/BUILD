@@ -6,6 +6,6 @@ python_tests(
     name="tests",
     overrides={
         "discovery_test.py": {"dependencies": ["services/etcd/discovery"]},
-        "etcdctl_test.py": {"dependencies": ["os/rootfs:overlay"]},
+        ("etcdctl_test.py", "without_quorum_test.py"): {"dependencies": ["os/rootfs:overlay"]},
     },
 )

@@ -14,11 +14,11 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from services.fleet.features.ca import seed, token
+from services.fleet.features.ca import records, seed, token
 from services.fleet.features.ca.joining import JoinError
 from services.fleet.features.ca.seed import MemberSeed, SeedError
 from services.fleet.features.ca.token import Token
-from services.fleet.features.setup import markers, member, membership, roles, system, worker
+from services.fleet.features.setup import clones, markers, member, membership, roles, system, worker
 from services.fleet.features.setup.bootstrap_probe import BootstrapProbeServer
 from services.fleet.features.setup.etcd_api import LOOPBACK, Etcd, MembershipError
 from services.fleet.features.setup.markers import Stage
@@ -33,6 +33,7 @@ log = logging.getLogger("strake.fleet.setup")
 ADDRESS_GRACE_S = 60
 """How long a member waits for its address to come back before it takes another."""
 _FAST_RETRIES, _FAST_RETRY_S, _RETRY_S = 60, 2.0, 15.0
+_REGISTRATION_WAIT_S = 240
 _QUIET_CONFIRMATIONS = 12
 """etcd gets about this many seconds to start and catch up, before that is reported as a problem."""
 
@@ -71,7 +72,10 @@ class Setup:
     def _has_work(self, own: Identity | None) -> bool:
         if own is None:
             return not markers.LEFT.get(self.paths)
-        if markers.WANTED_ROLE.get(self.paths) or markers.JOINING.get(self.paths):
+        if any(
+            marker.get(self.paths)
+            for marker in (markers.WANTED_ROLE, markers.JOINING, markers.CLONE)
+        ):
             return True
         return own.is_member and member.has_lost_address(own)
 
@@ -80,7 +84,10 @@ class Setup:
         while True:
             try:
                 with system.exclusive():
-                    self._attempt(probe_server)
+                    joined = self._attempt(probe_server)
+                self._report("")
+                if joined:
+                    self._announce(joined)
             except (StrakeError, OSError) as error:
                 if isinstance(error, membership.FoundersMissing):
                     with suppress(OSError):  # This machine's etcd has the port, and answers.
@@ -96,10 +103,12 @@ class Setup:
                     return 1
                 self.sleep(next(delays))
             else:
-                self._report("")
-                return 0
+                if not (joined and markers.WANTED_ROLE.get(self.paths)):  # ordered meanwhile
+                    return 0
 
-    def _attempt(self, probe_server: BootstrapProbeServer) -> None:
+    def _attempt(self, probe_server: BootstrapProbeServer) -> Identity | None:
+        """Return the machine's identity if this attempt has got it a place in the cluster."""
+
         def admit(variables: Mapping[str, str]) -> None:
             probe_server.stop()
             system.admit_etcd(variables)
@@ -107,16 +116,40 @@ class Setup:
         own, is_admitted = identity.load(self.paths), False
         if own is None:
             if markers.LEFT.get(self.paths):
-                return
+                return None
             own, is_admitted = self._first_join(admit), True
+        if clones.is_clone(own):
+            raise clones.stay_out(own, seed.own_subnet(self.paths, self.seeds))
         own = self._change_role(own)
-        if own.is_member:
-            self._settle(own, admit, is_admitted)
+        has_joined = own.is_member and self._settle(own, admit, is_admitted)
         system.start_skipped()
         if not own.is_member and markers.JOINING.get(self.paths):
             worker.confirm(own)
             markers.JOINING.clear(self.paths)
-            log.info("joined the cluster %s as a worker", own.name)
+            has_joined = True
+        return own if has_joined else None
+
+    def _announce(self, own: Identity) -> None:
+        """Say that the machine has joined, once `fleetctl` works on it."""
+        for _ in range(_REGISTRATION_WAIT_S):
+            if not system.is_up_or_starting(system.FLEET):
+                log.info("joined the cluster %s as a %s; fleet is not started", own.name, own.role)
+                return
+            if self._is_registered(own):
+                log.info("joined the cluster %s as a %s", own.name, own.role)
+                return
+            self.sleep(1)
+        log.warning("%s has admitted this machine, but fleet has not registered it", own.name)
+
+    def _is_registered(self, own: Identity) -> bool:
+        prefix, machine_id = system.registry_prefix(), read_machine_id()
+        keys = [f"{prefix}machines/{machine_id}"]
+        if own.is_member:  # Reading this needs the rights of a member.
+            keys.append(prefix + records.MACHINES + machine_id)
+        for host in (LOOPBACK,) if own.is_member else own.members:
+            with suppress(MembershipError):
+                return all(map(Etcd(host, self.paths).machine_can_read, keys))
+        return False
 
     def _first_join(self, admit: member.ConfigureEtcd) -> Identity:
         found = seed.load(self.seeds)
@@ -148,8 +181,11 @@ class Setup:
         markers.WANTED_ROLE.clear(self.paths)
         return own
 
-    def _settle(self, own: Identity, admit: member.ConfigureEtcd, is_admitted: bool) -> None:
-        """Bring a member's etcd into the cluster, at the address that the machine has now."""
+    def _settle(self, own: Identity, admit: member.ConfigureEtcd, is_admitted: bool) -> bool:
+        """Bring a member's etcd into the cluster, at the address that the machine has now.
+
+        Return whether it had to join.
+        """
         paths, machine_id = self.paths, read_machine_id()
         stage, subnet = markers.JOINING.get(paths), seed.own_subnet(paths, self.seeds)
         if not is_admitted and (stage or markers.HAD_DATA.get(paths)) and not self._has_data():
@@ -160,7 +196,7 @@ class Setup:
         elif member.has_lost_address(own):
             own = self._move(own, subnet, machine_id)
         if not stage:
-            return
+            return False
         system.start_etcd()
         voters = self._confirm(own)
         markers.HAD_DATA.set(paths)
@@ -169,7 +205,7 @@ class Setup:
         markers.JOINING.clear(paths)
         if stage == Stage.AGAIN:
             system.restart(system.FLEET)
-        log.info("joined the cluster %s as a member", own.name)
+        return True
 
     def _has_data(self) -> bool:
         """Also ask etcd, because a flag or a config file may give it another data directory."""
@@ -207,6 +243,8 @@ class Setup:
     def _await_address(self) -> None:
         """Give an interface that is slow to come up the time to get its address."""
         own = identity.load(self.paths)
+        if own and clones.is_clone(own):
+            return
         for _ in range(ADDRESS_GRACE_S):
             if own is None or not (own.is_member and member.has_lost_address(own)):
                 return

@@ -42,6 +42,7 @@ def commands(monkeypatch, tmp_path, cluster):
     run = []
     monkeypatch.setattr(system, "start_etcd", lambda: cluster.start(cluster.local))
     monkeypatch.setattr(system, "registry_prefix", lambda: "/fleet/")
+    monkeypatch.setattr(system, "is_up_or_starting", lambda unit: False)
     monkeypatch.setattr(system, "_ADMITTED", tmp_path / "admitted")
     on_machine(monkeypatch, MEMBERS[0])
     monkeypatch.setattr(systemctl, "run", lambda *words: run.append(" ".join(words)))
@@ -108,6 +109,58 @@ def test_a_member_that_has_lost_its_data_joins_as_a_learner(setup, cluster, tmp_
     cluster.found(*MEMBERS)
     cluster.up.remove(cluster.local)
     assert (setup.join(), cluster.changes) == (0, ["remove", "add", "promote"])
+
+
+def test_a_member_has_joined_only_when_fleet_works_on_it(setup, tmp_path, monkeypatch, caplog):
+    caplog.set_level("INFO")
+    (tmp_path / "member.json").write_text(SEED.encode())
+    missing = [f"/fleet/cluster/machines/{MACHINE}", f"/fleet/machines/{MACHINE}"]
+    monkeypatch.setattr(system, "is_up_or_starting", lambda unit: True)
+    monkeypatch.setattr(boot.Etcd, "machine_can_read", lambda etcd, key: key not in missing)
+
+    def sleep(_seconds):
+        assert "joined" not in caplog.text
+        missing.pop()
+
+    assert replace(setup, sleep=sleep).join() == 0
+    assert "joined" in caplog.text and not missing
+
+
+@pytest.fixture
+def elsewhere(setup, cluster, tmp_path, monkeypatch):
+    """A member's disk on a machine with another address."""
+    (tmp_path / "member.json").write_text(SEED.encode())
+    setup.join()
+    cluster.found(*MEMBERS)
+    cluster.local = "192.0.2.5"
+    on_machine(monkeypatch, cluster.local)
+    monkeypatch.setattr(boot, "ADDRESS_GRACE_S", 0)
+    monkeypatch.setattr(system, "configure_etcd", lambda variables: None)
+    monkeypatch.setattr(system, "etcd_data", lambda: "/var/lib/etcd")
+    return setup
+
+
+@pytest.mark.parametrize("data", ["/var/lib/etcd", None])
+def test_a_clone_stays_out_even_when_the_original_reboots(
+    elsewhere, cluster, commands, monkeypatch, data
+):
+    monkeypatch.setattr(system, "etcd_data", lambda: data)
+    cluster.certificates[MEMBERS[0]] = elsewhere.paths.peer_certificate.read_text()
+
+    def sleep(seconds):
+        cluster.certificates.clear()
+        elsewhere.sleep(seconds)
+
+    with pytest.raises(StopIteration):
+        replace(elsewhere, sleep=sleep).join()
+    assert not cluster.changes and commands[-1].endswith("stop etcd.service")
+    assert f"clone of the member {MEMBERS[0]}" in elsewhere.paths.problem.read_text()
+    assert cluster.keys == {"/fleet/conflicts/clone/192.0.2.5": MEMBERS[0].encode()}
+
+
+def test_a_member_moves_if_another_machine_has_its_old_address(elsewhere, cluster):
+    cluster.certificates[MEMBERS[0]] = SEED.bundle
+    assert (elsewhere.join(), cluster.changes) == (0, ["update"])
 
 
 def test_a_machine_that_has_left_does_not_join_again(setup, commands, tmp_path):

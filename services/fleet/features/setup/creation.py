@@ -32,6 +32,9 @@ DEFAULT_NETWORK = "10.244.0.0/16"
 MIN_LIFETIME_S = 60
 _RESERVED = {
     "0.0.0.0/8": "addresses that cannot be used",
+    "10.88.0.0/16": "podman's default network",
+    "10.89.0.0/16": "the networks that podman creates",
+    "172.17.0.0/16": "Docker's default network",
     "127.0.0.0/8": "the loopback addresses",
     "169.254.0.0/16": "the link-local addresses, where the cluster's DNS server is",
     "224.0.0.0/3": "multicast and reserved addresses",
@@ -133,7 +136,7 @@ class Plan:
                 f"the container network {network} contains the member {inside[0]}",
                 "choose a range that your machines do not use, with --network",
             )
-        taken = _RESERVED | ({self.subnet: "the members' subnet"} if self.subnet else {})
+        taken = ({self.subnet: "the members' subnet"} if self.subnet else {}) | _RESERVED
         for cidr, what in taken.items():
             if network.overlaps(ip_network(cidr)):
                 raise CreationError(

@@ -64,6 +64,23 @@ class Etcd:
         except (ValueError, TypeError, LookupError) as error:
             raise UnreachableError(f"{self.host} sent an invalid list of members") from error
 
+    def cluster_id(self) -> str:
+        """Ask at the peer port, which is open without a quorum. A `beacon` has no ID."""
+        response = self._exchange(PEER_PORT, self.paths.peer_certificate, "GET", "/members")
+        return response.headers.get("x-etcd-cluster-id", "")
+
+    def certificate_at(self, port: int) -> str:
+        """Return a port's certificate. Only the possession of its key is verified."""
+        try:
+            return ssl.get_server_certificate((self.host, port), timeout=_CONNECT_TIMEOUT_S)
+        except OSError as error:
+            raise UnreachableError(f"port {port} of {self.host} does not respond") from error
+
+    def machine_can_read(self, key: str) -> bool:
+        """Return whether a key exists, as seen with this machine's own certificate."""
+        request = {"key": _encode(key.encode())}
+        return bool(self.post("kv/range", request, self.paths.certificate).get("kvs"))
+
     def check_fleet(self) -> None:
         """Check that fleetd serves a member's API at this address."""
         self._exchange(API_PORT, self.paths.certificate, "GET", "/fleet/v1/cluster/hello")
@@ -91,6 +108,11 @@ class Etcd:
             return b64decode(found.get("value", "")), int(found["mod_revision"])
         return None
 
+    def put_for(self, key: str, value: bytes, seconds: int) -> None:
+        """Write a key that expires."""
+        lease = self.post("lease/grant", {"TTL": str(seconds)})["ID"]
+        self.post("kv/put", {"key": _encode(key.encode()), "value": _encode(value), "lease": lease})
+
     def amend(self, key: str, revision: int, value: bytes) -> None:
         """Replace a key's value but not its lease, unless it has changed since `revision`."""
         name = _encode(key.encode())
@@ -101,9 +123,12 @@ class Etcd:
     def _call(self, action: str, request: Mapping[str, object]) -> dict[str, Any]:
         return self.post(f"cluster/member/{action}", request)
 
-    def post(self, path: str, request: Mapping[str, object]) -> dict[str, Any]:
+    def post(
+        self, path: str, request: Mapping[str, object], certificate: Path | None = None
+    ) -> dict[str, Any]:
         """Call `/v3/PATH`."""
-        body, certificate = json.dumps(request).encode(), self.paths.root_certificate
+        body = json.dumps(request).encode()
+        certificate = certificate or self.paths.root_certificate
         response = self._exchange(CLIENT_PORT, certificate, "POST", f"/v3/{path}", body)
         try:
             document = dict(json.loads(response.body))

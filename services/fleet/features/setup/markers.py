@@ -60,3 +60,5 @@ OVERRIDES_SEED = Marker("overrides-seed")
 """A command has changed the machine's role or cluster, so its config no longer describes it."""
 LEFT = Marker("left")
 """The machine has left its cluster, and must not join again by itself."""
+CLONE = Marker("clone")
+"""The address of the running member of which this machine has found itself to be a copy."""

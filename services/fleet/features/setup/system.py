@@ -62,6 +62,12 @@ def start_etcd() -> None:
     systemctl.run("--no-block", "restart" if was_skipped else "start", ETCD)
 
 
+def is_up_or_starting(unit: str) -> bool:
+    """Raises ProgramError."""
+    found = systemctl.show([unit], ("ActiveState", "Job")).get(unit, {})
+    return found.get("ActiveState") in ("active", "activating") or bool(found.get("Job"))
+
+
 def enable(*units: str) -> None:
     """Raises ProgramError."""
     systemctl.run("enable", *units)

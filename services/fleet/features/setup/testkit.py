@@ -108,13 +108,22 @@ class FakeMembers:
     fleet_only: set[str] = field(default_factory=set)
     other_ca: set[str] = field(default_factory=set)
     keys: dict[str, bytes] = field(default_factory=dict)
+    certificates: dict[str, str] = field(default_factory=dict)
     changes: list[str] = field(default_factory=list)
     local: str = ""
     last_id: int = 100
 
     def install(self, monkeypatch: pytest.MonkeyPatch) -> FakeMembers:
         reads = "members", "last_known_members", "check_fleet", "check_client_port", "get"
-        for name in (*reads, "add_learner", "promote", "remove", "update"):
+        for name in (
+            *reads,
+            "add_learner",
+            "promote",
+            "remove",
+            "update",
+            "certificate_at",
+            "put_for",
+        ):
             method = getattr(self, f"_{name}")
             monkeypatch.setattr(
                 Etcd, name, lambda etcd, *args, m=method: m(self._host(etcd), *args)
@@ -164,6 +173,15 @@ class FakeMembers:
     def _check_client_port(self, host: str) -> None:
         if host not in self.up:
             raise UnreachableError(host)
+
+    def _certificate_at(self, host: str, _port: int) -> str:
+        if host not in self.certificates:
+            raise UnreachableError(host)
+        return self.certificates[host]
+
+    def _put_for(self, host: str, key: str, value: bytes, _seconds: int) -> None:
+        self._members(host)
+        self.keys[key] = value
 
     def _add_learner(self, host: str, address: str) -> list[Member]:
         self.last_id += 1
