@@ -29,6 +29,11 @@ def available() -> bool:
         return False
 
 
+def address(index: int) -> str:
+    """Return the IP address of the member with a number, counted from 1."""
+    return f"{_SUBNET}.{10 + index}"
+
+
 def _ip(*arguments: str, inside: int = 0) -> None:
     prefix = ["nsenter", "-t", str(inside), "-n", "--"] if inside else []
     done = subprocess.run([*prefix, "ip", *arguments], capture_output=True, text=True, check=False)
@@ -77,7 +82,7 @@ def _connect(member: Member, index: int, pid: int) -> None:
     _ip("link", "add", outer, "type", "veth", "peer", "name", "eth0", "netns", str(pid))
     _ip("link", "set", outer, "master", "br0")
     _ip("link", "set", outer, "up")
-    member.host = f"{_SUBNET}.{10 + index}"
+    member.host = address(index)
     _ip("addr", "add", f"{member.host}/24", "dev", "eth0", inside=pid)
     _ip("link", "set", "lo", "up", inside=pid)
     _ip("link", "set", "eth0", "up", inside=pid)

@@ -36,6 +36,7 @@ class Program:
     name: str
     argv: tuple[str, ...]
     env: Mapping[str, str] = field(default_factory=dict)
+    is_upstream: bool = False
 
 
 def our_server() -> Program:
@@ -56,12 +57,16 @@ def from_work_tree() -> Program:
     """Return our server as `./strake run` starts it, with the generated modules available."""
     program = our_server()
     argv = (*same_python(), "-m", "cli", "run", "etcd")
-    return Program("strake", argv, {**program.env, **_inherited_env("HOME", "XDG_CACHE_HOME")})
+    return Program(
+        "strake",
+        argv,
+        {**program.env, **_inherited_env("HOME", "XDG_CACHE_HOME", "STRAKE_COMPILED")},
+    )
 
 
 def from_checkout(root: Path) -> Program:
     """Return the server of another checkout, for example an older version."""
-    env = _inherited_env("HOME", "XDG_CACHE_HOME", "PATH")
+    env = _inherited_env("HOME", "XDG_CACHE_HOME", "STRAKE_COMPILED", "PATH")
     return Program("other checkout", (str(root / "strake"), "run", "etcd"), env)
 
 
@@ -71,7 +76,7 @@ def _inherited_env(*names: str) -> dict[str, str]:
 
 def upstream(tree: Path) -> Program:
     """Return upstream etcd from the tools tree of the locked package set `peers`."""
-    return Program("etcd", (str(tree / "usr/bin/etcd"),))
+    return Program("etcd", (str(tree / "usr/bin/etcd"),), is_upstream=True)
 
 
 @dataclass(slots=True)
@@ -88,6 +93,8 @@ class Member:
     scheme: str = "http"
     peer_scheme: str = "http"
     process: subprocess.Popen[bytes] | None = None
+    program: Program | None = None
+    """What this member runs instead of the cluster's program."""
 
     @property
     def endpoint(self) -> str:
@@ -224,8 +231,9 @@ class LocalCluster:
 
     def start(self, member: Member, *more: str, state: str = "new") -> None:
         """Start or restart a member, with `more` as additional flags."""
-        argv = [*member.prefix, *self.program.argv, *member.flags(self.initial_cluster, state)]
-        env = {"PATH": os.defpath, "HOME": str(self.directory), **self.program.env}
+        program = member.program or self.program
+        argv = [*member.prefix, *program.argv, *member.flags(self.initial_cluster, state)]
+        env = {"PATH": os.defpath, "HOME": str(self.directory), **program.env}
         with member.log.open("ab") as log:
             member.process = subprocess.Popen(
                 [*argv, *self.extra, *more], stdout=log, stderr=log, env=env

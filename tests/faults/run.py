@@ -3,77 +3,73 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import shutil
 import time
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Mapping
+from contextlib import AsyncExitStack, ExitStack, suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
-from random import Random
-
-import grpc
 
 from services.etcd.api import rpc_pb2
 from services.etcd.client import methods
-from tests.faults import namespaces
-from tests.faults.history import Kind, Outcome, save
-from tests.faults.indeterminate import resolve
-from tests.faults.linearizability import Violation, check
-from tests.faults.nemesis import Nemesis
-from tests.faults.processes import LocalCluster, Program
+from services.lib.certificates import pki
+from services.lib.runtime import tasks
+from tests.faults import namespaces, shifted_clock, volatile_disks
+from tests.faults.clients import Clients
+from tests.faults.inject.injection import Testbed, retry
+from tests.faults.nemesis import FAULTS, Needs, Nemesis
+from tests.faults.processes import LocalCluster, Program, traceable
 from tests.faults.stubs import Stub, channel
-from tests.faults.workload import PREFIX, Recorder, WatchLog, Worker, watch, watch_v2
+from tests.faults.workload import PREFIX
 from tests.harness.scenario import ScenarioError
-from tests.harness.scenario.waiting import wait_until_async
 
-_HEAL_SECONDS = 120.0
-_SETTLE_SECONDS = 60.0
-_LAST_KEY = PREFIX + "end"
+_LAST_KEY = f"{PREFIX}end".encode()
+_OUR_FLAGS = ("--enable-v2", "--experimental-snapshot-catchup-entries=200")
+"""With the second, a member that has been away often needs a snapshot."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The parameters of a test. Times are in seconds."""
+    """The parameters of a test."""
 
     seconds: float
     directory: Path
     seed: int = 1
     members: int = 3
     clients: int = 8
-    keys: int = 4
-    pause: float = 0.005
-    fault_seconds: float = 3.0
     faults: frozenset[str] = frozenset()
     """The names of the faults to inject. Empty means all available faults."""
-    flags: tuple[str, ...] = ("--snapshot-count=2000",)
+    flags: tuple[str, ...] = ()
+    tls: bool = False
+    other_release: Program | None = None
+    """What every second member runs at first."""
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class Report:
     """The results of a test."""
 
-    operations: int = 0
-    writes: int = 0
-    indeterminate: int = 0
-    events: int = 0
-    faults: dict[str, int] = field(default_factory=dict)
-    violations: list[Violation] = field(default_factory=list)
-    problems: list[str] = field(default_factory=list)
+    seed: int
+    counts: Mapping[str, int]
+    faults: Mapping[str, int]
+    violations: Collection[str]
 
     @property
     def passed(self) -> bool:
-        """Whether the test found no linearizability violations and no other problems."""
-        return not self.violations and not self.problems
+        return not self.violations
 
     def lines(self) -> list[str]:
         """Format the report as lines of text."""
         faults = ", ".join(f"{name} {count}" for name, count in sorted(self.faults.items()))
+        rows = [
+            ("seed", self.seed),
+            *self.counts.items(),
+            ("faults", faults or "none"),
+            *(("violation", violation) for violation in self.violations),
+        ]
         return [
-            f"operations    {self.operations} ({self.writes} acknowledged writes)",
-            f"indeterminate {self.indeterminate}",
-            f"watch events  {self.events}",
-            f"faults        {faults or 'none'}",
-            *(f"violation     key {v.key}: {v.message}" for v in self.violations),
-            *(f"problem       {problem}" for problem in self.problems),
+            *(f"{name:<23}{value}" for name, value in rows),
             "passed" if self.passed else "FAILED",
         ]
 
@@ -82,136 +78,147 @@ def torture(program: Program, plan: Plan, progress: Callable[[str], None]) -> Re
     """Run a test and return its report. `progress` receives progress messages.
 
     Raises:
-        ScenarioError: the cluster did not start or recover, or the plan names an unavailable fault.
+        ScenarioError: the cluster did not start, or the plan names an unavailable fault.
     """
-    cluster = LocalCluster(program, plan.directory, plan.members, ("--enable-v2", *plan.flags))
+    progress(f"seed {plan.seed}")
+    has_namespaces = namespaces.available()
+    has_disks = has_namespaces and volatile_disks.available()
+    plan = replace(plan, faults=_choose_faults(program, plan, has_namespaces, progress))
+    cluster = _new_cluster(program, plan)
     with ExitStack() as stack:
-        if namespaces.available():
-            stack.enter_context(namespaces.per_member(cluster.members))
+        if has_disks:
+            stack.enter_context(volatile_disks.per_member(cluster.members))
         else:
-            progress("network namespaces are not available: skipping network partitions")
+            progress("without root and loop devices, a power cut keeps unsynced data")
+        if has_namespaces:
+            stack.enter_context(namespaces.per_member(cluster.members))
         stack.enter_context(cluster)
         cluster.wait_healthy()
-        return asyncio.run(_run(cluster, plan, progress))
+        return asyncio.run(_run(cluster, plan, has_disks, progress))
 
 
-async def _run(cluster: LocalCluster, plan: Plan, progress: Callable[[str], None]) -> Report:
-    recorder, watch_log, stop = Recorder(), WatchLog(), asyncio.Event()
-    nemesis = Nemesis(cluster, Random(plan.seed), plan.fault_seconds)
-    available = set(nemesis.faults())
-    unknown = sorted(plan.faults - available)
-    if unknown:
+def _choose_faults(
+    program: Program, plan: Plan, has_namespaces: bool, progress: Callable[[str], None]
+) -> frozenset[str]:
+    is_met = {
+        Needs.NOTHING: True,
+        Needs.NAMESPACES: has_namespaces,
+        Needs.TRAFFIC_CONTROL: has_namespaces and bool(shutil.which("tc")),
+        Needs.STRACE: bool(shutil.which("strace")),
+        Needs.OUR_SERVER: not program.is_upstream and plan.other_release is None,
+        Needs.OTHER_RELEASE: plan.other_release is not None,
+    }
+    available = frozenset(name for name, fault in FAULTS.items() if is_met[fault.needs])
+    if unknown := sorted(plan.faults - available):
         raise ScenarioError(
             f"unknown or unavailable fault: {', '.join(unknown)}",
             f"available faults: {', '.join(sorted(available))}",
         )
-    enabled = set(plan.faults) or available
-    workers = [
-        asyncio.create_task(
-            Worker(n, cluster.endpoints, plan.keys, recorder, plan.seed).run(stop, plan.pause)
+    if not plan.faults:
+        progress(f"not available in this run: {', '.join(sorted(FAULTS.keys() - available))}")
+    return plan.faults or available
+
+
+def _new_cluster(program: Program, plan: Plan) -> LocalCluster:
+    site = plan.directory / "site"
+    site.mkdir(parents=True, exist_ok=True)
+    flags = ["--snapshot-count=2000"]
+    if not program.is_upstream:
+        flags += _OUR_FLAGS
+        shutil.copy(shifted_clock.__file__, site / "sitecustomize.py")
+        path = os.pathsep.join((str(site), program.env.get("PYTHONPATH", "")))
+        program = replace(program, env={**program.env, "PYTHONPATH": path})
+    certificate = None
+    if plan.tls:
+        certificate, key = _new_certificate(plan)
+        flags += (f"--cert-file={certificate}", f"--key-file={key}", "--peer-client-cert-auth")
+        flags += (f"--peer-cert-file={certificate}", f"--peer-key-file={key}")
+        flags.append(f"--peer-trusted-ca-file={certificate}")
+    flags += plan.flags
+    scheme = "https" if plan.tls else "http"
+    cluster = LocalCluster(
+        traceable(program), plan.directory, plan.members, flags, certificate, scheme
+    )
+    for member in cluster.members:
+        shifted_clock.set_offset(member.data_dir, 0)
+    for member in cluster.members[::2]:
+        member.program = plan.other_release
+    return cluster
+
+
+def _new_certificate(plan: Plan) -> tuple[Path, Path]:
+    """Write a self-signed certificate for all members, and its key."""
+    certificate, key = plan.directory / "member.crt", plan.directory / "member.key"
+    key.write_text(pki.new_key())
+    hosts = ("127.0.0.1", *map(namespaces.address, range(1, plan.members + 1)))
+    validity = time.time() - 60, time.time() + plan.seconds + 86400
+    signer = pki.load_key(key.read_text())
+    certificate.write_text(
+        pki.issue("member", signer, *validity, hosts=hosts, server=True, client=True)
+    )
+    return certificate, key
+
+
+async def _run(
+    cluster: LocalCluster, plan: Plan, has_disks: bool, progress: Callable[[str], None]
+) -> Report:
+    async with AsyncExitStack() as stack:
+        stubs = {}
+        for member in cluster.members:
+            opened = await stack.enter_async_context(channel(member.endpoint, cluster.certificate))
+            stubs[member.name] = Stub(opened)
+        clients, stop = Clients(cluster, list(stubs.values())), asyncio.Event()
+        stack.callback(clients.save, plan.directory)
+        bed = Testbed(
+            cluster, stubs, has_disks, plan.other_release, clients.watched, clients.renewed_at
         )
-        for n in range(plan.clients)
-    ]
-    stop_watching = asyncio.Event()
-    v2_log = WatchLog()
-    watchers = asyncio.gather(
-        watch(cluster.endpoints, watch_log, stop_watching),
-        watch_v2(cluster.endpoints, v2_log, stop_watching),
-    )
-    nemesis_task = asyncio.create_task(nemesis.run(stop, enabled))
-    until = time.monotonic() + plan.seconds
-    while time.monotonic() < until and not nemesis_task.done():
-        await asyncio.sleep(min(10.0, max(0.1, until - time.monotonic())))
-        progress(f"{len(recorder.history)} operations, {sum(nemesis.counts.values())} faults")
-    stop.set()
-    await nemesis_task
-    await asyncio.gather(*workers)
-    await asyncio.to_thread(cluster.wait_healthy, _HEAL_SECONDS)
-    report = Report(
-        operations=len(recorder.history),
-        writes=recorder.writes,
-        indeterminate=recorder.indeterminate,
-        faults=nemesis.counts,
-        problems=list(nemesis.problems),
-    )
-    revision = await _write_last_key(cluster.endpoints[0])
-    await _compare_members(cluster.endpoints, report)
-    for each in (watch_log, v2_log):
-        await _wait_for_events(each, revision, report)
-    stop_watching.set()
-    await watchers
-    events, v2_events = (
-        {at: event for at, event in each.events.items() if at < revision}
-        for each in (watch_log, v2_log)
-    )
-    report.events = len(events)
-    _check_events(recorder, watch_log, report)
-    report.problems += v2_log.problems
-    if v2_events != events:
-        report.problems.append("the v2 watcher and the v3 watcher received different events")
-    save(plan.directory / "history.jsonl", recorder.history)
-    progress("checking the history")
-    history, unexplained = resolve(recorder.history, events)
-    report.problems += [f"no request explains revision {at}" for at in unexplained]
-    report.violations = check(history)
-    return report
+        nemesis = Nemesis(bed, plan.faults, plan.seed, progress)
 
+        async def inject() -> None:
+            until = time.monotonic() + plan.seconds
+            while time.monotonic() < until:
+                await nemesis.run_round()
+            await asyncio.sleep(2)  # The clients see what the last fault has left.
+            stop.set()
 
-async def _write_last_key(endpoint: str) -> int:
-    """Write a key that tells the watchers where the test ends, and return its revision."""
-    async with channel(endpoint) as grpc_channel:
-        stub = Stub(grpc_channel)
-        await asyncio.wait_for(stub.put_until_acknowledged(_LAST_KEY.encode(), b""), _HEAL_SECONDS)
-        request = rpc_pb2.RangeRequest(key=_LAST_KEY.encode(), serializable=True)
-        return (await stub.call(methods.RANGE, request, _SETTLE_SECONDS)).kvs[0].create_revision
-
-
-async def _compare_members(endpoints: Sequence[str], report: Report) -> None:
-    """Wait until all members have the same revision and KV hash."""
-    found: list[tuple[int, int]] = []
-
-    async def agree() -> bool:
-        found[:] = [await _state(endpoint) for endpoint in endpoints]
-        return len(set(found)) == 1
-
-    try:
-        await wait_until_async(agree, "the members agree", _SETTLE_SECONDS, interval=0.2)
-    except ScenarioError:
-        report.problems.append(f"members differ in (revision, hash): {found}")
-
-
-async def _state(endpoint: str) -> tuple[int, int]:
-    """Return a member's revision and KV hash, or (-1, -1) if a request fails."""
-    async with channel(endpoint) as grpc_channel:
-        stub = Stub(grpc_channel)
-        request = rpc_pb2.RangeRequest(key=PREFIX.encode(), serializable=True)
+        await stack.enter_async_context(tasks.running(*clients.watchers()))
         try:
-            revision = (await stub.call(methods.RANGE, request, 5.0)).header.revision
-            hash_request = rpc_pb2.HashKVRequest(revision=revision)
-            hashed = await stub.call(methods.HASH_KV, hash_request, 20.0)
-        except grpc.aio.AioRpcError:
-            return -1, -1
-        return revision, hashed.hash
+            await tasks.until_first_error(
+                inject(), *clients.workloads(plan.clients, plan.seed, stop)
+            )
+            progress("checking the history")
+            violations = list(clients.violations(await _settle(bed, clients)))
+        except ScenarioError as error:
+            violations = [error.message]
+    counts = clients.counts()
+    violations += (f"the test had no {name}" for name, count in counts.items() if not count)
+    counts["indeterminate writes"] = clients.indeterminate
+    return Report(plan.seed, counts, nemesis.counts, violations)
 
 
-async def _wait_for_events(watch_log: WatchLog, revision: int, report: Report) -> None:
-    async def has_all() -> bool:
-        return watch_log.last >= revision
+async def _settle(bed: Testbed, clients: Clients) -> int:
+    """Write a last key, wait until members and watchers have it, and return its revision."""
+    members = bed.cluster.members
+    end = 0
 
-    try:
-        await wait_until_async(has_all, "the watcher has all events", _SETTLE_SECONDS, interval=0.1)
-    except ScenarioError:
-        report.problems.append(f"the watcher reached only revision {watch_log.last} of {revision}")
+    async def is_written() -> bool:
+        nonlocal end
+        await bed.call(members[0], methods.PUT, rpc_pb2.PutRequest(key=_LAST_KEY, value=b"end"))
+        found = await bed.call(members[0], methods.RANGE, rpc_pb2.RangeRequest(key=_LAST_KEY))
+        end = found.kvs[0].create_revision
+        return True
 
+    async def is_watched() -> bool:
+        return clients.watched() >= end and clients.leases_have_ended()
 
-def _check_events(recorder: Recorder, watch_log: WatchLog, report: Report) -> None:
-    """Check that the watcher received every acknowledged write, at the right revision."""
-    report.problems += watch_log.problems
-    missing = 0
-    for operation in recorder.history:
-        if operation.kind is Kind.READ or operation.outcome is not Outcome.OK:
-            continue
-        if watch_log.events.get(operation.revision) != (operation.key, operation.value):
-            missing += 1
-    if missing:
-        report.problems.append(f"{missing} acknowledged writes did not reach the watcher")
+    async def members_agree() -> bool:
+        found = [
+            await bed.call(member, methods.HASH_KV, rpc_pb2.HashKVRequest()) for member in members
+        ]
+        return len({(hashed.header.revision, hashed.hash) for hashed in found}) == 1
+
+    await retry(is_written, "the cluster takes a write")
+    with suppress(ScenarioError):  # The checks name what is missing.
+        await retry(is_watched, "the watchers have all events")
+    await retry(members_agree, "all members have the same revision and hash")
+    return end

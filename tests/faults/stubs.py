@@ -10,6 +10,7 @@ import grpc
 from services.etcd.api import rpc_pb2
 from services.etcd.client import methods
 from services.etcd.client.methods import Method, Q, R
+from services.etcd.client.retry import Effect, Verdict, judge
 
 _RETRY_INTERVAL = 0.02
 
@@ -28,6 +29,16 @@ def channel(endpoint: str, certificate: bytes = b"") -> grpc.aio.Channel:
         credentials = grpc.ssl_channel_credentials(certificate)
         return grpc.aio.secure_channel(endpoint, credentials, options)
     return grpc.aio.insecure_channel(endpoint, options)
+
+
+def may_be_applied(error: grpc.aio.AioRpcError) -> bool:
+    """Return whether our client would report the outcome of this failed write as unknown."""
+    return judge(Effect.ONCE, error.code(), error.details() or "") is Verdict.UNKNOWN
+
+
+def prefix_end(prefix: str) -> bytes:
+    """Return the `range_end` for a prefix that ends with a slash."""
+    return prefix[:-1].encode() + b"0"
 
 
 class Stub:
@@ -64,6 +75,16 @@ class Stub:
         for attempt in attempts:
             attempt.cancel()
         await asyncio.wait(attempts)
+
+    async def renew(self, lease: int, timeout: float) -> int:
+        """Renew a lease once, and return its TTL, or 0 if it is gone. Raises AioRpcError."""
+        call = self._channel.stream_stream(
+            methods.LEASE_KEEP_ALIVE.path,
+            request_serializer=rpc_pb2.LeaseKeepAliveRequest.SerializeToString,
+            response_deserializer=rpc_pb2.LeaseKeepAliveResponse.FromString,
+        )(iter([rpc_pb2.LeaseKeepAliveRequest(ID=lease)]), timeout=timeout)
+        ttls: list[int] = [response.TTL async for response in call]
+        return max(ttls, default=0)
 
     def watch(self) -> Any:
         """Open a bidirectional `Watch.Watch` stream."""

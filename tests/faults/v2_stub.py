@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import ssl
 from collections.abc import AsyncIterator, Mapping
 from typing import Any
 from urllib.parse import urlencode
@@ -16,7 +17,8 @@ Document = dict[str, Any]
 class V2Stub:
     """One connection at a time to `host:port`. The methods raise OSError, including timeouts."""
 
-    def __init__(self, endpoint: str) -> None:
+    def __init__(self, endpoint: str, certificate: bytes = b"") -> None:
+        self._tls = ssl.create_default_context(cadata=certificate.decode()) if certificate else None
         self._endpoint = endpoint
         self._connection: AsyncConnection | None = None
 
@@ -57,7 +59,9 @@ class V2Stub:
         if self._connection is None or not self._connection.usable:
             self.close()
             host, _, port = self._endpoint.rpartition(":")
-            self._connection = AsyncConnection(*await asyncio.open_connection(host, int(port)))
+            self._connection = AsyncConnection(
+                *await asyncio.open_connection(host, int(port), ssl=self._tls)
+            )
         target = f"/v2/keys{key}?{urlencode(parameters)}"
         request = encode_request(method, target, {"Host": self._endpoint}, b"")
         response = await self._connection.send(request, max_body_bytes=None)

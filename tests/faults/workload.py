@@ -1,4 +1,4 @@
-"""The workload: clients that read and write a few keys, and a watcher for each API.
+"""The register workload: clients that read and write a few keys, one key at a time.
 
 Each operation goes through the v3 or the v2 API, at random. A deletion is recorded as a write of
 the empty value. Each client uses one member at a time, and switches to the next member after a
@@ -18,9 +18,8 @@ import grpc
 
 from services.etcd.api import rpc_pb2
 from services.etcd.client import methods
-from services.etcd.client.retry import Effect, Verdict, judge
 from tests.faults.history import Kind, Operation, Outcome
-from tests.faults.stubs import Stub, channel
+from tests.faults.stubs import Stub, may_be_applied
 from tests.faults.v2_stub import V2Stub
 
 PREFIX = "/torture/"
@@ -50,14 +49,18 @@ class Worker:
     """A client that runs random operations, one at a time."""
 
     def __init__(
-        self, client_id: int, endpoints: Sequence[str], keys: int, recorder: Recorder, seed: int
+        self,
+        client_id: int,
+        stubs: Sequence[Stub],
+        v2_stubs: Sequence[V2Stub],
+        keys: int,
+        recorder: Recorder,
+        seed: int,
     ) -> None:
         self._client_id, self._keys, self._recorder = client_id, keys, recorder
         self._random = Random(seed * 1000 + client_id)
-        self._channels = [channel(endpoint) for endpoint in endpoints]
-        self._stubs = [Stub(c) for c in self._channels]
-        self._v2_stubs = [V2Stub(endpoint) for endpoint in endpoints]
-        self._member_index = client_id % len(endpoints)
+        self._stubs, self._v2_stubs = stubs, v2_stubs
+        self._member_index = client_id % len(stubs)
         self._serial = 0
         self._last: dict[str, str] = {}
 
@@ -70,8 +73,6 @@ class Worker:
                     await asyncio.sleep(_RETRY_DELAY)
                 await asyncio.sleep(pause)
         finally:
-            for grpc_channel in self._channels:
-                await grpc_channel.close()
             for stub in self._v2_stubs:
                 stub.close()
 
@@ -79,7 +80,7 @@ class Worker:
         key = f"{PREFIX}{self._random.randrange(self._keys)}"
         self._serial += 1
         value = f"{self._client_id}.{self._serial}"
-        if self._random.random() < 0.5:
+        if self._v2_stubs and self._random.random() < 0.5:
             return await self._run_v2_operation(key, value)
         choice = self._random.random()
         if choice < 0.4:
@@ -105,7 +106,7 @@ class Worker:
         try:
             response = await self._stub.call(methods.PUT, request, _TIMEOUT)
         except grpc.aio.AioRpcError as error:
-            if _may_be_applied(error):
+            if may_be_applied(error):
                 self._record(key, Kind.WRITE, start, Outcome.UNKNOWN, value)
             return False
         revision = response.header.revision
@@ -136,7 +137,7 @@ class Worker:
         try:
             response = await self._stub.call(methods.TXN, request, _TIMEOUT)
         except grpc.aio.AioRpcError as error:
-            if _may_be_applied(error):
+            if may_be_applied(error):
                 self._record(key, Kind.SWAP, start, Outcome.UNKNOWN, value, expected)
             return False
         revision = response.header.revision
@@ -207,80 +208,3 @@ class Worker:
         self._recorder.add(
             Operation(self._client_id, key, kind, start, end, outcome, value, expected, revision)
         )
-
-
-def _may_be_applied(error: grpc.aio.AioRpcError) -> bool:
-    """Return whether our client would report the outcome of this failed write as unknown."""
-    return judge(Effect.ONCE, error.code(), error.details() or "") is Verdict.UNKNOWN
-
-
-@dataclass(slots=True)
-class WatchLog:
-    """The events that the watcher received: the key and the value, by revision."""
-
-    events: dict[int, tuple[str, str]] = field(default_factory=dict)
-    problems: list[str] = field(default_factory=list)
-    last: int = 0
-
-    def record(self, revision: int, key: str, value: str) -> None:
-        """Record an event, and report a problem if it is a duplicate or out of order."""
-        if revision <= self.last:
-            self.problems.append(f"event {revision} came after {self.last}")
-        self.events[revision] = (key, value)
-        self.last = max(self.last, revision)
-
-
-async def watch(endpoints: Sequence[str], watch_log: WatchLog, stop: asyncio.Event) -> None:
-    """Watch the test's keys from revision 1 until `stop` is set, failing over between members."""
-    at = 0
-    while not stop.is_set():
-        grpc_channel = channel(endpoints[at % len(endpoints)])
-        try:
-            await _watch_one(grpc_channel, watch_log, stop)
-        except grpc.aio.AioRpcError:
-            await asyncio.sleep(_RETRY_DELAY)
-        finally:
-            await grpc_channel.close()
-        at += 1
-
-
-async def _watch_one(
-    grpc_channel: grpc.aio.Channel, watch_log: WatchLog, stop: asyncio.Event
-) -> None:
-    call = Stub(grpc_channel).watch()
-    create = rpc_pb2.WatchCreateRequest(
-        key=PREFIX.encode(),
-        range_end=PREFIX[:-1].encode() + b"0",
-        start_revision=watch_log.last + 1,
-    )
-    await call.write(rpc_pb2.WatchRequest(create_request=create))
-    while not stop.is_set():
-        reading = asyncio.ensure_future(call.read())
-        done, _ = await asyncio.wait([reading], timeout=1.0)
-        if not done:
-            # No events for a second: this member may be partitioned, so try the next.
-            reading.cancel()
-            call.cancel()
-            return
-        response = reading.result()
-        if not isinstance(response, rpc_pb2.WatchResponse):
-            return  # the stream has ended
-        for event in response.events:
-            watch_log.record(event.kv.mod_revision, event.kv.key.decode(), event.kv.value.decode())
-
-
-async def watch_v2(endpoints: Sequence[str], watch_log: WatchLog, stop: asyncio.Event) -> None:
-    """Like `watch`, but through the v2 API."""
-    at = 0
-    while not stop.is_set():
-        stub = V2Stub(endpoints[at % len(endpoints)])
-        try:
-            async for event in stub.stream(PREFIX, watch_log.last + 1, 1.0):
-                if "node" not in event:
-                    watch_log.problems.append(f"the v2 watch failed: {event}")
-                    return
-                node = event["node"]
-                watch_log.record(node["modifiedIndex"], node["key"], node.get("value", ""))
-        except OSError:
-            await asyncio.sleep(_RETRY_DELAY)
-        at += 1

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 import tempfile
 from pathlib import Path
 
@@ -26,7 +27,7 @@ def torture() -> None:
 @click.option(
     "--minutes", default=5.0, show_default=True, type=click.FloatRange(0.1), help="Test duration."
 )
-@click.option("--seed", default=1, show_default=True, help="Random seed for the order of faults.")
+@click.option("--seed", type=int, help="Random seed for the faults. By default, a new one.")
 @click.option(
     "--clients",
     default=8,
@@ -40,40 +41,75 @@ def torture() -> None:
 @click.option(
     "--directory", type=click.Path(path_type=Path), help="Directory for data, logs and history."
 )
+@click.option(
+    "--members",
+    default=3,
+    show_default=True,
+    type=click.IntRange(3, 9),
+    help="Size of the cluster.",
+)
+@click.option("--tls", is_flag=True, help="Use TLS for clients and between members.")
+@click.option("--flag", "flags", multiple=True, help="Pass a flag to etcd; may be repeated.")
+@click.option("--upstream", is_flag=True, help="Test Debian's etcd instead, to check the test.")
+@click.option(
+    "--beside",
+    type=click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path),
+    help="Mix in members from this checkout, and switch members between the two.",
+)
 def etcd(
-    minutes: float, seed: int, clients: int, attacks: tuple[str, ...], directory: Path | None
+    minutes: float,
+    seed: int | None,
+    clients: int,
+    attacks: tuple[str, ...],
+    directory: Path | None,
+    members: int,
+    tls: bool,
+    flags: tuple[str, ...],
+    upstream: bool,
+    beside: Path | None,
 ) -> None:
-    """Test a three-member etcd cluster with kills, pauses, partitions and disk faults.
+    """Test an etcd cluster with power cuts, partitions, disk faults and membership changes.
 
     \b
-    ./strake torture etcd --minutes 30
+    ./strake torture etcd --minutes 30 --members 5 --tls
     ./strake torture etcd --minutes 2 --attack kill --attack power-cut
 
-    Clients continuously write, read, delete and compare-and-swap, through v3 and v2. Every
-    linearizable read and every acknowledged write is checked afterwards. Disks are made to fail,
-    are corrupted, and are slowed down if strace is installed. Network partitions require root,
-    which gives each member its own network namespace. The directory with the logs and the history
-    is printed at the end.
+    Clients continuously use keys, transactions, ranges, watches, leases and a lock. Every response
+    is checked afterwards. Most disk faults require strace. Network faults, and power cuts that
+    lose unsynced data, require root. The seed and the directory with the logs and the history are
+    printed at the end.
     """
+    if upstream and beside:
+        raise click.UsageError(
+            "--beside cannot be used with --upstream, whose members do not mix with ours"
+        )
     from cli.caches.compiled import prepare
     from cli.caches.protos import activate
 
     activate(repo_root(), cache_dir())
     prepare(repo_root(), cache_dir())
-    from tests.faults.processes import from_work_tree
+    from tests.faults import processes
     from tests.faults.run import Plan
     from tests.faults.run import torture as run
+    from tests.harness.programs import package_tree
 
     where = directory or Path(tempfile.mkdtemp(prefix="strake-torture-"))
     plan = Plan(
         seconds=minutes * 60,
         directory=where.absolute(),
-        seed=seed,
+        seed=secrets.randbelow(10**6) if seed is None else seed,
         clients=clients,
         faults=frozenset(attacks),
+        members=members,
+        tls=tls,
+        flags=flags,
+        other_release=processes.from_checkout(beside) if beside else None,
     )
     with scenario() as context:
-        report = run(from_work_tree(), plan, log)
+        program = processes.from_work_tree()
+        if upstream:
+            program = processes.upstream(package_tree("peers"))
+        report = run(program, plan, log)
         context.show("\n".join([*report.lines(), f"logs and history: {where}"]))
         expect(report.passed, "etcd has violated a guarantee")
 
