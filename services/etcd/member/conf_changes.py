@@ -140,11 +140,11 @@ class QuorumChecks:
             raise EtcdError(ErrorCode.UNHEALTHY)
 
     def _stably_connected(self) -> bool:
-        """Return whether all voters have been connected for at least `_HEALTHY_SECONDS`."""
+        """Return whether a quorum of the larger cluster has been connected for a while."""
         limit = time.monotonic() - _HEALTHY_SECONDS
-        since = {m.member_id: self._active_since(m.member_id) for m in self._voters()}
-        since.pop(self._own, None)
-        return all(0 < when <= limit for when in since.values())
+        voters = [m.member_id for m in self._voters()]
+        stable = sum(v == self._own or 0 < self._active_since(v) <= limit for v in voters)
+        return stable == len(voters) or stable > (len(voters) + 1) // 2
 
     def check_remove(self, member_id: int) -> None:
         """Raise EtcdError if too few of the remaining voters are started or connected."""

@@ -224,7 +224,16 @@ REQUESTS: list[tuple[str, Message]] = [
     ("path", "request_"), REQUESTS, ids=[f"{n}-{path}" for n, (path, _) in enumerate(REQUESTS)]
 )
 def test_same_response(auth_enabled: Logins, user: str, path: str, request_: Message) -> None:
-    auth_enabled.compare(user, path, request_)
+    if not user and path in ("Compact", "LeaseGrant", "LeaseRevoke", "LeaseLeases", "MoveLeader"):
+        # Upstream refuses these only in releases after 3.5.16.
+        assert auth_enabled.both.ours.call(path, request_).text == "etcdserver: user name is empty"
+    else:
+        auth_enabled.compare(user, path, request_)
+
+
+def test_nobody_raises_an_alarm_without_credentials(auth_enabled: Logins) -> None:
+    request = p.AlarmRequest(action=p.AlarmRequest.ACTIVATE, alarm=p.NOSPACE)
+    assert auth_enabled.both.ours.call("Alarm", request).text == "etcdserver: user name is empty"
 
 
 @pytest.mark.parametrize(

@@ -193,6 +193,7 @@ class KvService:
         """Compact the store. With `physical`, also sweep the old revisions before responding."""
         base = self._base
         base.admit(call)
+        await base.check_authenticated(call)
         await base.propose_and_wait(call, RequestField.COMPACTION, request.SerializeToString())
         if request.physical:
             while base.machine.store.sweep():

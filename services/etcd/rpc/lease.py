@@ -23,6 +23,7 @@ class LeaseService:
         """Create a lease. If the request has no ID, generate one before proposing."""
         base = self._base
         base.admit(call)
+        await base.check_authenticated(call)
         if base.in_reserve(LEASE_OVERHEAD, call.peer.common_name):
             raise EtcdError(ErrorCode.NO_SPACE)
         if not base.within_quota(LEASE_OVERHEAD):
@@ -35,6 +36,7 @@ class LeaseService:
     async def revoke(self, request: rpc_pb2.LeaseRevokeRequest, call: Caller) -> bytes:
         """Revoke a lease and delete its keys."""
         self._base.admit(call)
+        await self._base.check_authenticated(call)
         await self._check_use(call, request.ID)
         return await self._base.propose_and_respond(
             call, RequestField.LEASE_REVOKE, request.SerializeToString()
@@ -132,5 +134,6 @@ class LeaseService:
         """List the leases in this node's local state. Strict rules hide those of other users."""
         base = self._base
         base.admit(call)
+        await base.check_authenticated(call)
         ids = (each for each in base.machine.store.lessor.ids() if self._may_use(call, each))
         return base.header_now() + b"".join(delimited(2, varint_field(1, i)) for i in ids)

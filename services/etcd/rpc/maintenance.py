@@ -35,6 +35,8 @@ class MaintenanceService:
     async def alarm(self, request: rpc_pb2.AlarmRequest, call: Caller) -> bytes:
         """List, activate or deactivate alarms."""
         self._base.admit(call)
+        if request.action != rpc_pb2.AlarmRequest.GET:
+            await self._base.check_authenticated(call)
         return await self._base.propose_and_respond(
             call, RequestField.ALARM, request.SerializeToString()
         )
@@ -125,6 +127,7 @@ class MaintenanceService:
     async def move_leader(self, request: rpc_pb2.MoveLeaderRequest, call: Caller) -> bytes:
         """Transfer leadership. Only the leader serves this, and the response has no header."""
         self._base.admit(call)
+        await self._base.check_authenticated(call)
         backend = self._base.backend
         if backend.consensus.leader != backend.member_id:
             raise EtcdError(ErrorCode.NOT_LEADER)
@@ -136,6 +139,7 @@ class MaintenanceService:
     async def downgrade(self, request: rpc_pb2.DowngradeRequest, call: Caller) -> bytes:
         """Validate, enable or cancel a downgrade to the previous minor version."""
         self._base.admit(call)
+        await self._base.check_authenticated(call)
         if request.action == rpc_pb2.DowngradeRequest.VALIDATE:
             await self._check_target(request.version)
         elif request.action == rpc_pb2.DowngradeRequest.ENABLE:

@@ -151,6 +151,12 @@ class ServiceBase:
         info = await self.identify(caller)
         self.machine.auth.check_admin(info)
 
+    async def check_authenticated(self, caller: Caller) -> None:
+        """Raise EtcdError if authentication is enabled and the caller has no credentials."""
+        info = await self.identify(caller)
+        if self.machine.auth.enabled and not info.username:
+            raise EtcdError(ErrorCode.USER_EMPTY)
+
     def rechecking(
         self, caller: Caller, recheck: Callable[[], None]
     ) -> AbstractContextManager[None]:
@@ -231,7 +237,7 @@ class ServiceBase:
     def within_quota(self, size: int) -> bool:
         """Return whether the store can grow by `size` bytes without exceeding its quota."""
         quota = self._settings.quota_bytes
-        return not quota or self._store.size + size <= quota
+        return not quota or not size or self._store.size + size <= quota
 
     def in_reserve(self, size: int, user: str) -> bool:
         """Return whether a write of `user` would take space that `--strict-cert-auth` keeps.

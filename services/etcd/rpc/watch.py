@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Coroutine, Iterator
+from collections.abc import Collection, Coroutine, Iterator
 from contextlib import suppress
 
 from services.etcd.api import rpc_pb2
@@ -76,7 +76,7 @@ class WatchService:
 class _Watch:
     """One watcher of a stream."""
 
-    __slots__ = ("fragment", "idle", "keys", "progress", "watch_id", "watcher")
+    __slots__ = ("fragment", "idle", "keys", "progress", "start", "watch_id", "watcher")
 
     def __init__(
         self, watch_id: int, watcher: Watcher, key: bytes, request: rpc_pb2.WatchCreateRequest
@@ -85,6 +85,7 @@ class _Watch:
         self.watcher = watcher
         self.keys = key, request.range_end
         self.progress = request.progress_notify
+        self.start = request.start_revision
         self.fragment = request.fragment
         self.idle = True
         """Whether no event has been sent since the last progress interval."""
@@ -148,6 +149,8 @@ class WatchStream:
             self._reject(ErrorCode.EMPTY_WATCHER_RANGE.text)
         elif request.watch_id in self._watches and request.watch_id:
             self._reject(ErrorCode.DUPLICATE_WATCH_ID.text)
+        elif request.start_revision < 0 and self._base.machine.store.compacted <= 0:
+            self._reject(ErrorCode.COMPACTED.text)  # After a compaction, the hub says so.
         else:
             self._start(request, key)
 
@@ -242,13 +245,19 @@ class WatchStream:
 
     # --- progress
 
+    def _progress(self, watches: Collection[_Watch]) -> Batch | None:
+        """Return a notification, unless a client that resumed from it would get events again."""
+        if any(watch.start > self._base.machine.store.revision + 1 for watch in watches):
+            return None
+        return self._hub.progress(watch.watcher for watch in watches)
+
     def _send_progress(self) -> None:
         """Respond to a progress request.
 
         No response is sent while a watcher is lagging, or has hit a compaction and is not yet
         cancelled.
         """
-        batch = self._hub.progress(self._by_watcher)
+        batch = self._progress(self._by_watcher.values())
         if batch is not None and self._watches and len(self._watches) == len(self._by_watcher):
             self._write(self._base.header(batch.revision) + varint_field(2, _NO_ID))
 
@@ -260,7 +269,7 @@ class WatchStream:
         while True:
             await asyncio.sleep(interval)
             for watch in self._watches.values():
-                batch = self._hub.progress((watch.watcher,))
+                batch = self._progress((watch,))
                 if watch.progress and watch.idle and batch is not None:
                     prefix = self._base.header(batch.revision)
                     self._write(prefix + varint_field(2, watch.watch_id))

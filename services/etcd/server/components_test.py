@@ -131,8 +131,18 @@ def voter(number: int, started: bool = True, learner: bool = False) -> Member:
         ([voter(1), voter(2)], {}, ErrorCode.UNHEALTHY),
         ([voter(1), voter(2, started=False)], {2: 1.0}, ErrorCode.NOT_ENOUGH_STARTED),
         ([voter(1), voter(2), voter(3)], {2: 1.0}, ErrorCode.UNHEALTHY),
+        ([voter(n) for n in range(1, 6)], {2: 1.0, 3: 1.0, 4: 1.0}, None),
+        ([voter(n) for n in range(1, 6)], {2: 1.0, 3: 1.0}, ErrorCode.UNHEALTHY),
     ],
-    ids=["alone", "two", "two-one-offline", "one-not-started", "three-one-offline"],
+    ids=[
+        "alone",
+        "two",
+        "two-one-offline",
+        "one-not-started",
+        "three-one-offline",
+        "five-one-offline",
+        "five-two-offline",
+    ],
 )
 def test_when_a_voter_may_be_added(
     found: list[Member], active: dict[int, float], refusal: ErrorCode | None

@@ -329,7 +329,7 @@ class StateMachine:
         return chain((state_file.write_header(state),), self.store.dump())
 
     def load(self, chunks: Iterable[bytes]) -> ConfState:
-        """Replace the state with that of a snapshot. Tokens and watchers are kept.
+        """Replace the state with that of a snapshot. Valid tokens and watchers are kept.
 
         Raises CorruptDumpError if the snapshot is invalid, and then leaves the state unchanged.
         """
@@ -349,7 +349,12 @@ class StateMachine:
 
     def load_auth(self, state: snapshot_pb2.AuthState) -> None:
         """Replace the users and roles with those of a snapshot."""
-        self.auth = AuthStore.load(state)
+        loaded = AuthStore.load(state)
+        for before in self.auth.users:  # The snapshot replaces the entries that would do this.
+            after = loaded.user(before.name)
+            if after is None or after.password != before.password or not loaded.enabled:
+                self.tokens.invalidate(before.name)
+        self.auth = loaded
         self.auth.on_invalidate = self.tokens.invalidate
         self.auth.on_restricted = self._restricted
         self._restricted(None)

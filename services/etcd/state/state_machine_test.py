@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from services.etcd.api import internal_pb2, membership_pb2
 from services.etcd.api import rpc_pb2 as p
 from services.etcd.api.errors import ErrorCode, StateMachineError
+from services.etcd.api.snapshot_pb2 import AuthState
 from services.etcd.auth.model import ANONYMOUS
 from services.etcd.mvcc.errors import CorruptDumpError
 from services.etcd.mvcc.query import RangeQuery
@@ -244,3 +245,17 @@ def test_members_agree(history: list[tuple[int, Any]], cut: int, later: float, s
     assert first.machine.store.hash() == second.store.hash()
     assert first.machine.auth.dump() == second.auth.dump()
     assert dump(first.machine) == dump(second)
+
+
+def test_a_snapshot_ends_the_tokens_of_changed_and_deleted_users(monkeypatch):
+    def accounts(**passwords):
+        state = AuthState(enabled=True)
+        for name, password in passwords.items():
+            state.users.add(name=name.encode(), password=password)
+        return state
+
+    machine, ended = StateMachine(), []
+    monkeypatch.setattr(machine.tokens, "invalidate", ended.append)
+    machine.load_auth(accounts(changed=b"1", deleted=b"2", same=b"3"))
+    machine.load_auth(accounts(changed=b"4", same=b"3"))
+    assert ended == ["changed", "deleted"]
