@@ -14,6 +14,7 @@ lab_tests(
         "cluster_health_test.py",
         "failover_test.py",
         "fleet_state_test.py",
+        "identity_test.py",
         "locksmith_test.py",
     ],
 )
