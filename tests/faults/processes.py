@@ -258,7 +258,7 @@ def wait_healthy(member: Member, timeout: float = 120.0) -> None:
     """
 
     def is_healthy() -> bool:
-        expect(member.alive, f"member {member.name} is not healthy", f"see {member.log}")
+        expect(member.alive, f"member {member.name} has exited", f"see {member.log}")
         return healthy(member)
 
     event = f"member {member.name} is healthy"

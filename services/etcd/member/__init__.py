@@ -1,4 +1,4 @@
-"""One member of a cluster. The layers, from top to bottom:
+"""One member of a cluster.
 
 The parts, from top to bottom:
 
@@ -7,6 +7,7 @@ The parts, from top to bottom:
     reconfiguration              proposes membership changes
     corruption, leader_leases    compares store hashes; forwards lease requests to the leader
     periodic_tasks               lease expiry, auto-compaction, quota alarm, cluster version
+    probes                       learns the peers' member lists, clocks and histories
     alarm_report                 logs alarms with their cause and the next step
     applier                      applies committed entries to the state machine
     snapshotter, backup          Raft snapshots; snapshots for clients, in bbolt format

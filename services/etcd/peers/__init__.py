@@ -9,7 +9,7 @@ The parts, from top to bottom:
     stream             framed TCP or TLS connections, and dialing
     wire               the encoding of frames, handshakes and raft messages
     certificate_names  allow lists for the names in peer certificates
-    strangers          explains HTTP requests from upstream members and from clients
+    strangers          recognizes upstream members, and clients at the peer port
     append_stats       the number and rate of append messages
     mixed_listener     a peer port that accepts connections with and without TLS
 

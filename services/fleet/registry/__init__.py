@@ -11,7 +11,7 @@ The parts, from top to bottom:
                         disagrees
     changes             defines the key layout and builds the transaction for each state change
     batches, coalescer  combine many operations into few etcd requests
-    election            elects one machine for a task
+    election, fencing   elect one machine for a task; void its writes once it is replaced
     members             discovery of the etcd cluster's members, so that fleetd can fail over to any
                         of them
     memory              an in-memory `Store` for tests and the simulator

@@ -1,5 +1,7 @@
 """The faults. Each is a coroutine that takes an `Injection`, and heals what it has broken.
 
+The parts, from top to bottom:
+
     operations  what an operator does: membership changes, compaction, defragmentation, updates
     storage     slow, hanging, failing and damaged disks, and crashes at chosen system calls
     network     partitions, and delayed and dropped packets
