@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
@@ -31,6 +32,8 @@ class Leases:
     ) -> None:
         self._replica, self._machine = replica, machine
         self._leader, self._periodic, self._now = leader, periodic, now
+        self._confirmed_term = 0
+        self._confirmed_until = 0.0
 
     async def renew(self, lease_id: int) -> int:
         response = await self._leader.call({"ask": "renew", "lease": lease_id}, _NON_RETRYABLE)
@@ -48,7 +51,7 @@ class Leases:
         with suppress(LeaseNotFoundError, NotPrimaryError):
             # The lease must not expire while its renewal waits.
             self._machine.store.lessor.renew(lease_id, self._now())
-        await self._confirm_leadership()
+        await self._confirm_leadership(lease_id)
         try:
             renewal = self._machine.store.lessor.renew(lease_id, self._now())
         except LeaseNotFoundError:
@@ -63,7 +66,7 @@ class Leases:
     async def handle_view(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle the `lease` RPC on the leader: return the lease's TTL and keys."""
         lease_id = int(request["lease"])
-        await self._confirm_leadership()
+        await self._confirm_leadership(lease_id)
         lessor = self._machine.store.lessor
         if not lessor.primary:
             raise EtcdError(ErrorCode.NOT_PRIMARY_LESSOR)
@@ -77,15 +80,27 @@ class Leases:
             "keys": [key.hex() for key in view.keys] if request["keys"] else [],
         }
 
-    async def _confirm_leadership(self) -> None:
+    async def _confirm_leadership(self, lease_id: int) -> None:
         """Wait until a quorum has confirmed this leader, and all acknowledged writes are applied.
 
         The timers of a deposed leader mean nothing. A new leader may have its predecessor's
-        revocation of the lease in its log. Requests that arrive together share one confirmation.
+        revocation of the lease in its log.
+
+        A confirmation is reused for a fraction of the election timeout, by which any later leader
+        extends all leases. Otherwise a stream could renew only one lease per round trip. It is not
+        reused for an unknown lease, because clients abandon one that is reported as not found.
         """
         replica = self._replica
+        if not replica.leads_now:
+            raise EtcdError(ErrorCode.NOT_LEADER)
         term = replica.term
-        if replica.leads_now:
+        started = time.monotonic()
+        is_confirmed = term == self._confirmed_term and started < self._confirmed_until
+        if not is_confirmed or lease_id not in self._machine.store.lessor:
             await wait_for_callback(replica.read_barrier)
+            self._confirmed_term = term
+            self._confirmed_until = started + replica.timing.election / 4
+        elif replica.applied < replica.committed:
+            await wait_for_callback(lambda done: replica.wait_applied(replica.committed, done))
         if not replica.leads_now or replica.term != term:
             raise EtcdError(ErrorCode.NOT_LEADER)

@@ -75,10 +75,9 @@ class LeaderClient:
             TimeoutError: the leader changed. A leader that has lost power never responds or closes
                 the connection, and neither does one whose disk hangs, so this is polled.
         """
-        if leader == self._own:
-            pending = asyncio.ensure_future(self._call_local(request))
-        else:
-            pending = asyncio.ensure_future(self._call_remote(leader, request))
+        local = leader == self._own
+        call = self._call_local(request) if local else self._call_remote(leader, request)
+        pending = asyncio.ensure_future(call)
         try:
             while not (await asyncio.wait((pending,), timeout=_RETRY_INTERVAL))[0]:
                 if self._current_leader() != leader:

@@ -65,7 +65,7 @@ class Etcd:
             raise UnreachableError(f"{self.host} sent an invalid list of members") from error
 
     def cluster_id(self) -> str:
-        """Ask at the peer port, which is open without a quorum. A founder without data has no ID."""
+        """Ask at the peer port, which is open without a quorum. Without data, there is no ID."""
         response = self._exchange(PEER_PORT, self.paths.peer_certificate, "GET", "/members")
         return response.headers.get("x-etcd-cluster-id", "")
 
