@@ -117,7 +117,7 @@ async def serve(options: Options) -> None:
     Raises:
         StrakeError: it cannot start.
     """
-    _check_certificate(options)
+    tls = _tls_context(options)
     _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     async with contextlib.AsyncExitStack() as stack:
@@ -129,7 +129,7 @@ async def serve(options: Options) -> None:
         await data_dir.require_own_database(directory, db, start_empty=options.start_empty)
         app = App(Server(db), options, directory / data_dir.TRUST)
         await stack.enter_async_context(app.running())
-        http = _HttpServer(_config(app, options))
+        http = _HttpServer(_config(app, options, tls))
         with http.capture_signals():
             token = await first_admin_token(db, force=options.api.new_admin_token)
             data_dir.remember(directory, db.name if options.database else FILE_NAME)
@@ -140,7 +140,7 @@ async def serve(options: Options) -> None:
             await http.serve([listener])
 
 
-def _config(app: App, options: Options) -> uvicorn.Config:
+def _config(app: App, options: Options, tls: ssl.SSLContext | None) -> uvicorn.Config:
     return uvicorn.Config(
         app,
         http=_Protocol,
@@ -155,8 +155,7 @@ def _config(app: App, options: Options) -> uvicorn.Config:
         backlog=_BACKLOG,
         timeout_keep_alive=_KEEP_ALIVE,
         timeout_graceful_shutdown=_SHUTDOWN_TIMEOUT,
-        ssl_certfile=options.tls_cert,
-        ssl_keyfile=options.tls_key,
+        ssl_context_factory=(lambda *_: tls) if tls else None,
     )
 
 
@@ -175,9 +174,9 @@ def _listen(host: str, port: int) -> socket.socket:
         ) from error
 
 
-def _check_certificate(options: Options) -> None:
+def _tls_context(options: Options) -> ssl.SSLContext | None:
     if options.tls_cert is None:
-        return
+        return None
     try:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(options.tls_cert, options.tls_key, password="")
@@ -186,6 +185,9 @@ def _check_certificate(options: Options) -> None:
             f"cannot use {options.tls_cert} with the key {options.tls_key}: {error.strerror}",
             "both must be PEM files, and the key must have no passphrase",
         ) from error
+    # Each check of a machine is a new process, which has no session to resume.
+    context.num_tickets = 0  # type: ignore[attr-defined]
+    return context
 
 
 def _url(listener: socket.socket, options: Options) -> str:

@@ -3,8 +3,8 @@
 The parts, from top to bottom:
 
     updates                        download size, time and memory of an update
-    update_server, update_server_load
-                                   the update server on PostgreSQL during a rollout; its load
+    update_server, update_server_proxy, update_server_load
+                                   the update server during a rollout; nginx before it; its load
     features, discovery, overlay   a secure cluster; its DNS; its container network
     containers, containers_probes  gear's installs, API and replacements; the script on the machine
     container_build                `./strake container build`, compared with `docker buildx build`

@@ -25,6 +25,7 @@ from typing import Any
 import httpx
 import uvloop
 
+from tests.bench import update_server_proxy
 from tests.bench.etcd.certificate import write_certificate
 from tests.bench.update_server_load import APP_ID, GROUP, NEW, OLD, LoadError, Machines
 from tests.harness.measurements import Display, Row
@@ -36,6 +37,7 @@ TARGET_RATE = 3000
 """The checks per second at full load."""
 RATE = 2000
 """The checks per second at which latencies are measured."""
+_TLS_CPU_MS = 1.5
 _P99_MS, _PAGE_MS, _MEMORY_MB = 50, 300, 250
 """Targets. This benchmark has no limits."""
 _CLIENTS = 128
@@ -83,7 +85,8 @@ def measure(count: int, seconds: float, base: Path, log: Callable[[str], object]
 
 
 async def _collect(rows: AsyncIterator[Row]) -> list[Row]:
-    return [row async for row in rows]
+    """Return the rows. Those for new TLS connections come first, because machines make those."""
+    return sorted([row async for row in rows], key=lambda row: "TLS" not in row.name)
 
 
 class _Run:
@@ -118,11 +121,26 @@ class _Run:
         yield Row("PostgreSQL's memory", shared, "MB", note="default settings", decimals=0)
         size = int(self._db.sql(self._url, "SELECT pg_database_size(current_database())"))
         yield Row("database on disk", size / 1e6, "MB", decimals=0)
+        async for row in self._over_tls(machines.updated):
+            yield row
+
+    async def _over_tls(self, updated: set[int]) -> AsyncIterator[Row]:
         pem, key = write_certificate(self._work)
+        tls = ssl.create_default_context(cafile=pem)
+        # The host's openssl.cnf may prefer P-384, which costs five times as much. Machines offer
+        # X25519, which costs a little less than P-256, but which Python 3.11 cannot select.
+        tls.set_ecdh_curve("prime256v1")
         with self._server(f"--tls-cert={pem}", f"--tls-key={key}") as server:
-            tls = ssl.create_default_context(cafile=pem)
-            secure = Machines(server.port, tls, keep_alive=False, updated=machines.updated)
-            yield await self._cost("check, new TLS connection", server, secure)
+            machines = Machines(server.port, tls, keep_alive=False, updated=updated)
+            yield await self._cpu_cost("check, new TLS connection", server, machines)
+        with (
+            self._server("--trusted-proxy=127.0.0.1") as server,
+            update_server_proxy.nginx(self._work, server.port, pem, key) as proxy,
+        ):
+            machines = replace(machines, port=proxy.port, prefix=update_server_proxy.PATH)
+            yield await self._cpu_cost(
+                "check, new TLS connection to nginx", server, machines, proxy.pid
+            )
 
     async def _during_rollout(
         self, server: _Server, machines: Machines, api: httpx.AsyncClient
@@ -157,21 +175,46 @@ class _Run:
         target: float | None = None,
     ) -> Row:
         """Return the time per check at full load, which is displayed as checks per second."""
+        wall, cpu = await self._flood(name, {"server": server.pid}, machines, all_of)
+        kind, comma, condition = name.partition(",")
+        rate = Display("/s", 1000, inverse=True, name=f"{kind}s{comma}{condition}")
+        return Row(
+            f"time per {name}", wall, "ms", None, _cpu_note(cpu), 0, target=target, display=rate
+        )
+
+    async def _cpu_cost(
+        self, name: str, server: _Server, machines: Machines, proxy: int | None = None
+    ) -> Row:
+        """Return the server's CPU time per check at full load."""
+        processes = {"server": server.pid} | ({"nginx": proxy} if proxy else {})
+        wall, cpu = await self._flood(name, processes, machines)
+        own = cpu.pop("server")
+        note = f"{1000 / wall:.0f} checks a second; {_cpu_note(cpu)}"
+        return Row(f"server's CPU per {name}", own, "ms", None, note, 2, target=_TLS_CPU_MS)
+
+    async def _flood(
+        self,
+        name: str,
+        processes: dict[str, int],
+        machines: Machines,
+        all_of: Iterator[int] | None = None,
+    ) -> tuple[float, dict[str, float]]:
+        """Return the milliseconds per check at full load: of the clock, and of CPU by program."""
         self._log(f"{name}: as many as possible")
 
-        def clocks() -> tuple[float, ...]:
-            return time.monotonic(), _cpu([server.pid]), _cpu(self._db.pids()), time.process_time()
+        def clocks() -> dict[str, float]:
+            return {
+                "wall": time.monotonic(),
+                **{program: _cpu([pid]) for program, pid in processes.items()},
+                "database": _cpu(self._db.pids()),
+                "load": time.process_time(),
+            }
 
         before = clocks()
         seconds = math.inf if all_of else self._seconds
         checks = await machines.flood(all_of or self._numbers, _CLIENTS, seconds)
-        wall, own, db, load = (
-            1000 * (b - a) / checks for a, b in zip(before, clocks(), strict=True)
-        )
-        cpu = f"CPU ms: server {own:.2f}, database {db:.2f}, load {load:.2f}"
-        kind, comma, condition = name.partition(",")
-        rate = Display("/s", 1000, inverse=True, name=f"{kind}s{comma}{condition}")
-        return Row(f"time per {name}", wall, "ms", None, cpu, 0, target=target, display=rate)
+        spent = {key: 1000 * (after - before[key]) / checks for key, after in clocks().items()}
+        return spent.pop("wall"), spent
 
     @contextlib.contextmanager
     def _server(self, *flags: str) -> Iterator[_Server]:
@@ -218,6 +261,10 @@ async def _page_ms(api: httpx.AsyncClient, paths: Iterable[str]) -> float:
     start = time.monotonic()
     await asyncio.gather(*(_call(api, "GET", path) for path in paths))
     return 1000 * (time.monotonic() - start)
+
+
+def _cpu_note(cpu: dict[str, float]) -> str:
+    return "CPU ms: " + ", ".join(f"{program} {spent:.2f}" for program, spent in cpu.items())
 
 
 def _p99(name: str, latencies: list[float], target: float | None) -> Row:

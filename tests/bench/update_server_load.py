@@ -40,6 +40,8 @@ class Machines:
     tls: ssl.SSLContext | None = None
     keep_alive: bool = True
     updated: set[int] = field(default_factory=set)
+    prefix: str = ""
+    """The path below which a proxy serves the server."""
     _idle: list[_Streams] = field(default_factory=list)
     _slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(_MAX_CONNECTIONS))
 
@@ -98,6 +100,7 @@ class Machines:
 
     async def _post(self, template: bytes, number: int) -> bytes:
         machine_id = hashlib.sha256(b"%d" % number).hexdigest()[:32]
+        template = template.replace(b"POST ", f"POST {self.prefix}".encode(), 1)
         async with self._slots:
             reader, writer = self._idle.pop() if self._idle else await self._connect()
             if reader.at_eof():
