@@ -13,13 +13,15 @@ from services.lib.text.sizes import megabytes
 
 
 def finish_publication(repository: Repository, options: Mapping[str, object]) -> None:
-    """Report what retention has removed, and check the change through the public URL.
+    """Report the rules' notes and what was pruned, and check the change through the public URL.
 
     Raises:
         StrakeError: the change is published, but machines do not get it.
     """
     if repository.written is None:
         return
+    for note in dict.fromkeys(repository.notes):
+        log(note)
     for each in repository.pruned:
         log(
             f"retention: {each.version} in {each.channel} loses {counted(len(each.files), 'file')}"

@@ -10,9 +10,9 @@ import pytest
 from click.testing import CliRunner, Result
 
 from cli.app import strake
-from release.assurance.qualification.result import Outcome
 from release.manifest import Manifest
 from release.repository import Payload
+from release.rules.result import Outcome
 from release.vendor.brand.traces import ScanResult
 from release.workflows.cut.testkit import ROOT, FakeTree, make_tree
 from services.lib.errors import StrakeError

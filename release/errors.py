@@ -11,3 +11,19 @@ class ReleaseError(StrakeError):
 
 class ManifestError(ReleaseError):
     """A manifest, or the directory it describes, is not valid."""
+
+
+class RepositoryError(ReleaseError):
+    """The repository or the requested operation is invalid."""
+
+
+class AlreadyPublishedError(RepositoryError):
+    """The version was already published or withdrawn."""
+
+
+class RefusedError(RepositoryError):
+    """The operation is possible, but was refused because it is unsafe."""
+
+
+class NotQualifiedError(RefusedError):
+    """A release does not meet the requirements of a channel."""

@@ -44,11 +44,15 @@ from services.lib.files import sha256
 from services.lib.release import architectures, variants
 from services.lib.release.flavors import DEFAULT
 from services.lib.release.variants import Variant
-from services.lib.release.version import Version, VersionError, parse_version
+from services.lib.release.version import BRANCHES, Version, VersionError, parse_version
 from services.lib.trust.file_names import MANIFEST, is_file_name
 
 FORMAT = 1
 MAX_MANIFEST_SIZE = 1 << 20
+LINE = "line"
+"""The field that names the brand's own channel which the images follow, if any."""
+CHOOSES_CHANNEL = "chooses_channel"
+"""The field that says that a new machine follows the most stable channel with this release."""
 
 _SHA256 = re.compile(r"[0-9a-f]{64}")
 _KIND = re.compile(r"[a-z][a-z0-9-]{0,31}")
@@ -136,6 +140,16 @@ class Manifest:
         """The bootable systems of the release, the default one first."""
         return variants.listed(self.flavors[1:], self.architectures[1:])
 
+    def channel_followed(self, page: str) -> str:
+        """Return the channel that a machine follows if it is installed from a channel's page."""
+        if line := self.fields.get(LINE):
+            return str(line)
+        if self.fields.get(CHOOSES_CHANNEL) and page in BRANCHES:
+            return page
+        if self.fields.get(CHOOSES_CHANNEL):
+            return "the most stable built-in channel that has this release"
+        return self.version.channel
+
     def of_architecture(self, name: str) -> Manifest:
         """Return the part that is for one architecture, with the kinds that x86-64 uses.
 
@@ -188,24 +202,25 @@ class Policy:
     """The update policy of a release. Machines read it from the signed metadata.
 
     Attributes:
-        min_version: the oldest version that may update directly to this release. Older machines
-            must update to `min_version` first. The command line and the metadata call it `floor`.
-        rollout: the percentage of machines that are offered the release.
+        barrier: the oldest version that may update directly to this release. Older machines
+            must update to `barrier` first.
+        rollout: the percentage of machines that are offered the release. If None, the channel's
+            rules choose it.
     """
 
-    min_version: Version | None = None
-    rollout: int = 100
+    barrier: Version | None = None
+    rollout: int | None = None
 
     def __post_init__(self) -> None:
-        if not 0 <= self.rollout <= 100:
+        if self.rollout is not None and not 0 <= self.rollout <= 100:
             raise ManifestError(f"rollout {self.rollout} must be a percentage, 0 to 100")
 
     def check(self, version: Version) -> None:
-        """Raise ManifestError if the minimum version is newer than the release itself."""
-        if self.min_version is not None and self.min_version > version:
+        """Raise ManifestError if the barrier is newer than the release itself."""
+        if self.barrier is not None and self.barrier > version:
             raise ManifestError(
-                f"minimum version {self.min_version} is newer than the release {version}",
-                "--floor is the oldest version that may update directly to the release",
+                f"the barrier {self.barrier} is newer than the release {version}",
+                "--barrier is the oldest version that may update directly to the release",
             )
 
 

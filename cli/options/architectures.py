@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import click
 
-from services.lib.release import architectures
+from services.lib.release import architectures, flavors
 
 
 class _Architecture(click.Choice[str]):
@@ -18,10 +20,24 @@ class _Architecture(click.Choice[str]):
 
 ARCHITECTURE = _Architecture(architectures.NAMES)
 
-drop_option = click.option(
+_drop_architecture = click.option(
     "--drop-architecture",
     "dropped",
     multiple=True,
     type=_Architecture(architectures.NAMES[1:]),
     help="Publish although the release lacks this architecture, which the channel has.",
 )
+
+
+_drop_flavor = click.option(
+    "--drop-flavor",
+    "dropped_flavors",
+    multiple=True,
+    type=click.Choice(flavors.ALL[1:]),
+    help="Publish although the release lacks this flavor, which the channel has.",
+)
+
+
+def drop_option(function: Callable[..., None]) -> Callable[..., None]:
+    """Add the options that end an architecture or a flavor in a channel."""
+    return _drop_architecture(_drop_flavor(function))

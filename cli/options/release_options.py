@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import datetime
+import gc
 import re
 from collections.abc import Callable
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -13,6 +15,7 @@ from click.core import ParameterSource
 
 from cli.hints import propagate_options, shell_path
 from cli.options.channel_name import ChannelName
+from cli.options.checkout import open_checkout
 from cli.options.completers import brand_names, complete_brands
 from cli.paths import CallerPath, resolve_from_caller
 from cli.publication import finish_publication
@@ -20,12 +23,15 @@ from release.contents.artifacts import BRANDS, DEFAULT_BRAND, FORMATS_FILE
 from release.publishing import theme as face
 from release.publishing.diff import read_slot
 from release.publishing.site import publish as site
-from release.repository import Repository, RepositoryError, State, Store
+from release.repository import Repository, RepositoryError, State, Store, lineage
 from release.repository.bucket import BucketError, is_bucket, path_at
+from release.repository.publisher import PublishingCheckout
 from release.signing.keys import KeyDirectory
+from release.workflows.hotfix.checkout import Checkout
 from services.lib import trust
 from services.lib.errors import StrakeError
 from services.lib.release.version import BRANCHES
+from tests.runner.definitions import checkout_gates
 from tools.brand import BrandError, load_brand
 from tools.formats import table
 from tools.workspace import repo_root
@@ -40,6 +46,7 @@ CHANNEL = ChannelName(BRANCHES)
 
 REPOSITORY_DEFAULT = f"[default: {REPOSITORY}, or {REPOSITORY}-BRAND]"
 
+_GC_THRESHOLD = 2_000_000
 _PLACES = "a directory, or an s3://, gs:// or az:// URL"
 _SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+]*://")
 
@@ -95,13 +102,15 @@ def keys_option(function: _Command) -> _Command:
     )
 
 
-def floor_option(function: _Command) -> _Command:
-    """Add `--floor VERSION`, the minimum version from which machines may update."""
+def barrier_option(function: _Command) -> _Command:
+    """Add `--barrier VERSION` and its earlier name."""
     return click.option(
+        "--barrier",
         "--floor",
+        "barrier",
         metavar="VERSION",
         shell_complete=complete_versions,
-        help="Minimum version: machines that run an older one install VERSION first.",
+        help="Older machines install VERSION before this release, and before all later ones.",
     )(function)
 
 
@@ -173,17 +182,32 @@ def open_repository(repository: Path | None, keys: Path | None, brand: str) -> R
 
 def _with_keys(directory: Path, keys: Path | None, brand: str) -> Repository:
     """Open a repository. What it publishes is checked and reported when the command ends."""
+    key_directory, store = open_keys(keys, brand), Store(directory)
+    checkout, write_pages = open_checkout(repo_root(), brand), _page_writer(directory, brand)
 
-    def support_ends() -> dict[str, datetime.date | None]:
-        own = load_brand(brand_dir(brand))
-        return {name: own.support_end(name) for name in own.lines}
+    def on_publish(state: State) -> None:
+        lineage.remember(store, state)
+        write_pages(state)
 
-    opened = Repository(
-        directory, open_keys(keys, brand), _page_writer(directory, brand), support_ends
+    publisher = PublishingCheckout(
+        cache(lambda: checkout_gates(key_directory.keyring, load_brand(brand_dir(brand)))),
+        cache(lambda: checkout.why_not_current() or _uncommitted_rules(checkout)),
+        lambda: [*lineage.remembered(store), *checkout.sightings()],
     )
+    opened = Repository(directory, key_directory, on_publish, publisher)
     if context := click.get_current_context(silent=True):
+        # The collector would walk the metadata of hundreds of releases again and again.
+        context.call_on_close(partial(gc.set_threshold, *gc.get_threshold()))
+        gc.set_threshold(_GC_THRESHOLD)
+        opened.dry_run = bool(context.params.get("dry_run"))
         context.call_on_close(lambda: finish_publication(opened, context.params))
     return opened
+
+
+def _uncommitted_rules(checkout: Checkout) -> str:
+    places = (f"{BRANDS / checkout.brand}/", "tests/checks.toml")
+    changed = checkout.built.uncommitted() if checkout.built.resolve("HEAD") else ()
+    return next((f"has not committed {name}" for name in changed if name.startswith(places)), "")
 
 
 def existing_repository(given: Path | None, brand: str) -> Path:

@@ -6,6 +6,9 @@ metadata.
 
 The parts, from top to bottom:
 
+    recovery                         gets a lost or outdated repository back
+    mirror, shell_directory          copies it to a web server or a backup; reaches those
+    resign                           replaces the signatures of a revoked key
     move                             copies a repository into a bucket, or out of one
     garbage                          removes files that the metadata no longer references
     synthetic                        a large fake channel for tests and benchmarks
@@ -19,6 +22,8 @@ The parts, from top to bottom:
                                      channels
     edit                             versions and signs changed metadata with the keys from
                                      `release.signing.keys`
+    publisher                        what the operations need to know about the checkout
+    lineage                          tells a current repository from an old copy
     state                            loads and verifies the published metadata
     statements                       folders of signed statements, outside the TUF metadata
     settings                         the public URL and the retention, stored in the repository

@@ -153,15 +153,15 @@ def test_old_withdrawals_move_to_the_archive(tmp_path: Path) -> None:
         assert whys == [f"reason {day}" for day in range(1, MAX_RECENT_RELEASES + 4)]
 
 
-def test_a_machine_below_the_min_version_reads_the_archive(tmp_path: Path) -> None:
+def test_a_machine_below_the_barrier_reads_the_archive(tmp_path: Path) -> None:
     """A machine that is too old for all recent releases also sees the archived releases."""
     repository = make_repository(tmp_path)
     with repository.store.transaction() as transaction:
         edit = Edit(repository.store, repository.keys, transaction, NOW)
         releases = Targets()
         for day in range(1, 31):
-            min_version = Version(10, 0, 0) if day > 10 else None
-            releases = with_offer(releases, "alpha", offer(Version(day, 0, 0), NOW, min_version))
+            barrier = Version(10, 0, 0) if day > 10 else None
+            releases = with_offer(releases, "alpha", offer(Version(day, 0, 0), NOW, barrier))
             edit.set(f"alpha-{day}.0.0", Targets())
         edit.set_releases("alpha", releases)
         edit.publish()

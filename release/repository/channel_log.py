@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from release.errors import ReleaseError
 from release.manifest import Kind, Manifest, parse_manifest
 from release.repository.retention import pruned_names
+from release.rules.fields import read_channel, read_outages
+from release.rules.model import PublishedState
 from services.lib.release.version import Version
-from services.lib.trust import Offer, Session, Target
+from services.lib.trust import Channel, Offer, Session, Target
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import release_role, target_path
 
@@ -43,6 +45,20 @@ class Entry:
 def entries(session: Session, channel: str) -> Iterator[Entry]:
     """Yield the releases of a channel, newest first. Raises TrustError, ReleaseError."""
     return (_entry(session, channel, offer) for offer in session.channel(channel).offers)
+
+
+def read_published(
+    session: Session, now: datetime.datetime, names: Sequence[str] | None = None
+) -> PublishedState:
+    """Return some channels with their rules, or all. Raises TrustError."""
+    present = session.channel_names()
+    channels = {
+        name: read_channel(
+            session.channel(name) if name in present else Channel(name, now), session.role
+        )
+        for name in (present if names is None else names)
+    }
+    return PublishedState(channels, read_outages(session.snapshot, session.timestamp, now))
 
 
 def artifact(session: Session, entry: Entry, kind: str) -> Target:

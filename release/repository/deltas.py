@@ -69,11 +69,11 @@ class Delta:
 
 
 def delta_sources(
-    channel: Channel | None, version: Version, min_version: Version | None
+    channel: Channel | None, version: Version, barrier: Version | None
 ) -> tuple[Version, ...]:
     """Return the versions in a channel from which to generate deltas to `version`.
 
-    These are the newest older releases that are not below `min_version`. Withdrawn releases count,
+    These are the newest older releases that are not below `barrier`. Withdrawn releases count,
     because machines that run them need the next update most urgently. The result is empty if the
     channel already has a newer release, because machines update to that release instead.
     """
@@ -82,7 +82,7 @@ def delta_sources(
     known = {each.version for each in channel.offers}
     known |= {each.version for each in channel.withdrawn}
     newest = sorted((each for each in known if each < version), reverse=True)[:MAX_DELTA_SOURCES]
-    return tuple(each for each in newest if min_version is None or each >= min_version)
+    return tuple(each for each in newest if barrier is None or each >= barrier)
 
 
 def generate_deltas(

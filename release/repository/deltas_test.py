@@ -62,11 +62,11 @@ def publish(
     repository: Repository,
     version: Version,
     differ: DeltaGenerator | None,
-    min_version: Version | None = None,
+    barrier: Version | None = None,
 ) -> None:
     directory = repository.store.directory.parent
     release = make_release(directory, version, repository.keys)
-    add(repository, release, "alpha", Policy(min_version), NOW, delta_generator=differ)
+    add(repository, release, "alpha", Policy(barrier), NOW, delta_generator=differ)
 
 
 def deltas_of(repository: Repository, channel: str, version: Version) -> dict[str, bytes]:
@@ -97,7 +97,7 @@ def test_deltas_that_no_machine_would_use_are_not_generated(repository: Reposito
     publish(repository, VERSIONS[2], generator.differ)
     publish(repository, VERSIONS[1], generator.differ)
     assert generator.made == []
-    publish(repository, VERSIONS[3], generator.differ, min_version=VERSIONS[2])
+    publish(repository, VERSIONS[3], generator.differ, barrier=VERSIONS[2])
     assert generator.made == [("3.0.0", "4.0.0")]
 
 

@@ -9,12 +9,15 @@ from __future__ import annotations
 
 import copy
 import datetime
+import json
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 from securesystemslib.signer import Key
 from tuf.api.metadata import DelegatedRole, Delegations, TargetFile, Targets
 
+from release.rules.fields import LEDGER, channel_fields
+from release.rules.model import ChannelState
 from services.lib.release.flavors import DEFAULT
 from services.lib.release.version import Version, parse_version
 from services.lib.trust.layout import (
@@ -23,7 +26,6 @@ from services.lib.trust.layout import (
     WITHDRAWN,
     Blob,
     Offer,
-    Withdrawal,
     archive_role,
     delta_custom,
     delta_name,
@@ -33,8 +35,8 @@ from services.lib.trust.layout import (
     without_labels,
 )
 
-QUALIFICATION = "x-strake-qualification"
-"""The field of a release role that says what the release had passed to enter the channel."""
+_MAX_LEDGER_BYTES = 2000
+"""A larger ledger goes into the archive role, which machines rarely download."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,19 +88,22 @@ def with_offer(releases: Targets, channel: str, offer: Offer) -> Targets:
     return new
 
 
-def without_offer(releases: Targets, channel: str, withdrawal: Withdrawal) -> Targets:
-    """Return a copy of a channel's release list with a release removed and marked withdrawn."""
-    new = copy.deepcopy(releases)
-    prefix = target_path(channel, withdrawal.version, "")
-    new.targets = {path: file for path, file in new.targets.items() if not path.startswith(prefix)}
-    before = new.unrecognized_fields.get(WITHDRAWN, [])
-    new.unrecognized_fields[WITHDRAWN] = [*before, withdrawal.as_fields()]
-    return new
+def with_state(releases: Targets, old: ChannelState, new: ChannelState) -> Targets:
+    """Return a copy of a channel's release list, changed from one state to another."""
+    unchanged = set(old.offers)
+    changed = Targets(unrecognized_fields=releases.unrecognized_fields | channel_fields(new))
+    for offer in new.offers:
+        path = target_path(new.name, offer.version, offer.manifest.name)
+        holder = releases if offer in unchanged else with_offer(Targets(), new.name, offer)
+        changed.targets[path] = holder.targets[path]
+    if new.listing.withdrawn:
+        changed.unrecognized_fields[WITHDRAWN] = [w.as_fields() for w in new.listing.withdrawn]
+    return changed
 
 
 def merge_archive(newest: Targets | None, archive: Targets | None) -> Targets:
     """Merge a channel role and its archive role into one list of releases and withdrawals."""
-    roles = [copy.deepcopy(role) for role in (archive, newest) if role]
+    roles = [role for role in (archive, newest) if role]
     new = Targets()
     for role in roles:
         new.targets |= role.targets
@@ -124,12 +129,14 @@ def split_archive(
         releases, channel, versions[:MAX_RECENT_RELEASES], withdrawn[-MAX_RECENT_RELEASES:], keys
     )
     fits = len(versions) <= MAX_RECENT_RELEASES and len(withdrawn) <= MAX_RECENT_RELEASES
+    fits = fits and len(json.dumps(releases.unrecognized_fields.get(LEDGER))) <= _MAX_LEDGER_BYTES
     others = [] if fits else [archive_role(channel)]
     newest.delegations = delegations(
         channel, versions[:MAX_RECENT_RELEASES], keys, others, supplements
     )
     if fits:
         return newest, None
+    newest.unrecognized_fields.pop(LEDGER, None)
     return newest, _part(
         releases, channel, versions[MAX_RECENT_RELEASES:], withdrawn[:-MAX_RECENT_RELEASES], keys
     )

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import copy
 import datetime
+import secrets
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from tuf.api.exceptions import UnsignedMetadataError
 from tuf.api.metadata import Metadata, MetaFile, Root, Snapshot, Targets, Timestamp
@@ -15,8 +18,10 @@ from release.repository.documents import (
     merge_archive,
     needs_renewal,
     split_archive,
+    with_state,
 )
 from release.repository.errors import RefusedError, RepositoryError
+from release.repository.lineage import IDENTITY, RESTORED, lowest_version
 from release.repository.state import (
     State,
     delegates,
@@ -27,6 +32,9 @@ from release.repository.state import (
 )
 from release.repository.store import Store
 from release.repository.transaction import Transaction
+from release.rules.decide import ApprovedChange
+from release.rules.fields import OUTAGES
+from release.rules.model import ChannelState, PublishedState
 from release.signing.keys import KeyDirectory, KeysError, ThresholdError, is_test_key
 from release.signing.keys.ceremony import Document, require_channels, sign
 from release.signing.keys.testkeys import known_key_ids
@@ -37,6 +45,7 @@ from services.lib.trust.layout import (
     SIGNED_AT,
     SUPPLEMENTS,
     TEST_KEY_CHANNEL,
+    Channel,
     archive_role,
     delegated_channels,
     format_time,
@@ -84,7 +93,14 @@ class Edit:
         self._refuse_expired(self.root, keys.complete_targets().signed)
         published = load_state(store, self._roots)
         self.state = published or self._empty()
+        self.is_new = published is None
         self._changed: set[str] = set()
+        self._snapshot_fields: dict[str, object] = {}
+        self._decided = self.state.for_rules(now)
+        if self.is_new:
+            self._snapshot_fields[IDENTITY] = secrets.token_hex(8)
+        elif self.state.timestamp.signed.is_expired(now):
+            self._snapshot_fields[OUTAGES] = [list(span) for span in self._decided.outages]
         self._adopt_targets()
         if not trust_clock:
             self._check_clock()
@@ -101,6 +117,32 @@ class Edit:
     def root(self) -> Root:
         """The newest fully signed root."""
         return self._roots[-1]
+
+    @property
+    def published(self) -> PublishedState:
+        """The channels with their rules, including the changes so far."""
+        empty = {
+            name: ChannelState(Channel(name, self._now)) for name in self.state.channel_names()
+        }
+        return replace(self._decided, channels={**empty, **self._decided.channels})
+
+    def apply(self, change: ApprovedChange) -> None:
+        """Put what the rules have approved into the channels' roles."""
+        channels = dict(self.published.channels)
+        for name in change.changed:
+            new = change.state.channels[name]
+            self.set_releases(name, with_state(self.releases(name), channels[name], new))
+            channels[name] = new
+        self._decided = replace(self._decided, channels=channels)
+
+    def skip_versions(self, lowest: int) -> None:
+        """Number all further metadata from `lowest`, past that of a state that was lost."""
+        self._snapshot_fields[RESTORED] = [self.state.timestamp.signed.version, lowest]
+        if signed_at := self.state.timestamp.signed.unrecognized_fields.get(SIGNED_AT):
+            # Nobody knows what machines were offered since then.
+            unknown = [int(parse_time(signed_at).timestamp()), int(self._now.timestamp())]
+            earlier = self.state.snapshot.signed.unrecognized_fields.get(OUTAGES, [])
+            self._snapshot_fields[OUTAGES] = [*earlier, unknown]
 
     def channel_keys(self, channel: str) -> ChannelKeys:
         """Return the keys and threshold of a channel from the top-level targets metadata."""
@@ -127,7 +169,10 @@ class Edit:
 
     def set(self, role: str, content: Targets) -> None:
         """Replace the content of a delegated role."""
-        self.state.roles[role] = Metadata(content)
+        own = copy.copy(content)  # Loaded roles are shared, and signing changes this one.
+        days = self._keys.keyring.lifetime_days(role.partition("-")[0])
+        own.expires = expires_in(self._now, days)
+        self.state.roles[role] = Metadata(own)
         self._changed.add(role)
 
     def releases(self, channel: str) -> Targets:
@@ -197,10 +242,11 @@ class Edit:
         Raises:
             ThresholdError: too few keys are available.
         """
+        self.state.snapshot.signed.unrecognized_fields |= self._snapshot_fields
         for role in sorted(self._changed - {"targets"}):
             self._finish(role, self.state.roles[role], role.partition("-")[0])
         signed = [*sorted(self._changed)]
-        if self._changed or self._snapshot_is_old():
+        if self._changed or self._snapshot_fields or self._snapshot_is_old():
             self._finish_snapshot()
             signed.append("snapshot")
         self._finish_timestamp()
@@ -215,12 +261,12 @@ class Edit:
         meta = self.state.snapshot.signed.meta
         before = meta.get(f"{role}.json")
         document.signed.version = before.version + 1 if before else 1
-        document.signed.expires = expires_in(self._now, self._keys.keyring.lifetime_days(channel))
         self._write(role, document, self.state.targets.signed, channel)
         meta[f"{role}.json"] = meta_of(document)
 
     def _write(self, role: str, document: Document, delegator: Root | Targets, signer: str) -> None:
         """Sign and write a document under its version, or under the next one that is free."""
+        document.signed.version = max(document.signed.version, lowest_version(self.state))
         for _ in range(_MAX_TAKEN_VERSIONS):
             document.signatures.clear()
             sign(document, self._keys.signers(signer))
@@ -258,7 +304,7 @@ class Edit:
 
     def _finish_timestamp(self) -> None:
         timestamp = self.state.timestamp
-        timestamp.signed.version += 1
+        timestamp.signed.version = max(timestamp.signed.version + 1, lowest_version(self.state))
         timestamp.signed.expires = expires_in(
             self._now, self._keys.keyring.lifetime_days("timestamp")
         )

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from release.errors import ReleaseError
-
-
-class RepositoryError(ReleaseError):
-    """The repository or the requested operation is invalid."""
+from release.errors import AlreadyPublishedError as AlreadyPublishedError
+from release.errors import RefusedError as RefusedError
+from release.errors import RepositoryError as RepositoryError
 
 
 class BusyError(RepositoryError):
@@ -27,11 +25,3 @@ class DiskFullError(RepositoryError):
 
 class DamagedError(RepositoryError):
     """Metadata or files in the repository do not match their signatures or digests."""
-
-
-class AlreadyPublishedError(RepositoryError):
-    """The version was already published or withdrawn."""
-
-
-class RefusedError(RepositoryError):
-    """The operation is possible, but was refused because it is unsafe."""

@@ -68,12 +68,7 @@ def collect_garbage(
         DamagedError: the metadata was not signed with our keys. Nothing was removed.
         BusyError: another transaction is in progress.
     """
-    minimum = datetime.timedelta(days=repository.keys.keyring.lifetime_days("timestamp"))
-    if keep < minimum:
-        raise RefusedError(
-            f"files must be kept for {minimum.days} days, the lifetime of the timestamp metadata",
-            "a machine may still be downloading them",
-        )
+    require_grace_period(repository, keep)
     store, started = repository.store, time.monotonic()
     roots = [root.signed for root in repository.keys.complete_roots()]
     with store.transaction():
@@ -83,8 +78,10 @@ def collect_garbage(
         live = frozenset(live_files(state))
         sizes = {
             path: size
-            for path, size in (store.sizes(store.metadata) | store.sizes(store.targets)).items()
-            if path not in live and not is_root(path.rpartition("/")[2])
+            for path, size in (
+                store.sizes(store.metadata, live) | store.sizes(store.targets, live)
+            ).items()
+            if not is_root(path.rpartition("/")[2])
             if not (store.is_bucket and is_ahead(state, path))
         }
         # Record first, so that a power cut does not restart the grace periods.
@@ -97,6 +94,16 @@ def collect_garbage(
         if ripe:
             _release(store, ripe, removed, now, keep)
     return GcResult(tuple(removed), freed, len(sizes) - len(removed))
+
+
+def require_grace_period(repository: Repository, keep: datetime.timedelta) -> None:
+    """Raise RefusedError if files would be removed while a valid timestamp still leads to them."""
+    days = repository.keys.keyring.lifetime_days("timestamp")
+    if keep < datetime.timedelta(days=days):
+        raise RefusedError(
+            f"files must be kept for {days} days, the lifetime of the timestamp metadata",
+            f"a machine may still be downloading them; pass --keep-days {days}, or leave it out",
+        )
 
 
 def is_ahead(state: State, path: str) -> bool:

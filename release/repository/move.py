@@ -21,6 +21,7 @@ from release.repository.bucket.headers import digest_in
 from release.repository.bucket_transaction import CREATING, timestamp_version
 from release.repository.errors import ConflictError, DamagedError, RefusedError, RepositoryError
 from release.repository.garbage import is_ahead, live_files
+from release.repository.lineage import require_current
 from release.repository.old_collectors import stop_old_collectors
 from release.repository.publish import Repository
 from release.repository.state import State, is_root
@@ -62,7 +63,8 @@ def move(
         timestamp, state = source.read(TIMESTAMP), repository.state()
         if timestamp is None or state is None:
             raise RepositoryError(f"no repository in {source.directory}")
-        files = _files(source, state)
+        require_current(source, state, repository.publisher.sightings())
+        files = files_to_copy(source, state)
         on_total(sum(files.values()))
         if isinstance(destination, BucketPath):
             before = destination.bucket.get((destination / _TIMESTAMP).key)
@@ -113,7 +115,7 @@ def restore(repository: Repository, copy: Path) -> list[str]:
     return restored
 
 
-def _files(source: Store, state: State) -> dict[str, int]:
+def files_to_copy(source: Store, state: State) -> dict[str, int]:
     """Return the size of each file to copy, except for the timestamp."""
 
     def is_wanted(name: str) -> bool:

@@ -1,6 +1,6 @@
 """Repository operations: add, promote, roll out, withdraw and refresh.
 
-Each operation is one atomic transaction.
+Each operation is one atomic transaction, in which `release.rules.decide` approves the change.
 """
 
 from __future__ import annotations
@@ -19,7 +19,6 @@ from typing import ParamSpec, TypeVar
 
 from tuf.api.metadata import TargetFile
 
-from release.canonical import Json
 from release.errors import ManifestError
 from release.manifest import Kind, Manifest, Policy, Release, load_manifest
 from release.repository import retention, settings
@@ -27,28 +26,43 @@ from release.repository.bucket.contents import Progress, is_intact, local_file, 
 from release.repository.bucket_transaction import timestamp_version
 from release.repository.deltas import DeltaGenerator, Payload, delta_sources, generate_deltas
 from release.repository.documents import (
-    QUALIFICATION,
     delta_target,
     file_target,
     location,
     release_targets,
-    with_offer,
-    without_offer,
 )
 from release.repository.edit import Edit
 from release.repository.errors import (
-    AlreadyPublishedError,
     ConflictError,
     DamagedError,
     RefusedError,
-    RepositoryError,
 )
+from release.repository.lineage import require_current
 from release.repository.old_collectors import stop_old_collectors
+from release.repository.publisher import PublishingCheckout
 from release.repository.state import State, load_state
 from release.repository.store import Store
 from release.repository.supplements import Change, File, carry_over
 from release.repository.transaction import TIMESTAMP, Copy, Transaction
-from release.signing.keys import KeyDirectory, KeysError
+from release.rules.admission import require_unpublished
+from release.rules.decide import ApprovedChange, decide, tightened_gates
+from release.rules.gates import GateRules
+from release.rules.model import ChannelState, PublishedState
+from release.rules.record import QUALIFICATION, Record
+from release.rules.requests import (
+    NO_OVERRIDES,
+    AddRelease,
+    ChangeRequest,
+    ChangeRules,
+    Overrides,
+    Proposal,
+    PruneReleases,
+    ReleaseFacts,
+    RenewChannels,
+    SetRollout,
+    WithdrawRelease,
+)
+from release.signing.keys import KeyDirectory, KeysError, is_test_key
 from services.lib.errors import StrakeError
 from services.lib.release.flavors import DEFAULT
 from services.lib.release.version import Version
@@ -60,16 +74,15 @@ from services.lib.trust.layout import (
     Channel,
     FlavorFiles,
     Offer,
-    Withdrawal,
     delta_flavor,
+    labelled_keys,
     parse_delta,
     release_role,
     target_path,
 )
 
-Admit = Callable[[State, Offer], Json]
-"""A channel's gate. It returns the record to publish with the release, or raises RefusedError."""
-
+Examine = Callable[[State], ReleaseFacts]
+"""Finds out what is known about a release. It is called inside the transaction."""
 
 _ATTEMPTS = 6
 _BACKOFF = Backoff(0.5, 4.0)
@@ -82,11 +95,14 @@ class Repository:
 
     Args:
         on_publish: is called with the new state after each change. A directory is still locked.
-        support_ends: lets retention prune those of a brand's channels whose support has ended.
+        publisher: the checkout. Without one, the published rules apply alone.
+        dry_run: the caller only previews changes, so no private key is opened.
 
     Attributes:
         written: the files that this object has published, or None if it has published nothing.
         pruned: what retention has removed in these changes.
+        approved: what the rules said about the last operation.
+        notes: what the user should know about the published changes.
     """
 
     def __init__(
@@ -94,11 +110,16 @@ class Repository:
         directory: Path,
         keys: KeyDirectory,
         on_publish: Callable[[State], None] = lambda _: None,
-        support_ends: Callable[[], retention.SupportEnds] = dict,
+        publisher: PublishingCheckout | None = None,
+        dry_run: bool = False,
     ) -> None:
         self.store = Store(directory)
         self.keys = keys
-        self.support_ends = support_ends
+        self.publisher = publisher or PublishingCheckout()
+        self.dry_run = dry_run
+        self.approved: ApprovedChange | None = None
+        self.notes: list[str] = []
+        self._pending_notes: list[str] = []
         self.written: set[Path] | None = None
         self.pruned: list[retention.Pruning] = []
         self._on_publish = on_publish
@@ -106,6 +127,73 @@ class Repository:
     def state(self) -> State | None:
         """Return the verified metadata, or None if nothing is published. Raises DamagedError."""
         return load_state(self.store, [root.signed for root in self.keys.complete_roots()])
+
+    def edit(
+        self, transaction: Transaction, now: datetime.datetime, *, trust_clock: bool = False
+    ) -> Edit:
+        """Start a change. Raises RefusedError in an old copy, and see `Edit`."""
+        sightings = list(self.publisher.sightings())  # Read first, since others may publish.
+        edit = Edit(self.store, self.keys, transaction, now, trust_clock=trust_clock)
+        require_current(self.store, edit.state, sightings)
+        self._pending_notes = []
+        return edit
+
+    def published(self, state: State | None, now: datetime.datetime) -> PublishedState:
+        """Return the channels with their rules, including those that only the keyring has yet."""
+        empty = {name: ChannelState(Channel(name, now)) for name in self.keys.keyring.channels}
+        found = state.for_rules(now) if state else PublishedState({})
+        return replace(found, channels={**empty, **found.channels})
+
+    def preview(
+        self, state: State | None, request: ChangeRequest, now: datetime.datetime
+    ) -> ApprovedChange:
+        """Ask the rules, and change nothing. Raises ReleaseError."""
+        if state:
+            require_current(self.store, state, self.publisher.sightings())
+        published = self.published(state, now)
+        self.approved = decide(published, self._proposal(published, request), request, now)
+        return self.approved
+
+    def change(self, edit: Edit, request: ChangeRequest, now: datetime.datetime) -> ApprovedChange:
+        """Ask the rules, and put their answer into an edit. Raises ReleaseError."""
+        approved = decide(edit.published, self._proposal(edit.published, request), request, now)
+        edit.apply(approved)
+        self._pending_notes += approved.notes
+        return approved
+
+    def can_sign(self, role: str) -> bool:
+        """Return whether the keys of a role are available."""
+        try:
+            self.keys.require_threshold(role)
+        except KeysError:
+            return False
+        return True
+
+    def gates(self) -> dict[str, GateRules]:
+        """Return the checkout's rules. With test keys, no channel that has a gate is published."""
+        root = self.keys.complete_roots()[-1].signed
+        if any(map(is_test_key, labelled_keys(root).values())):
+            return {}
+        return dict(self.publisher.gates())
+
+    def _proposal(self, published: PublishedState, request: ChangeRequest) -> Proposal:
+        is_pause = isinstance(request, SetRollout) and request.policy.rollout == 0
+        if is_pause or isinstance(request, WithdrawRelease):
+            return Proposal()  # An emergency depends on neither git nor other channels' keys.
+        try:
+            gates = self.gates()
+        except StrakeError as error:
+            if isinstance(request, AddRelease | SetRollout | ChangeRules):
+                raise
+            self._pending_notes.append(f"warning: this checkout's rules are invalid: {error}")
+            return Proposal()  # The timestamp must not expire over a typing slip.
+        tightened = tightened_gates(published, gates)
+        if not (tightened or isinstance(request, ChangeRules)):
+            return Proposal(gates)
+        if obstacle := self.publisher.obstacle():
+            return Proposal(gates, obstacle)
+        unsignable = (name for name in tightened if not (self.dry_run or self.can_sign(name)))
+        return Proposal(gates, unsignable=frozenset(unsignable))
 
     def publish(self, edit: Edit, prunings: Sequence[retention.Pruning] = ()) -> tuple[str, ...]:
         """Publish an edit and return the names of the signed roles. Raises ThresholdError."""
@@ -115,6 +203,7 @@ class Repository:
         signed = edit.publish()
         self.written = (self.written or set()) | edit.transaction.written
         self.pruned += prunings
+        self.notes += self._pending_notes
         self._on_publish(edit.state)
         if self.store.is_bucket:
             with suppress(StrakeError):  # The change is published, whatever happens now.
@@ -137,7 +226,12 @@ class Repository:
     ) -> list[retention.Pruning]:
         """Return what retention removes from a state. `keep` overrides the setting."""
         keep = keep or settings.load(self.store).keep_releases
-        return retention.plan(state, keep, self.support_ends(), now.date()) if keep else []
+        if not keep:
+            return []
+        request = PruneReleases(keep, state.channel_names())
+        published = self.published(state, now)
+        approved = decide(published, self._proposal(published, request), request, now)
+        return retention.plan(state, approved.state)
 
 
 def retried(operation: Callable[_Arguments, _Result]) -> Callable[_Arguments, _Result]:
@@ -173,7 +267,8 @@ def add(
     now: datetime.datetime,
     progress: Progress = lambda _: None,
     delta_generator: DeltaGenerator | None = None,
-    admit: Admit | None = None,
+    examine: Examine | None = None,
+    overrides: Overrides = NO_OVERRIDES,
 ) -> Offer:
     """Publish a release in a channel. If this fails, nothing is published.
 
@@ -182,7 +277,8 @@ def add(
         progress: receives the number of additional bytes read.
         delta_generator: generates deltas from the channel's latest releases. If None, no deltas are
             published.
-        admit: the channel's gate. It is required if the keyring has a policy for the channel.
+        examine: supplies the test results. It is required if the keyring has a policy for the
+        channel.
 
     Raises:
         ManifestError: the release directory does not match its manifest.
@@ -202,13 +298,12 @@ def add(
         )
     sources = _sources(release, manifest)
     with repository.store.transaction() as transaction:
-        edit = Edit(repository.store, repository.keys, transaction, now)
+        edit = repository.edit(transaction, now)
         edit.refuse_test_keys(channel)
-        policy.check(manifest.version)
-        offer = _offer(manifest, policy, now)
-        _require_unpublished(edit.state, channel, offer)
-        retention.refuse_pruned(edit.state, channel, offer.floor, "a minimum version")
-        record = _pass_gate(repository, edit.state, channel, offer, admit)
+        facts = _facts(repository, edit.state, channel, examine)
+        request = AddRelease(channel, offer_of(manifest, now), policy, "", facts, overrides)
+        approved = repository.approved = repository.change(edit, request, now)
+        offer = approved.state.channel(channel).require(manifest.version)
         blobs = [Blob(name, sha256, size) for name, (_, sha256, size) in sources.items()]
         files = release_targets(channel, offer.version, blobs)
         manifest_target = file_target(channel, offer.version, offer.manifest)
@@ -234,8 +329,8 @@ def add(
             for each in offer.all_files
         }
         generated = _add_deltas(repository, edit, transaction, channel, offer, new, delta_generator)
-        _add_to_channel(edit, channel, offer, blobs, generated, record)
-        repository.publish(edit, _prunings(repository, edit, channel, now))
+        _add_release_role(edit, channel, offer, blobs, generated, approved.record)
+        repository.publish(edit, _prunings(repository, edit, [channel], now))
     return offer
 
 
@@ -248,7 +343,7 @@ def check_promotion(
     Return the published state and the offer in the source channel.
     """
     with repository.store.transaction() as transaction:
-        edit = Edit(repository.store, repository.keys, transaction, now)
+        edit = repository.edit(transaction, now)
         offer = _promotable(edit, version, source, destination)
         for role in (destination, "snapshot", "timestamp"):
             repository.keys.signers(role)
@@ -274,9 +369,9 @@ def _verified(store: Store, channel: str, version: Version, blob: Blob, progress
 
 def _promotable(edit: Edit, version: Version, source: str, destination: str) -> Offer:
     edit.refuse_test_keys(destination)
-    offer = _find_offer(edit.state, source, version)
-    _require_unpublished(edit.state, destination, offer)
-    retention.refuse_pruned(edit.state, source, version, "promoted")
+    offer = edit.published.channel(source).require(version)
+    require_unpublished(edit.published, destination, offer)
+    edit.published.channel(source).require_images(version, "promoted")
     return offer
 
 
@@ -288,14 +383,15 @@ def promote(
     destination: str,
     now: datetime.datetime,
     rollout: int | None = None,
-    min_version: Version | None = None,
+    barrier: Version | None = None,
     progress: Progress = lambda _: None,
     delta_generator: DeltaGenerator | None = None,
-    admit: Admit | None = None,
+    examine: Examine | None = None,
+    overrides: Overrides = NO_OVERRIDES,
 ) -> Offer:
     """Publish a release from one channel in another channel, after verifying all its files.
 
-    `rollout` (a percentage) and `min_version` default to their values in the source channel. The
+    `rollout` (a percentage) and `barrier` default to what the rules choose. The
     deltas that machines on the destination channel need are published too. Existing deltas are
     reused. Its advisories and other supplements are copied.
 
@@ -303,20 +399,19 @@ def promote(
         RepositoryError: the source channel does not contain the version. See also `add`.
     """
     with repository.store.transaction() as transaction:
-        edit = Edit(repository.store, repository.keys, transaction, now)
+        edit = repository.edit(transaction, now)
         offer = _promotable(edit, version, source, destination)
-        policy = _policy(offer, rollout, min_version)
-        since = now.replace(microsecond=0)
-        promoted = replace(offer, since=since, floor=policy.min_version, rollout=policy.rollout)
-        retention.refuse_pruned(edit.state, destination, promoted.floor, "a minimum version")
-        record = _pass_gate(repository, edit.state, destination, promoted, admit)
+        facts = _facts(repository, edit.state, destination, examine)
+        request = AddRelease(destination, offer, Policy(barrier, rollout), source, facts, overrides)
+        approved = repository.approved = repository.change(edit, request, now)
+        promoted = approved.state.channel(destination).require(version)
         listed = edit.state.roles[release_role(source, version)].signed.targets
         ready = {
             (origin[0], delta_flavor(path) or DEFAULT): (origin[1], file)
             for path, file in listed.items()
             if (origin := parse_delta(path, file.custom))
         }
-        needed = delta_sources(edit.state.channel(destination), version, promoted.floor)
+        needed = delta_sources(edit.state.channel(destination), version, promoted.barrier)
         unneeded = {file.path for (old, _), (_, file) in ready.items() if old not in needed}
         files = [file for path, file in listed.items() if path not in unneeded]
         blobs = [Blob(file.path.rpartition("/")[2], *_content(file)) for file in files]
@@ -336,46 +431,59 @@ def promote(
         generated = _add_deltas(
             repository, edit, transaction, destination, promoted, new, delta_generator, ready.keys()
         )
-        _add_to_channel(edit, destination, promoted, blobs, [*reused, *generated], record)
+        _add_release_role(
+            edit, destination, promoted, blobs, [*reused, *generated], approved.record
+        )
         carry_over(repository.store, edit, transaction, version, (source, destination))
-        repository.publish(edit, _prunings(repository, edit, destination, now))
+        repository.publish(edit, _prunings(repository, edit, [destination], now))
     return promoted
 
 
 @retried
+def submit(
+    repository: Repository, request: Callable[[State], ChangeRequest], now: datetime.datetime
+) -> ApprovedChange:
+    """Publish a change that moves no files. In a dry run, only decide it. Raises ReleaseError."""
+    if repository.dry_run and (state := repository.state()):
+        return repository.preview(state, request(state), now)
+    with repository.store.transaction() as transaction:
+        edit = repository.edit(transaction, now)
+        repository.approved = repository.change(edit, request(edit.state), now)
+        repository.publish(edit)
+    return repository.approved
+
+
 def roll_out(
     repository: Repository,
     version: Version,
     channel: str,
     now: datetime.datetime,
     rollout: int | None = None,
-    min_version: Version | None = None,
+    barrier: Version | None = None,
+    examine: Examine = lambda _: ReleaseFacts(),
+    overrides: Overrides = NO_OVERRIDES,
 ) -> Offer:
-    """Change the rollout percentage or minimum version of a release. Its files do not change.
+    """Change the rollout percentage or the barrier of a release. Its files do not change.
 
     Raises:
-        RepositoryError: the channel does not contain the version.
-        ManifestError: the minimum version is newer than the release.
+        RepositoryError: the channel does not contain the version, or its rules refuse.
+        ManifestError: the barrier is newer than the release.
     """
-    with repository.store.transaction() as transaction:
-        edit = Edit(repository.store, repository.keys, transaction, now)
-        offer = _find_offer(edit.state, channel, version)
-        policy = _policy(offer, rollout, min_version)
-        retention.refuse_pruned(edit.state, channel, version if policy.rollout else None, "offered")
-        retention.refuse_pruned(edit.state, channel, min_version, "a minimum version")
-        changed = replace(offer, floor=policy.min_version, rollout=policy.rollout)
-        edit.set_releases(channel, with_offer(edit.releases(channel), channel, changed))
-        repository.publish(edit)
-    return changed
+
+    def request(state: State) -> SetRollout:
+        facts = ReleaseFacts() if rollout == 0 else examine(state)
+        return SetRollout(channel, version, Policy(barrier, rollout), facts, overrides)
+
+    return submit(repository, request, now).state.channel(channel).require(version)
 
 
-@retried
 def withdraw(
     repository: Repository,
     version: Version,
     why: str,
     now: datetime.datetime,
     channels: Collection[str] = (),
+    allow_stranding: bool = False,
 ) -> tuple[str, ...]:
     """Withdraw a release from the given channels, or from all. Return those that contained it.
 
@@ -385,24 +493,8 @@ def withdraw(
     Raises:
         RepositoryError: none of the channels contains the version, or the reason is empty.
     """
-    reason = " ".join(why.split())
-    if not reason:
-        raise RepositoryError("a withdrawal needs a reason", "give one with --why")
-    with repository.store.transaction() as transaction:
-        edit = Edit(repository.store, repository.keys, transaction, now)
-        names = dict.fromkeys(channels or edit.state.channel_names())
-        for name in names:
-            edit.channel_keys(name)  # A misspelled name is an error.
-        affected = [name for name in names if _contains(edit.state.channel(name), version)]
-        if not affected:
-            raise RepositoryError(
-                f"no channel contains {version}", "list the releases", command="./strake channels"
-            )
-        for name in affected:
-            withdrawal = Withdrawal(version, reason, now.replace(microsecond=0))
-            edit.set_releases(name, without_offer(edit.releases(name), name, withdrawal))
-        repository.publish(edit)
-    return tuple(affected)
+    request = WithdrawRelease(version, why, tuple(channels), allow_stranding)
+    return submit(repository, lambda _: request, now).channels
 
 
 @retried
@@ -415,7 +507,7 @@ def add_supplements(
         StrakeError: the channel does not exist, or its keys are not available.
     """
     with repository.store.transaction() as transaction:
-        edit = Edit(repository.store, repository.keys, transaction, now)
+        edit = repository.edit(transaction, now)
         edit.refuse_test_keys(channel)
         change = Change(repository.store, edit, transaction, channel, kind)
         for file in files:
@@ -440,28 +532,27 @@ def refresh(
         KeysError: the keys of the snapshot or the timestamp are not available.
     """
     with repository.store.transaction() as transaction:
-        edit = Edit(repository.store, repository.keys, transaction, now, trust_clock=trust_clock)
-        for name in edit.state.channel_names():
-            if edit.needs_renewal(name):
-                with suppress(KeysError):
-                    edit.renew(name)
-        due = repository.to_prune(edit.state, now)
-        usable = [name for name in {each.channel for each in due} if _has_keys(repository, name)]
-        return repository.publish(edit, [each for each in due if each.channel in usable])
-
-
-def _has_keys(repository: Repository, role: str) -> bool:
-    try:
-        repository.keys.signers(role)
-    except KeysError:
-        return False
-    return True
+        edit = repository.edit(transaction, now, trust_clock=trust_clock)
+        names = edit.state.channel_names()
+        due = tuple(
+            name for name in names if edit.needs_renewal(name) and repository.can_sign(name)
+        )
+        for name in due:
+            edit.renew(name)
+        repository.change(edit, RenewChannels(due), now)
+        prunable = {pruning.channel for pruning in repository.to_prune(edit.state, now)}
+        usable = [name for name in names if name in prunable and repository.can_sign(name)]
+        return repository.publish(edit, _prunings(repository, edit, usable, now))
 
 
 def _prunings(
-    repository: Repository, edit: Edit, channel: str, now: datetime.datetime
+    repository: Repository, edit: Edit, channels: Sequence[str], now: datetime.datetime
 ) -> list[retention.Pruning]:
-    return [each for each in repository.to_prune(edit.state, now) if each.channel == channel]
+    if not (channels and (keep := settings.load(repository.store).keep_releases)):
+        return []
+    approved = repository.change(edit, PruneReleases(keep, tuple(channels)), now)
+    planned = retention.plan(edit.state, approved.state)
+    return [pruning for pruning in planned if pruning.channel in channels]
 
 
 def _sources(release: Release, manifest: Manifest) -> dict[str, tuple[Path, str, int]]:
@@ -484,7 +575,8 @@ def _sources(release: Release, manifest: Manifest) -> dict[str, tuple[Path, str,
     return found
 
 
-def _offer(manifest: Manifest, policy: Policy, now: datetime.datetime) -> Offer:
+def offer_of(manifest: Manifest, now: datetime.datetime) -> Offer:
+    """Return the offer of a release, before the rules have set its percentage and barrier."""
     default, *others = (
         FlavorFiles(
             each.flavor,
@@ -500,8 +592,6 @@ def _offer(manifest: Manifest, policy: Policy, now: datetime.datetime) -> Offer:
         slot=default.slot,
         uki=default.uki,
         since=now.replace(microsecond=0),
-        floor=policy.min_version,
-        rollout=policy.rollout,
         flavors=tuple(each for each in others if each.variant.is_x86),
         architectures=tuple(each for each in others if not each.variant.is_x86),
     )
@@ -510,48 +600,6 @@ def _offer(manifest: Manifest, policy: Policy, now: datetime.datetime) -> Offer:
 def _blob(manifest: Manifest, kind: str) -> Blob:
     artifact = manifest.by_kind(kind)
     return Blob(artifact.name, artifact.sha256, artifact.size)
-
-
-def _find_offer(state: State, channel: str, version: Version) -> Offer:
-    channel_state = state.channel(channel)
-    offer = channel_state.offer(version) if channel_state else None
-    if offer is None:
-        raise RepositoryError(
-            f"{channel} does not contain version {version}",
-            "list the releases",
-            command="./strake channels",
-        )
-    return offer
-
-
-def _policy(offer: Offer, rollout: int | None, min_version: Version | None) -> Policy:
-    """Return the policy of an offer with the given overrides applied. Raises ManifestError."""
-    policy = Policy(min_version or offer.floor, offer.rollout if rollout is None else rollout)
-    policy.check(offer.version)
-    return policy
-
-
-def _require_unpublished(state: State, channel: str, offer: Offer) -> None:
-    for name in state.channel_names():
-        channel_state = state.channel(name)
-        if channel_state is None:
-            continue
-        other = channel_state.offer(offer.version)
-        if other and name == channel:
-            raise AlreadyPublishedError(
-                f"{offer.version} is already in {channel}", "cut a new version"
-            )
-        if other and other.manifest != offer.manifest:
-            raise AlreadyPublishedError(
-                f"{offer.version} is already in {name} with different content", "cut a new version"
-            )
-        withdrawal = next(
-            (each for each in channel_state.withdrawn if each.version == offer.version), None
-        )
-        if withdrawal:
-            raise AlreadyPublishedError(
-                f"{offer.version} was withdrawn from {name}: {withdrawal.why}", "cut a new version"
-            )
 
 
 def _payload(
@@ -593,7 +641,7 @@ def _add_deltas(
     """
     if delta_generator is None:
         return []
-    versions = delta_sources(edit.state.channel(channel), offer.version, offer.floor)
+    versions = delta_sources(edit.state.channel(channel), offer.version, offer.barrier)
     targets = []
     for files in offer.all_files:
         variant = files.variant.name
@@ -613,38 +661,32 @@ def _add_deltas(
     return targets
 
 
-def _pass_gate(
-    repository: Repository, state: State, channel: str, offer: Offer, admit: Admit | None
-) -> Json:
-    """Return the record that admits a release, or None if the channel has no gate."""
-    if admit is None and repository.keys.keyring.gates(channel):
+def _facts(
+    repository: Repository, state: State, channel: str, examine: Examine | None
+) -> ReleaseFacts:
+    if examine is None and repository.keys.keyring.gates(channel):
         raise RefusedError(
             f"{channel} takes only qualified releases",
             "publish it through the channel's gate",
         )
-    return admit(state, offer) if admit else None
+    return examine(state) if examine else ReleaseFacts()
 
 
-def _add_to_channel(
+def _add_release_role(
     edit: Edit,
     channel: str,
     offer: Offer,
     blobs: Sequence[Blob],
     deltas: Sequence[TargetFile],
-    record: Json,
+    record: Record | None,
 ) -> None:
-    edit.set_releases(channel, with_offer(edit.releases(channel), channel, offer))
     name = release_role(channel, offer.version)
     files = release_targets(channel, offer.version, blobs)
     files.targets |= {file.path: file for file in deltas}
     if record is not None:
-        files.unrecognized_fields[QUALIFICATION] = record
+        files.unrecognized_fields[QUALIFICATION] = record.as_json()
     edit.set(name, files)
 
 
 def _content(file: TargetFile) -> tuple[str, int]:
     return file.hashes["sha256"], file.length
-
-
-def _contains(channel: Channel | None, version: Version) -> bool:
-    return channel is not None and channel.offer(version) is not None

@@ -52,7 +52,7 @@ def repository(tmp_path: Path) -> Repository:
 def test_a_client_finds_a_release_with_its_policy(repository: Repository, tmp_path: Path) -> None:
     release = make_release(tmp_path, ONE, repository.keys)
     read: list[int] = []
-    policy = Policy(min_version=ONE, rollout=25)
+    policy = Policy(barrier=ONE, rollout=25)
     offer = add(repository, release, "alpha", policy, NOW, read.append)
     assert sum(read) == sum(
         path.stat().st_size
@@ -62,7 +62,7 @@ def test_a_client_finds_a_release_with_its_policy(repository: Repository, tmp_pa
     )
     seen = channel_of(repository, "alpha")
     assert seen.current == offer
-    assert (offer.floor, offer.rollout, offer.since) == (ONE, 25, NOW)
+    assert (offer.barrier, offer.rollout, offer.since) == (ONE, 25, NOW)
     assert offer.slot.name == "strake.root.erofs"
     assert offer.uki.size == len(b"strake.efi 324.0.0") * 50
 
@@ -147,7 +147,7 @@ def test_permissions_do_not_depend_on_the_umask(
 def _policy_in(repository: Repository, channel: str, now: datetime.datetime) -> Policy:
     offer = channel_of(repository, channel, now).current
     assert offer is not None
-    return Policy(offer.floor, offer.rollout)
+    return Policy(offer.barrier, offer.rollout)
 
 
 def test_promotion_inherits_the_policy_by_default(repository: Repository, tmp_path: Path) -> None:
@@ -155,7 +155,7 @@ def test_promotion_inherits_the_policy_by_default(repository: Repository, tmp_pa
     add(repository, release, "alpha", Policy(ONE, 40), NOW)
     promote(repository, TWO, "alpha", "beta", NOW + HOUR, rollout=10)
     assert _policy_in(repository, "beta", NOW + HOUR) == Policy(ONE, 10)
-    promote(repository, TWO, "alpha", "stable", NOW + HOUR, min_version=TWO)
+    promote(repository, TWO, "alpha", "stable", NOW + HOUR, barrier=TWO)
     assert _policy_in(repository, "stable", NOW + HOUR) == Policy(TWO, 40)
 
 
@@ -170,7 +170,7 @@ def test_a_release_is_rolled_out_step_by_step(repository: Repository, tmp_path: 
         offer = roll_out(repository, TWO, "alpha", moment, share)
         assert channel_of(repository, "alpha", moment).current == offer
         assert offer == dataclasses.replace(before, rollout=share)
-    assert roll_out(repository, TWO, "alpha", NOW + 4 * HOUR, min_version=TWO).rollout == 100
+    assert roll_out(repository, TWO, "alpha", NOW + 4 * HOUR, barrier=TWO).rollout == 100
     assert {path for path in repository.store.targets.rglob("*") if path.is_file()} == files
 
 
@@ -182,7 +182,7 @@ def test_invalid_rollouts_are_refused(repository: Repository, tmp_path: Path) ->
         roll_out(repository, ONE, "alpha", NOW, 50, TWO)
     with pytest.raises(ManifestError, match="must be a percentage"):
         roll_out(repository, ONE, "alpha", NOW, 101)
-    assert _policy_in(repository, "alpha", NOW) == Policy()
+    assert _policy_in(repository, "alpha", NOW) == Policy(rollout=100)
 
 
 def test_promotion_verifies_all_files(repository: Repository, tmp_path: Path) -> None:

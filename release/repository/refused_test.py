@@ -131,10 +131,10 @@ def test_a_manifest_of_another_version(repository: Repository, tmp_path: Path) -
         add(repository, Release(TWO, release.directory), "alpha", Policy(), NOW)
 
 
-def test_a_min_version_above_the_release(repository: Repository, tmp_path: Path) -> None:
+def test_a_barrier_above_the_release(repository: Repository, tmp_path: Path) -> None:
     release = make_release(tmp_path, ONE, repository.keys)
-    with pytest.raises(ManifestError, match="minimum version"):
-        add(repository, release, "alpha", Policy(min_version=TWO), NOW)
+    with pytest.raises(ManifestError, match="the barrier"):
+        add(repository, release, "alpha", Policy(barrier=TWO), NOW)
 
 
 def test_unknown_channels_and_versions(repository: Repository, tmp_path: Path) -> None:

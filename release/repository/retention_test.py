@@ -14,11 +14,14 @@ from release.repository import (
     collect_garbage,
     promote,
     refresh,
-    retention,
     roll_out,
     settings,
 )
 from release.repository.settings import Settings
+from release.rules.gates import GateRules
+from release.rules.model import ChannelState
+from release.rules.pruning import kept_releases
+from release.rules.requests import Proposal
 from release.testkit import DAY, NOW, bootable_files, make_release, make_repository, pinned_root
 from services.lib import trust
 from services.lib.release.version import Version
@@ -41,10 +44,10 @@ def repository(tmp_path):
     return make_repository(tmp_path)
 
 
-def cut(repository, number, floor=None, rollout=100, deltas=None):
+def cut(repository, number, barrier=None, rollout=100, deltas=None):
     place, version = repository.store.directory.parent, v(number)
     release = make_release(place, version, repository.keys, bootable_files(version))
-    policy = Policy(floor and v(floor), rollout)
+    policy = Policy(barrier and v(barrier), rollout)
     add(repository, release, "alpha", policy, NOW, delta_generator=deltas)
 
 
@@ -92,7 +95,7 @@ def test_old_images_go_after_the_grace_period_and_the_rest_verifies(repository, 
 def test_what_channels_and_barriers_need_stays(repository):
     cut(repository, 1)
     cut(repository, 2)
-    cut(repository, 3, floor=2)
+    cut(repository, 3, barrier=2)
     for number in (4, 5, 6, 7):
         cut(repository, number)
     cut(repository, 8, rollout=10)
@@ -104,7 +107,7 @@ def test_what_channels_and_barriers_need_stays(repository):
     for refused in (
         lambda: promote(repository, v(4), "alpha", "beta", NOW),
         lambda: roll_out(repository, v(4), "alpha", NOW, 50),
-        lambda: cut(repository, 9, floor=4),
+        lambda: cut(repository, 9, barrier=4),
     ):
         with pytest.raises(RefusedError, match="retention has removed its images"):
             refused()
@@ -113,16 +116,28 @@ def test_what_channels_and_barriers_need_stays(repository):
 def test_a_brands_channel_is_whole_until_its_support_ends(repository):
     for number in range(1, 4):
         cut(repository, number)
-    state, end = repository.state(), datetime.date(2030, 6, 30)
+    state, end = repository.state().for_rules(NOW), datetime.date(2030, 6, 30)
 
-    class WithLine:
-        roles = state.roles | {f"lts-{v(n)}": state.roles[f"alpha-{v(n)}"] for n in (1, 2, 3)}
-        channel_names = staticmethod(lambda: ("alpha", "lts"))
-        channel = staticmethod(lambda name: replace(state.channel("alpha"), name=name))
+    def kept(published, own, today):
+        listing = replace(state.channel("alpha").listing, name="lts")
+        line = ChannelState(listing, GateRules(support_end=published))
+        with_line = replace(state, channels={**state.channels, "lts": line})
+        return len(
+            kept_releases(with_line, Proposal({"lts": GateRules(support_end=own)}), 1, today)
+        )
 
-    for ends, today in (({}, end), ({"lts": None}, end), ({"lts": end}, end - DAY)):
-        assert retention.plan(WithLine, 1, ends, today) == []
-    assert len(retention.plan(WithLine, 1, {"lts": end}, end)) == 4
+    assert kept(None, None, end) == kept(end, end, end - DAY) == kept(end + DAY, end, end) == 3
+    assert kept(end, end, end) == 1
+
+
+def test_an_idle_beta_keeps_nothing_that_stable_has_passed(repository):
+    for number in range(1, 5):
+        cut(repository, number)
+        promote(repository, v(number), "alpha", "stable", NOW)
+    promote(repository, v(1), "alpha", "beta", NOW)
+    keep(repository, 1)
+    refresh(repository, NOW)
+    assert whole(repository) == {1, 4}
 
 
 @pytest.mark.parametrize("seed", range(2))

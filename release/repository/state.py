@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import datetime
+import hashlib
+import json
 import re
-from collections.abc import Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from tuf.api.exceptions import RepositoryError as TufError
@@ -14,6 +17,8 @@ from tuf.api.serialization.json import JSONSerializer
 from release.repository.errors import DamagedError
 from release.repository.store import Store
 from release.repository.transaction import TIMESTAMP
+from release.rules.fields import read_channel, read_outages
+from release.rules.model import PublishedState
 from release.signing.keys.ceremony import Document
 from services.lib.trust.layout import (
     SUPPLEMENTS,
@@ -37,6 +42,7 @@ class State:
     snapshot: Metadata[Snapshot]
     targets: Metadata[Targets]
     roles: dict[str, Metadata[Targets]] = field(default_factory=dict)
+    _parsed: dict[str, tuple[list[Targets], Channel]] = field(default_factory=dict, compare=False)
 
     def channel_names(self) -> tuple[str, ...]:
         """Return all channels, including those without metadata. The built-in ones come first."""
@@ -49,7 +55,21 @@ class State:
             return None
         lists = [role for role in (name, archive_role(name)) if role in channel_roles]
         expires = min(self.roles[role].signed.expires for role in channel_roles)
-        return parse_channel(name, (self.roles[role].signed for role in lists), expires)
+        documents = [self.roles[role].signed for role in lists]
+        if name not in self._parsed or self._parsed[name][0] != documents:
+            self._parsed[name] = documents, parse_channel(name, documents, expires)
+        return replace(self._parsed[name][1], expires=expires)
+
+    def for_rules(self, now: datetime.datetime) -> PublishedState:
+        """Return the channels with their rules. Raises MetadataError."""
+        roles = {name: role.signed for name, role in self.roles.items()}
+        channels = {
+            name: read_channel(self.channel(name) or Channel(name, now), roles.get)
+            for name in self.channel_names()
+        }
+        return PublishedState(
+            channels, read_outages(self.snapshot.signed, self.timestamp.signed, now)
+        )
 
     def supplements(self, channel: str) -> tuple[str, ...]:
         """Return the kinds of supplements that a channel delegates to."""
@@ -153,8 +173,25 @@ def _load_state(store: Store, roots: Sequence[Root]) -> State | None:
                 state.roles[each].signed for each in _listing_roles(name) if each in state.roles
             ]
             delegators, verify_as = [each for each in parents if name in delegates(each)], name
-        state.roles[name] = _load(store, name, metas[name], Targets, delegators, verify_as)
+        state.roles[name] = _load_once(store, name, metas[name], delegators, verify_as)
     return state
+
+
+def _load_once(
+    store: Store, role: str, meta: MetaFile, delegators: Sequence[Targets], verify_as: str
+) -> Metadata[Targets]:
+    """Like `_load`. A command loads the state several times, and most roles stay the same."""
+    name = f"{meta.version}.{role}.json"
+    signers = (delegator.get_delegated_role(verify_as) for delegator in delegators)
+    key = (
+        name,
+        hashlib.sha256(store.read(name) or b"").digest(),
+        str(meta.hashes),
+        tuple((*signer.keyids, signer.threshold) for signer in signers),
+    )
+    if key not in store.verified:
+        store.verified[key] = _load(store, role, meta, Targets, delegators, verify_as)
+    return store.verified[key]
 
 
 def _listing_roles(role: str) -> tuple[str, str]:
@@ -195,12 +232,21 @@ def _load(
         raise DamagedError(f"{store.metadata / name}: {error}", "restore it") from error
     if document.signed.version != meta.version:
         raise DamagedError(f"{store.metadata / name} has the wrong version", "restore it")
-    payload, found, verify_as = document.signed_bytes, document.signatures, verify_as or role
     if delegators and not any(
-        each.get_verification_result(verify_as, payload, found) for each in delegators
+        delegator.get_verification_result(verify_as or role, payload, document.signatures)
+        for payload in _payloads(document)
+        for delegator in delegators
     ):
         raise DamagedError(f"{store.metadata / name} was not signed with our keys", "restore it")
     return document
+
+
+def _payloads(document: Metadata[_Kind]) -> Iterator[bytes]:
+    """Yield the signed bytes. `json` is far quicker, and the same unless it escapes a character."""
+    text = json.dumps(document.signed.to_dict(), separators=(",", ":"), sort_keys=True)
+    if "\\" not in text:
+        yield text.encode()
+    yield document.signed_bytes
 
 
 def _parse(data: bytes, kind: type[_Kind], name: str) -> Metadata[_Kind]:

@@ -59,8 +59,8 @@ class StatementFolder:
         store.refuse_moved()
         path = store.directory / self.path(version, self.file_name(bundle))
 
-        def index(_: bytes | None) -> bytes:
-            names = (each.name for each in path.parent.iterdir())
+        def index(old: bytes | None) -> bytes:
+            names = {*_names(old), *(file.name for file in path.parent.iterdir())}
             return encode(sorted(filter(_NAME.fullmatch, names)))
 
         store.update(path, lambda _: bundle)
@@ -70,6 +70,12 @@ class StatementFolder:
     def read(self, store: Store, version: Version) -> Iterator[tuple[str, bytes]]:
         """Yield the file name and content of each statement in a repository."""
         return read_directory(store.directory / self.name / str(version))
+
+    def vanished(self, store: Store, version: Version) -> list[str]:
+        """Return the names of the statements that were added once, and are no longer there."""
+        index = store.directory / self.path(version, INDEX)
+        names = _names(index.read_bytes()) if index.is_file() else []
+        return [name for name in names if not (index.parent / name).is_file()]
 
     def fetch(self, version: Version, fetch: Fetch) -> Iterator[tuple[str, bytes]]:
         """Yield the file name and content of each statement that the index lists.

@@ -23,11 +23,13 @@ import os
 import shlex
 import stat
 import threading
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import IO
+
+from tuf.api.metadata import Metadata, Targets
 
 from release.repository.bucket import BucketPath, contents
 from release.repository.bucket.client import in_parallel
@@ -57,6 +59,8 @@ _PART = ".part-"
 _CHUNK = 1 << 20
 _FULL = frozenset({errno.ENOSPC, errno.EDQUOT})
 
+_EARLY = ("lost+found", "qualifications")
+"""What may be there before the first release. A failed first cut leaves its test results."""
 _READ_BY_PAGES = ("targets", "releases", "changes", "qualifications")
 
 
@@ -68,6 +72,8 @@ class Store:
         self.metadata = directory / "metadata"
         self.targets = directory / "targets"
         self._loaded: dict[str, bytes] = {}
+        self.verified: dict[object, Metadata[Targets]] = {}
+        """The roles that `load_state` has verified, by their digest and their keys."""
 
     @property
     def is_bucket(self) -> bool:
@@ -132,7 +138,7 @@ class Store:
         names = (
             each.name for each in self.directory.iterdir() if each.exists() or not self.is_bucket
         )
-        return min((name for name in names if name[0] != "." and name != "lost+found"), default="")
+        return min((name for name in names if name[0] != "." and name not in _EARLY), default="")
 
     def make_directory(self, path: Path) -> None:
         """Create a directory in the repository, including its parents."""
@@ -190,16 +196,20 @@ class Store:
         if isinstance(self.metadata, BucketPath):
             self.metadata.bucket.probe(self.metadata.key)
 
-    def sizes(self, folder: Path) -> dict[str, int]:
+    def sizes(self, folder: Path, without: Container[str] = ()) -> dict[str, int]:
         """Return the size of every file below a folder, by its path in the repository."""
         if isinstance(folder, BucketPath):
             start = len(str(self.directory)) - len(folder.bucket.url)
-            return {key[start:]: info.size for key, info in folder.bucket.below(folder.key).items()}
-        paths = (Path(top, name) for top, _, names in os.walk(folder) for name in names)
-        return {
-            path.relative_to(self.directory).as_posix(): path.stat().st_size if path.exists() else 0
-            for path in paths
-        }
+            listed = folder.bucket.below(folder.key).items()
+            return {key[start:]: info.size for key, info in listed if key[start:] not in without}
+        found = {}
+        for top, _, names in os.walk(folder):
+            prefix = f"{os.path.relpath(top, self.directory)}/".removeprefix("./")
+            for name in names:
+                if prefix + name not in without:
+                    path = Path(top, name)
+                    found[prefix + name] = path.stat().st_size if path.exists() else 0
+        return found
 
     def indexed(self) -> AbstractContextManager[None]:
         """Return a context in which the web pages can be made with few requests to a bucket."""

@@ -22,11 +22,16 @@ from services.lib.release.version import Version
 from services.lib.trust.file_names import is_file_name
 from services.lib.trust.layout import (
     CUSTOM_KEY,
+    SOURCES,
     SUPPLEMENTS,
+    VULNERABILITIES,
     custom_fields,
     supplement_role,
     target_path,
 )
+
+DECISIONS = "decisions"
+"""The field of a list of vulnerabilities with the revision of the decisions behind it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,9 +110,18 @@ class Change:
 def carry_over(
     store: Store, edit: Edit, transaction: Transaction, version: Version, channels: tuple[str, str]
 ) -> None:
-    """Copy the files about a release from the first channel to the second, for a promotion."""
+    """Copy the files about a release from the first channel to the second, for a promotion.
+
+    Advisories stay behind if they rest on older decisions than the second channel's.
+    """
     source, destination = channels
-    for kind in SUPPLEMENTS:
+    lists = listed(edit.state, source, VULNERABILITIES).values()
+    is_outdated = any(
+        fields.get(DECISIONS, 0) < edit.published.channel(destination).decisions.revision
+        for fields in (custom_fields(file.custom) for file in lists)
+        if fields.get("version") == str(version)
+    )
+    for kind in (SOURCES,) if is_outdated else SUPPLEMENTS:
         change = Change(store, edit, transaction, destination, kind)
         for file in listed(edit.state, source, kind).values():
             if custom_fields(file.custom).get("version") == str(version):

@@ -18,11 +18,11 @@ VERSIONS = [Version(day, 0, 0) for day in range(1, COUNT + 1)]
 SHA = "ab" * 32
 
 
-def offer(version: Version, now: datetime.datetime, min_version: Version | None = None) -> Offer:
+def offer(version: Version, now: datetime.datetime, barrier: Version | None = None) -> Offer:
     """Return an offer whose metadata has a realistic size."""
     slot, uki = f"strake_{version}.root", f"strake_{version}.efi"
     blobs = (Blob(MANIFEST, SHA, 4009), Blob(slot, SHA, 105_472_000), Blob(uki, SHA, 10_124_280))
-    return Offer(version, *blobs, now, min_version)
+    return Offer(version, *blobs, now, barrier)
 
 
 def publish_all(

@@ -19,9 +19,11 @@ from pathlib import Path
 
 from release.errors import ReleaseError
 from release.source_tree.worktree_check import modified_paths, parse_tree
+from services.lib.errors import StrakeError
 from services.lib.proc import Completed, Output, ProgramFailed, run
 from services.lib.text.redaction import shown_location
 
+_FETCH_TIMEOUT_S = 60
 _REPOSITORY_VARIABLES = re.compile(
     "GIT_(DIR|WORK_TREE|INDEX_FILE|COMMON_DIR|OBJECT_DIRECTORY|ALTERNATE_OBJECT_DIRECTORIES"
     "|NAMESPACE|PREFIX|SHALLOW_FILE|GRAFT_FILE|CONFIG|ATTR_SOURCE|[A-Z]+_PATHSPECS)"
@@ -275,6 +277,21 @@ class WorkTree:
         references = ("+refs/heads/*:refs/remotes/origin/*", "refs/tags/*:refs/tags/*")
         self._git("fetch", "--quiet", "origin", *references, output=Output.INTERACTIVE)
 
+    def try_fetch_origin(self) -> bool:
+        """Fetch the branches of `origin` without a prompt or a long wait. Return if that worked."""
+        args = ("fetch", "--quiet", "origin", "+refs/heads/*:refs/remotes/origin/*")
+        with suppress(StrakeError):
+            self._run([*self._base_argv(), *_CONFIG_OVERRIDES, *args], timeout=_FETCH_TIMEOUT_S)
+            return True
+        return False
+
+    def annotated_tags(self, pattern: str) -> dict[str, str]:
+        """Return the message of each annotated tag that matches a glob. Raises GitError."""
+        layout = "--format=%(objecttype)%00%(refname:strip=2)%00%(contents)%00"
+        fields = self._line("for-each-ref", layout, f"refs/tags/{pattern}").split("\0")
+        rows = zip(fields[::3], fields[1::3], fields[2::3], strict=False)
+        return {name: message for kind, name, message in rows if kind.strip() == "tag"}
+
     def ancestry(self, commit: str) -> tuple[str, ...]:
         """Return the IDs of a commit and all its ancestors, parents first. Raises GitError."""
         return tuple(self._line("rev-list", "--topo-order", "--reverse", commit, "--").split())
@@ -433,6 +450,7 @@ class WorkTree:
         stdin: bytes = b"",
         output: Output = Output.CAPTURE,
         check: bool = True,
+        timeout: float | None = None,
     ) -> Completed:
         base = {
             name: v for name, v in os.environ.items() if not _REPOSITORY_VARIABLES.fullmatch(name)
@@ -442,7 +460,9 @@ class WorkTree:
             # With captured output git cannot prompt. It also must not wait for the index lock.
             base |= {"GIT_TERMINAL_PROMPT": "0", "GIT_OPTIONAL_LOCKS": "0"}
         try:
-            return run(argv, env=env, base=base, stdin=stdin, output=output, check=check)
+            return run(
+                argv, env=env, base=base, stdin=stdin, output=output, check=check, timeout=timeout
+            )
         except ProgramFailed as failure:
             lines = failure.tail.strip().splitlines()
             reason = lines[-1].removeprefix("fatal: ") if lines else "no reason given"

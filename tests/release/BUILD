@@ -139,3 +139,5 @@ python_tests(
     dependencies=["3rdparty/debian:locks"],
     extra_env_vars=["HOME", "XDG_CACHE_HOME", "STRAKE_MIRROR", "STRAKE_DEBIAN_MIRROR"],
 )
+
+python_tests(name="rules-search", sources=["rules_search_test.py"], tags=["slow"], timeout=1800)

@@ -7,6 +7,7 @@ The parts, from top to bottom:
     ledger                  the results so far, from which an interrupted run resumes
     progress, report        show a run; write it up
     execute, release_check  run one check as a process; that process for `keys` and `boot`
+    definitions             compares a checkout's checks with those that a repository requires
     plan                    the checks that a policy requires, and the share of one host
     change_tier             runs `./pants test`, limited to the change tier if it is asked for all
                             tests

@@ -18,7 +18,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from release.assurance.qualification.result import Outcome
+from release.rules.result import Outcome
 from release.signing.keys.policy import FIELD
 from release.source_tree.git import GitError
 from services.lib.text.controls import drop_unprintable
@@ -26,6 +26,7 @@ from tests.runner import needs, reaper, table, verdict
 from tests.runner.plan import Job
 from tests.runner.verdict import Verdict
 from tools.buildsystem.interpreter import same_python
+from tools.workspace import HOTFIX_TREE_ENV
 
 LOG = "output.log"
 EVIDENCE = "evidence"
@@ -144,6 +145,8 @@ def _environment(job: Job, setting: Setting, cwd: Path, directory: Path) -> dict
     env = {name: value for name, value in os.environ.items() if name not in hidden}
     if not job.own:  # A brand's own check may need its cloud, but ours must not reach the bucket.
         env = {name: value for name, value in env.items() if not name.startswith(_CLOUD_PREFIXES)}
+    if "{brand}" not in job.row.command or cwd != setting.root:
+        env.pop(HOTFIX_TREE_ENV, None)  # Only the brand's settings come from a hotfix's tree.
     env |= {"STRAKE_EVIDENCE": str(directory / EVIDENCE), "PYTHONUNBUFFERED": "1"}
     if job.own:
         env.pop("PYTHONPATH", None)

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from release.assurance.qualification.result import Outcome
+from release.rules.result import Outcome
 from release.signing.keys.policy import OwnCheck
 from tests.runner import reaper
 from tests.runner.execute import LOG, Setting, execute

@@ -7,12 +7,12 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from release.assurance.qualification.decision import Results
 from release.assurance.qualification.evidence import RESULTS, read, weigh
-from release.assurance.qualification.result import Result, parse_result, statement
 from release.manifest import Manifest
 from release.repository import Store
-from release.repository.statements import read_directory
+from release.repository.statements import MAX_STATEMENT_SIZE, read_directory
+from release.rules.checks import Results
+from release.rules.result import Result, parse_result, statement
 from release.signing.sigstore import SUFFIX, ArtifactSigner, BundleError, Verifier, parse_statement
 from services.lib import files
 from tests.runner.errors import QualifyError
@@ -123,6 +123,12 @@ class SignedLedger(Ledger):
             if not listed and not (path / JUNIT).is_file():  # A run may have had nothing to do.
                 raise QualifyError(f"{path} has no signed results", "pass a run's directory")
             found += listed
+        for path in found:
+            if not path.is_file() or path.stat().st_size > MAX_STATEMENT_SIZE:
+                raise QualifyError(
+                    f"{path} is not a test result, which is a file of at most 1 MiB",
+                    "pass a run's directory",
+                )
         contents = {str(path): path.read_bytes() for path in found}
         for where, data in contents.items():
             read(self.release, data, where, self._qualifiers)

@@ -7,7 +7,7 @@ import hashlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from release.assurance.qualification.decision import Requirement
+from release.rules.checks import Requirement
 from release.signing.keys.policy import LONG, OwnCheck, QualificationPolicy
 from tests.runner import table
 from tests.runner.errors import QualifyError
@@ -26,6 +26,12 @@ class Job:
 
     row: Check
     own: OwnCheck | None = None
+    inputs: str = ""
+    """The digest of the brand's files or settings that decide what the check does."""
+    published: Requirement | None = None
+    """The check as the repository requires it, if it does."""
+    is_foreign: bool = False
+    """Whether this checkout lacks the published check, or has another one of that name."""
 
     @property
     def name(self) -> str:
@@ -35,11 +41,14 @@ class Job:
     @property
     def requirement(self) -> Requirement:
         """The check as the gate knows it."""
+        if self.published:
+            return self.published
         words = self.own.command if self.own else self.row.command
         is_flag = not self.own and "--previous" in words
         is_upgrade = is_flag or any("{previous}" in word for word in words)
         command = hashlib.sha256("\0".join(words).encode()).hexdigest() if self.own else ""
-        return Requirement(self.name, is_upgrade, command)
+        max_age_days = (self.own or self.row).max_age_days
+        return Requirement(self.name, is_upgrade, command, self.inputs, max_age_days)
 
     @property
     def tests_source(self) -> bool:
@@ -83,6 +92,12 @@ def named(policy: QualificationPolicy, names: Iterable[str]) -> tuple[Job, ...]:
         if name not in known:
             raise _unknown(name, known)
     return tuple(known[name] for name in wanted)
+
+
+def known(policy: QualificationPolicy, names: Iterable[str]) -> list[str]:
+    """Return those of the names for which this checkout has a check."""
+    defined = {row.name for row in table.load()} | {check.name for check in policy.own}
+    return [name for name in names if name in defined]
 
 
 def affected(jobs: Sequence[Job], changed_paths: Sequence[str]) -> tuple[Job, ...]:

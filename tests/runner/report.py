@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import quote
 
-from release.assurance.qualification.record import Finding, Record, Status
 from release.publishing.frame import render
 from release.publishing.theme import Theme
+from release.rules.record import Finding, Record, Status
 from services.lib import files
 from services.lib.cli.durations import format_age
 from tests.runner import logs

@@ -20,10 +20,10 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from release.assurance.qualification.decision import judge_check, relevant
-from release.assurance.qualification.record import Finding, Record, Status
-from release.assurance.qualification.result import Outcome, Result
 from release.publishing.theme import Theme
+from release.rules.checks import judge_check, relevant
+from release.rules.record import Finding, Record, Status
+from release.rules.result import Outcome, Result
 from services.lib.cli.durations import format_age
 from services.lib.runtime import locks
 from tests.runner import logs, progress, report
@@ -48,6 +48,7 @@ class Run:
         jobs: the checks that the reports cover.
         previous: the manifest digest of the destination's current release, if it has one.
         environment: facts about this host, which go into each result.
+        again: whether checks run although they have passed.
     """
 
     title: str
@@ -58,10 +59,13 @@ class Run:
     clock: Callable[[], datetime.datetime]
     previous: str = ""
     environment: Mapping[str, str] = field(default_factory=dict)
+    again: bool = False
 
     def finding(self, job: Job) -> Finding:
         """Return the state of a check."""
-        return judge_check(job.requirement, self.ledger.results, self.previous)
+        if job.is_foreign and (job.own or job.inputs):
+            return Finding(job.name, Status.MISSING, "this checkout's is not the published one")
+        return judge_check(job.requirement, self.ledger.results, self.previous, self.clock())
 
     def record(self) -> Record:
         """Return the state of all checks."""
@@ -70,6 +74,8 @@ class Run:
     def pending(self, jobs: Sequence[Job], retry: bool) -> list[Job]:
         """Return the checks that still have to run. One that failed does only with `retry`."""
         states = {Status.MISSING, Status.SKIPPED, *([Status.FAILED] if retry else [])}
+        if self.again:
+            states.update(status for status in Status if status.is_met)
         return [job for job in jobs if self.finding(job).status in states]
 
     def complete(self, jobs: Sequence[Job], retry: bool, prepare: Prepare) -> None:
@@ -80,6 +86,12 @@ class Run:
                 a cut's files.
         """
         pending = self.pending(jobs, retry)
+        if foreign := ", ".join(job.name for job in pending if job.is_foreign):
+            raise QualifyError(
+                f"this checkout does not have the published definition of {foreign}",
+                "pull; if you have changed or removed a check, commit that and publish it",
+                command="./strake rules --loosen --why REASON",
+            )
         with _explaining_full_disk(self.directory), _locked(self.directory):
             try:
                 if pending:
@@ -162,6 +174,7 @@ class Run:
             previous=self.previous if job.requirement.upgrade else "",
             environment=self.environment,
             command=job.requirement.command,
+            inputs=job.requirement.inputs,
         )
         if failures and found.outcome in (Outcome.PASSED, Outcome.RETRIED):
             times = "once" if len(failures) == 1 else f"{len(failures)} times"

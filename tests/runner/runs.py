@@ -10,6 +10,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from release.assurance.advisories.baseline import AuditBaseline
 from release.assurance.qualification.evidence import RESULTS, qualifiers
 from release.contents.artifacts import DEFAULT_BRAND
 from release.manifest import Manifest
@@ -21,6 +22,7 @@ from release.source_tree.git import GitError, WorkTree
 from services.lib.release.version import Version
 from services.lib.trust import Session
 from tests.runner import progress, subjects
+from tests.runner.definitions import AUDIT
 from tests.runner.execute import Setting
 from tests.runner.ledger import Ledger, SignedLedger
 from tests.runner.plan import Job
@@ -28,7 +30,7 @@ from tests.runner.runner import Prepare, Run
 from tests.runner.signer import hidden_variables
 from tests.runner.subjects import Published
 from tools.brand import Brand
-from tools.workspace import cache_dir
+from tools.workspace import HOTFIX_TREE_ENV, cache_dir, code_root
 
 OUTPUT = Path("dist/qualification")
 
@@ -69,7 +71,8 @@ class Request:
         """Return the setting of the checks."""
         uris = (entry.uri for entry in self.keys.keyring.keys)
         secrets = hidden_variables((*uris, self.key, self.brand.keys.key_uri))
-        return Setting(self.root, self.brand.directory, source, subject, fields, secrets)
+        root = code_root() if HOTFIX_TREE_ENV in os.environ else self.root
+        return Setting(root, self.brand.directory, source, subject, fields, secrets)
 
 
 def of_published(
@@ -126,7 +129,7 @@ def _of_release(
     location: str,
 ) -> tuple[Run, SignedLedger, Prepare]:
     version, directory = manifest.version, request.directory(manifest.version)
-    published = _listed_results(session, version) if session and location else ()
+    published = _listed_results(session, version) if session else ()
     ledger = SignedLedger(directory, manifest, published, qualifiers(request.keys))
     before = subjects.previous(session, request.channel, version) if session else None
 
@@ -143,6 +146,8 @@ def _of_release(
             repository=location,
             root=request.keys.complete_roots()[-1].to_bytes(),
         )
+        if session and any(job.name == AUDIT for job in pending):
+            AuditBaseline.read(session, version).save(subject)
         # Not below the source tree, where Pants would find the build root of that tree.
         clone = cache_dir() / "qualify" / hashlib.sha256(bytes(directory)).hexdigest()[:12]
         tree, brand = WorkTree(request.root), request.brand.directory.name

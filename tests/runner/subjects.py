@@ -12,12 +12,12 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from release.assurance.qualification.decision import upgraded_from
 from release.assurance.rebuilds import commit_of
 from release.assurance.rebuilds.published import PROVENANCE
 from release.contents.artifacts import BRANDS, artifact_set
 from release.manifest import Manifest, parse_manifest
 from release.repository.channel_log import listed_target
+from release.rules.checks import upgraded_from
 from release.signing.sigstore import parse_bundle, parse_statement
 from release.signing.sigstore.bundle import Envelope
 from release.source_tree import versions

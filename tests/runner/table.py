@@ -53,6 +53,7 @@ class Check:
     command: tuple[str, ...] = ()
     tests: tuple[str, ...] = ()
     release_check: str = ""
+    max_age_days: int = 0
 
 
 @cache
@@ -122,6 +123,7 @@ def _check(row: toml.Table, areas: toml.Table) -> Check:
         command=tuple(shlex.split(row.string("command", default=""))),
         tests=tests,
         release_check=row.string("release_check", default=""),
+        max_age_days=row.integer("max_age_days", default=0),
     )
 
 

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from release.assurance.qualification.result import Outcome
+from release.rules.result import Outcome
 from tools.vm.prompt import PANIC
 
 SKIPPED_STATUS, NOT_APPLICABLE_STATUS = 77, 78

@@ -82,8 +82,8 @@ def choose_setup(
         with_old, with_new = _offers(channels, old), _offers(channels, new)
         if with_old and with_new:
             channel, offer = next(iter(with_new.items()))
-            if offer.floor is not None and offer.floor > old.version:
-                raise NotApplicable(f"{old} is older than {offer.floor}, the minimum for {new}")
+            if offer.barrier is not None and offer.barrier > old.version:
+                raise NotApplicable(f"{old} is older than {offer.barrier}, the minimum for {new}")
             context.log(f"serving {new.repository}, whose channel {channel} has {new}")
             server = context.serve(new.repository, root)
             return context.update_setup(image, server=server, channel=channel), [*with_old][-1]

@@ -23,6 +23,9 @@ python_tests(
             ],
             "tags": ["slow"],
         },
+        "rules_test.py": {
+            "dependencies": ["//:docs", "os/brands/strake:brand", "release:data", "release:version"],
+        },
         "keys_test.py": {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },

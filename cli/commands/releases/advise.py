@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,6 +12,7 @@ import click
 
 from cli.commands import schedule
 from cli.hints import suggest
+from cli.options.checkout import open_checkout
 from cli.options.feeds import FeedFlags, feed_options, open_feeds
 from cli.options.release_options import (
     CHANNEL,
@@ -25,13 +27,19 @@ from cli.options.repository_reader import history_session
 from cli.paths import assembled_product
 from cli.progress.builds import log
 from release.assurance.advisories import names, publish, statements
+from release.assurance.advisories.baseline import AuditBaseline
 from release.assurance.advisories.publish import MAX_RELEASES, Outcome
 from release.assurance.audit import assess, contents, settings
-from release.assurance.audit.model import Basis, Report
+from release.assurance.audit.model import Basis, Contents, Report
+from release.errors import RefusedError
 from release.repository import Repository, RepositoryError
+from release.rules.requests import RecordDecisions
+from release.workflows.hotfix.checkout import Checkout
 from services.lib.cli.table import format_table
+from services.lib.errors import StrakeError
 from services.lib.release import architectures, variants
-from services.lib.release.version import Version
+from services.lib.release.version import Version, parse_version
+from services.lib.trust import Session, TrustError
 from services.lib.trust.layout import MAX_RECENT_RELEASES, format_time
 from tools.brand import load_brand
 from tools.workspace import repo_root
@@ -59,6 +67,11 @@ from tools.workspace import repo_root
     is_flag=True,
     help="Publish even if the feeds are older than the last ones, or seem to be incomplete.",
 )
+@click.option(
+    "--why",
+    default="",
+    help="Bring back a retracted decision, or drop one that git does not know. It is published.",
+)
 @click.option("--skip-empty", is_flag=True, help="Skip a CHANNEL without a release; do not fail.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @repository_option
@@ -69,6 +82,7 @@ def advise(
     feed_flags: FeedFlags,
     scheduler: str | None,
     force: bool,
+    why: str,
     skip_empty: bool,
     as_json: bool,
     repository: Path | None,
@@ -91,6 +105,8 @@ def advise(
     """
     if force and scheduler:
         raise click.UsageError("--force is for one run, and cannot be combined with --daily")
+    if why and scheduler:
+        raise click.UsageError("--why is for one run, and cannot be combined with --daily")
     repo, own = open_repository(repository, keys, brand), load_brand(brand_dir(brand))
     if scheduler is not None:
         task = _daily_task(repo, channels, count, feed_flags, keys, brand, skip_empty)
@@ -105,6 +121,7 @@ def advise(
     for role in (*chosen, "snapshot", "timestamp"):
         repo.keys.signers(role)  # Fail, or ask for a passphrase, before the long work.
     config = settings.load(brand_dir(brand))
+    decisions = _decisions(repo, tuple(chosen), config, brand, why)
     data = open_feeds(feed_flags, config)
     where = {version: name for name, versions in chosen.items() for version in versions}
     root = pinned_root(None, keys, brand)
@@ -117,6 +134,8 @@ def advise(
                 log(f"audit {version}, {number}/{len(where)}")
                 for each in contents.of_published(session, where[version], version):
                     report = assess.assess(each, data, config.decisions, now().date())
+                    if number == 1 and not force:
+                        _require_complete_feeds(session, each, report)
                     by_decision = (f for f in report.findings if f.basis is Basis.DECISION)
                     decided.append(replace(report, findings=tuple(by_decision)))
                     yield report
@@ -125,7 +144,7 @@ def advise(
     for note in assess.idle_decisions(config.decisions, decided, now().date()):
         click.echo(f"warning: {note}", err=True)
     log("sign and publish")
-    outcomes = publish.publish(repo, own, drafts, chosen, now(), force=force)
+    outcomes = publish.publish(repo, own, drafts, chosen, now(), force=force, decisions=decisions)
     rows = [_row(own.id, each) for each in reversed(outcomes)]
     if as_json:
         click.echo(json.dumps({"releases": rows}, indent=2))
@@ -140,6 +159,45 @@ def advise(
 
 
 _HEADINGS = ("release", "flavor", "channels", "vulnerabilities", "statements", "revision")
+
+
+def _decisions(
+    repo: Repository, channels: tuple[str, ...], config: settings.Settings, brand: str, why: str
+) -> RecordDecisions:
+    """Return the request to publish the checkout's decisions. Raises RefusedError."""
+    request = RecordDecisions(channels, {d.digest: d.label for d in config.decisions}, why=why)
+    state = repo.state()
+    published = repo.published(state, now()).decisions
+    is_first = not (state and any(publish.as_of(state, name) for name in state.channel_names()))
+    if not is_first and published.followed_by(request.decisions) != published:
+        checkout = open_checkout(brand_dir(brand).parents[2], brand)
+        removed = published.current.keys() - request.decisions.keys()
+        request = replace(
+            request, seen=_once_committed(checkout, removed), obstacle=checkout.why_not_current()
+        )
+    repo.preview(state, request, now())
+    return request
+
+
+def _once_committed(checkout: Checkout, digests: set[str]) -> frozenset[str]:
+    """Return those of some decisions that a commit in the checkout's history has had."""
+    tree, path = checkout.own, checkout.brand_path / settings.FILE
+    unseen = set(digests)
+    for commit in tree.log("HEAD", path) if tree.resolve("HEAD") else ():
+        if unseen and tree.has_path(commit.id, path):
+            with suppress(StrakeError, UnicodeError):
+                old = settings.parse(tree.read(commit.id, path), path)
+                unseen -= {decision.digest for decision in old.decisions}
+    return frozenset(digests - unseen)
+
+
+def _require_complete_feeds(session: Session, release: Contents, report: Report) -> None:
+    """The oldest release of a run may have no advisories of its own to compare the feeds with."""
+    with suppress(TrustError):  # This command is what replaces a damaged list.
+        baseline = AuditBaseline.read(session, parse_version(release.version))
+        if problem := baseline.incompleteness(release, report, now()):
+            hint = "check that the feeds are complete, or pass --force"
+            raise RefusedError(f"{problem}; nothing was published", hint)
 
 
 def _releases(

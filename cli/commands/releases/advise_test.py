@@ -18,6 +18,7 @@ from release.assurance.verify import Selection, verify
 from release.manifest import Policy, Release
 from release.repository import RepositoryError, add
 from release.testkit import ONE, TWO, make_repository, pinned_root
+from release.workflows.hotfix.checkout import Checkout
 from services.lib import trust
 
 
@@ -59,6 +60,7 @@ def test_it_publishes_what_an_audit_finds(tmp_path, monkeypatch):
     ]
     assert [each["changed"] for each in json.loads(run("--json"))["releases"]] == [False, False]
     expired = Decision("CVE-2026-1000", "openssl", "accepted", "Later.", expires=date(2020, 1, 1))
+    monkeypatch.setattr(Checkout, "why_not_current", lambda *_: "")
     monkeypatch.setattr(settings, "load", lambda _: settings.Settings(decisions=(expired,)))
     assert "expired on 2020-01-01" in CliRunner().invoke(advise, options).stderr
 
@@ -108,3 +110,7 @@ def test_an_audit_refuses_the_shrunken_feed_that_advise_refuses(tmp_path, monkey
     assert isinstance(refused, AuditError)
     assert "do not mention 4 of them" in refused.message
     assert "do not mention 4" in run(audit, 1, "--force").stderr
+
+    newer = kit.write_release(tmp_path / "newer", files, str(TWO))
+    add(repository, Release(TWO, newer), "alpha", Policy(), now())
+    assert "do not mention 4" in run(audit, 1, "--fail-on", "never").exception.message

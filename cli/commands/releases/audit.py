@@ -7,7 +7,7 @@ import json
 import os
 import re
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -22,20 +22,19 @@ from cli.options.feeds import FeedFlags, feed_options, open_feeds
 from cli.options.release_options import brand_dir, complete_versions, keys_option, now, pinned_root
 from cli.options.repository_reader import history_session, location_option, root_option
 from cli.paths import resolve_from_caller
-from release.assurance.advisories import statements
-from release.assurance.advisories.publish import shrinkage
+from release.assurance.advisories.baseline import AuditBaseline
 from release.assurance.audit import assess, contents, fields, output, settings
-from release.assurance.audit.model import AuditError, Contents, Report, Severity
+from release.assurance.audit.model import AuditError, Contents, Severity
 from release.assurance.audit.settings import FailOn, Threshold
 from release.contents.artifacts import artifact_set
 from release.manifest import Artifact, Kind, Manifest, describe_file
 from release.repository import RepositoryError
+from release.signing.keys import KeysError
 from release.source_tree import versions
 from services.lib.release import flavors, variants
 from services.lib.release.version import LINE_NAME, Version, parse_version
-from services.lib.trust import Session, TrustError, vulnerabilities
-from services.lib.trust.layout import CHANNELS, VULNERABILITIES
-from services.lib.trust.vulnerabilities import Assessment
+from services.lib.trust import Session, TrustError
+from services.lib.trust.layout import CHANNELS
 from tools.brand import load_brand
 from tools.workspace import repo_root
 
@@ -50,7 +49,7 @@ class _Subject:
     title: str
     channels: tuple[str, ...]
     flavors: tuple[Contents, ...]
-    advised: Mapping[str, Assessment] = field(default_factory=dict)
+    baseline: AuditBaseline = field(default_factory=AuditBaseline)
 
 
 def _complete(context: click.Context, parameter: click.Parameter, prefix: str) -> list[str]:
@@ -87,7 +86,7 @@ def _complete(context: click.Context, parameter: click.Parameter, prefix: str) -
     type=click.Choice(settings.SEVERITIES),
     help="The lowest severity that fails. Unrated findings always count.  [default: low]",
 )
-@click.option("--force", is_flag=True, help="Go on even if the feeds seem to be incomplete.")
+@click.option("--force", is_flag=True, help="Go on despite incomplete feeds or outdated decisions.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @feed_options
 @location_option
@@ -136,9 +135,12 @@ def audit(
     feeds = open_feeds(feed_flags, config)  # before the build, which can take long
     time, audits = now(), []
     for subject in subjects or [_work_tree(brand, only)]:
+        for problem in subject.baseline.leniencies(config.decisions):
+            _refuse(problem, "pull, or publish your change with `advise`", force=force)
         for each in subject.flavors:
             report = assess.assess(each, feeds, config.decisions, time.date())
-            _check_complete(report, subject.advised.get(report.flavor), force=force)
+            if problem := subject.baseline.incompleteness(each, report, time):
+                _refuse(problem, "check that the feeds are complete", force=force)
             if ids:
                 report = replace(report, findings=tuple(f for f in report.findings if f.id in ids))
             audits.append(output.Audit(subject.title, subject.channels, report))
@@ -210,39 +212,39 @@ def _subjects(
         for name in dict.fromkeys(names):
             if not is_channel(name) and not _VERSION.fullmatch(name):
                 of_directory = contents.of_directory(_directory(name), only)
-                found[name] = _subject(name, of_directory, only)
+                subject = _subject(name, of_directory, only)
+                baseline = _baseline(session, parse_version(of_directory[0].version))
+                found[name] = replace(subject, baseline=baseline)
                 continue
             channel, version = _locate(session(), name)
             if version not in found:
                 published = contents.of_published(session(), channel, version, only)
                 found[version] = replace(
                     _subject(str(version), published, only),
-                    advised=_advised(session(), channel, version),
+                    baseline=_baseline(session, version),
                 )
             if name == channel:
                 found[version] = replace(found[version], channels=(*found[version].channels, name))
     return list(found.values())
 
 
-def _advised(session: Session, channel: str, version: Version) -> dict[str, Assessment]:
-    """Return what `advise` has published about each variant of a release."""
-    found = {}
+def _baseline(session: Callable[[], Session], version: Version) -> AuditBaseline:
+    """Return what is published. As a check of the gate, the audit gets that from its runner."""
+    if subject := os.environ.get("STRAKE_SUBJECT"):
+        return AuditBaseline.load(Path(subject))
     try:
-        listed = session.supplement(channel, VULNERABILITIES)
-        for variant in variants.ALL:
-            if target := listed.get(vulnerabilities.file_name(version, variant.name)):
-                found[variant.name] = vulnerabilities.decode(session.read(target), target.path)
+        return AuditBaseline.read(session(), version)
     except TrustError as error:
         click.echo(f"warning: the feeds are not compared with the advisories: {error}", err=True)
-    return found
+    except (RepositoryError, KeysError):
+        pass  # A directory can be audited without a repository.
+    return AuditBaseline()
 
 
-def _check_complete(report: Report, advised: Assessment | None, *, force: bool) -> None:
-    """Refuse the feeds that `advise` would refuse: they would make the audit pass wrongly."""
-    if not (advised and (problem := shrinkage(statements.drafts([report], now())[0], advised))):
-        return
+def _refuse(problem: str, remedy: str, *, force: bool) -> None:
+    """Refuse what `advise` would refuse: it would make the audit pass wrongly."""
     if not force:
-        raise AuditError(problem, "check that the feeds are complete, or pass --force")
+        raise AuditError(problem, f"{remedy}, or pass --force")
     click.echo(f"warning: {problem}", err=True)
 
 

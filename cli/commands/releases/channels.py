@@ -4,23 +4,24 @@ from __future__ import annotations
 
 import datetime
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
 from pathlib import Path
 
 import click
 
 from cli.commands import schedule
-from cli.commands.releases.gate import open_gate, print_admission, waiver_options
+from cli.commands.releases.effects import effect_options, offer_fields, report_change
+from cli.commands.releases.gate import parse_waiver, print_admission, waiver_options
 from cli.hints import suggest
 from cli.options.architectures import drop_option
 from cli.options.channel_name import require_channel
 from cli.options.checkout import open_checkout, regressions_option, warn_if_unsupported
 from cli.options.release_options import (
     CHANNEL,
+    barrier_option,
     brand_dir,
     complete_versions,
-    floor_option,
     keys_option,
     now,
     open_repository,
@@ -32,14 +33,18 @@ from cli.progress.byte_bar import DelayedProgressBar
 from release import repository as repositories
 from release.assurance.advisories import publish as advisories
 from release.assurance.qualification.published import in_directory
-from release.assurance.qualification.record import Record
+from release.assurance.verify.rules import violations_in_directory
 from release.contents.delta.sandboxed import generate_delta
+from release.manifest import Policy
 from release.repository import DeltaGenerator, Repository, RepositoryError, State, retention
+from release.repository.garbage import require_grace_period
+from release.rules.record import Record
+from release.rules.requests import Overrides
 from release.signing.keys import KeysError
 from release.signing.keys.policy import EXEMPT
 from release.source_tree.git import WorkTree
 from release.workflows.cut.cut import refuse_committed_key
-from release.workflows.cut.promotion import Promotion, approve
+from release.workflows.cut.promotion import Promotion, approve, examiner
 from release.workflows.hotfix.guard import Guard, Lack
 from release.workflows.hotfix.regressions import listing
 from services.lib.cli.table import table_lines
@@ -61,7 +66,8 @@ from tools.workspace import repo_root
 def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bool) -> None:
     """Show each channel's current release, its rollout, what it passed, and the expiry dates.
 
-    Also lists the fixes of an older line, such as a hotfix in stable, that a newer one still lacks.
+    Also lists the fixes of an older line, such as a hotfix in stable, that a newer one still lacks,
+    and the rules that the repository breaks.
 
     Reads the repository directory without verifying it. To check the repository as a machine would,
     use ./strake verify.
@@ -72,6 +78,7 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     own = load_brand(brand_dir(brand))
     guard = Guard(repo.store, open_checkout(repo_root(), brand), lambda _: None, fetch=False)
     lacking = list(guard.lacking(state))
+    violations = violations_in_directory(repo, state, now())
     passed = {
         (name, offer.version): in_directory(repo.store, state, name, offer)
         for name, channel in entries
@@ -87,6 +94,7 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
         document = {
             "channels": {name: _as_json(channel, passed, own) for name, channel in entries},
             "lacking": [_lack_as_json(each) for each in lacking],
+            "violations": [asdict(violation) for violation in violations],
             "expires": {role: format_time(time) for role, time in expiry.items()},
         }
         click.echo(json.dumps(document, indent=2))
@@ -114,6 +122,11 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
                 f"{withdrawal.version} was withdrawn from {name} on {when}: {withdrawal.why}"
             )
     _warn_without_images(state, state.channel_names())
+    for name, offer in currents:
+        if offer.barrier:
+            click.echo(f"{offer.version} in {name} has the barrier {offer.barrier}")
+    for violation in violations:
+        click.echo(f"{violation.channel} breaks a rule: {violation}")
     for each in lacking:
         click.echo(
             f"{each.channel} {each.version} lacks what {each.of_channel} has in "
@@ -132,25 +145,31 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
 @click.argument("version", shell_complete=complete_versions)
 @click.argument("source", type=CHANNEL, metavar="SOURCE")
 @click.argument("destination", type=CHANNEL, metavar="DESTINATION")
-@floor_option
+@barrier_option
 @click.option(
     "--rollout", type=click.IntRange(0, 100), help="Percentage of machines to offer it to."
 )
 @drop_option
 @waiver_options
 @regressions_option
+@click.option("--move-line", is_flag=True, help="Move a long-term line to another BUILD of stable.")
+@effect_options
 @repository_option
 @keys_option
 def promote(
     version: str,
     source: str,
     destination: str,
-    floor: str | None,
+    barrier: str | None,
     rollout: int | None,
     dropped: tuple[str, ...],
+    dropped_flavors: tuple[str, ...],
     waive: tuple[str, ...],
     why: str,
     allow_regressions: bool,
+    move_line: bool,
+    dry_run: bool,
+    as_json: bool,
     repository: Path | None,
     keys: Path | None,
     brand: str,
@@ -165,8 +184,8 @@ def promote(
     package. That comparison reads the git history of both releases.
 
     Every file is checked against the digests signed for SOURCE, then signed with the key of
-    DESTINATION. The rollout percentage and minimum version are copied from SOURCE, unless you pass
-    --rollout or --floor. Deltas from the latest releases of DESTINATION are generated and published
+    DESTINATION. The release keeps its percentage and its barrier, and gets the barriers of
+    DESTINATION. Deltas from the latest releases of DESTINATION are generated and published
     too. The channels are alpha, beta, stable, and those that the brand defines.
 
     \b
@@ -174,16 +193,28 @@ def promote(
     ./strake promote 360.0.0 beta stable --rollout 10
     ./strake promote 360.0.1 beta stable --waive days --why "Fixes a remote crash"
     """
-    min_version = parse_version(floor) if floor else None
+    policy = Policy(parse_version(barrier) if barrier else None, rollout)
+    overrides = Overrides(
+        parse_waiver(waive, why), allow_regressions, dropped + dropped_flavors, move_line
+    )
     repo = open_repository(repository, keys, brand)
-    promotion = Promotion(parse_version(version), source, destination, dropped)
+    promotion = Promotion(parse_version(version), source, destination, overrides, policy)
     own = load_brand(brand_dir(brand))
     require_channel(destination, own, repo.keys.keyring)
-    gate = open_gate(repo, destination, waive, why)
     if destination != TEST_KEY_CHANNEL and not own.keys.test:
         refuse_committed_key(own, WorkTree(repo_root()))
-    guard = Guard(repo.store, open_checkout(repo_root(), brand), log, allow_regressions)
-    approval = approve(repo, promotion, gate, now(), boot_problems, log, guard)
+    guard = Guard(repo.store, open_checkout(repo_root(), brand), log)
+    manifest = approve(repo, promotion, now(), boot_problems, log, guard)
+    if (followed := manifest.channel_followed(destination)) != destination:
+        suggest(
+            f"warning: its images follow {followed} unless update.conf says GROUP={destination}; "
+            f"for images that follow {destination}, cut a release after",
+            command=f"./strake hotfix {destination}",
+            err=True,
+        )
+    if dry_run:
+        report_change(repo, "", as_json, **offer_fields(repo, destination, promotion.version))
+        return
     files = (repo.store.targets / source / version).glob("*")
     size = sum(path.stat().st_size for path in files if delta_flavor(path.name) is None)
     with DelayedProgressBar("checking the release's files") as bar:
@@ -195,22 +226,17 @@ def promote(
             destination,
             now(),
             rollout,
-            min_version,
+            policy.barrier,
             bar.advance,
             DeltaGenerator(generate_delta, log),
-            approval.admit,
+            examiner(repo, promotion.version, source, destination, guard),
+            overrides,
         )
-    click.echo(f"published {offer.version} in {destination}, {megabytes(size)}")
-    print_admission(approval.record, destination)
+    summary = f"published {offer.version} in {destination}, {megabytes(size)}"
+    report_change(repo, summary, as_json, **offer_fields(repo, destination, offer.version))
+    print_admission(repo.approved.record if repo.approved else None, destination)
     _update_feeds(repo, own, [destination])
     warn_if_unsupported(own, destination, now())
-    if destination in own.lines:
-        suggest(
-            f"warning: its images follow {offer.version.channel} unless update.conf says "
-            f"GROUP={destination}; for images that follow {destination}, cut a release after",
-            command=f"./strake hotfix {destination}",
-            err=True,
-        )
     suggest("verify it", command=f"./strake verify --channel {destination}", err=True)
 
 
@@ -218,14 +244,22 @@ def promote(
 @click.argument("version", shell_complete=complete_versions)
 @click.argument("channel", type=CHANNEL, metavar="CHANNEL")
 @click.argument("percent", type=click.IntRange(0, 100), metavar="PERCENT")
-@floor_option
+@barrier_option
+@waiver_options
+@regressions_option
+@effect_options
 @repository_option
 @keys_option
 def rollout(
     version: str,
     channel: str,
     percent: int,
-    floor: str | None,
+    barrier: str | None,
+    waive: tuple[str, ...],
+    why: str,
+    allow_regressions: bool,
+    dry_run: bool,
+    as_json: bool,
     repository: Path | None,
     keys: Path | None,
     brand: str,
@@ -238,19 +272,26 @@ def rollout(
     A PERCENT of 0 pauses the rollout: machines that already run VERSION keep it, and no others are
     offered it. Unlike a withdrawn release, a paused rollout can be resumed.
 
+    A release gets no more machines if a check has failed since it entered CHANNEL, or if it lacks
+    a hotfix that CHANNEL has got since.
+
     \b
     ./strake rollout 360.0.0 stable 50
     """
     repo = open_repository(repository, keys, brand)
+    guard = Guard(repo.store, open_checkout(repo_root(), brand), log)
     offer = repositories.roll_out(
         repo,
         parse_version(version),
         channel,
         now(),
         percent,
-        parse_version(floor) if floor else None,
+        parse_version(barrier) if barrier else None,
+        examiner(repo, parse_version(version), channel, channel, guard),
+        Overrides(parse_waiver(waive, why), allow_regressions),
     )
-    click.echo(f"{channel} offers {offer.version} to {offer.rollout} % of its machines")
+    summary = f"{channel} offers {offer.version} to {offer.rollout} % of its machines"
+    report_change(repo, summary, as_json, **offer_fields(repo, channel, offer.version))
 
 
 @click.command()
@@ -263,12 +304,21 @@ def rollout(
     multiple=True,
     help="Withdraw only from this channel; may be repeated.",
 )
+@click.option(
+    "--allow-stranding",
+    is_flag=True,
+    help="Withdraw even if some machines can then no longer update.",
+)
+@effect_options
 @repository_option
 @keys_option
 def withdraw(
     version: str,
     why: str,
     names: tuple[str, ...],
+    allow_stranding: bool,
+    dry_run: bool,
+    as_json: bool,
     repository: Path | None,
     keys: Path | None,
     brand: str,
@@ -277,10 +327,17 @@ def withdraw(
 
     Machines are no longer offered VERSION. Machines that already run it keep it until there is
     another release. A withdrawn version cannot be published again.
+
+    The withdrawal of a release that machines still need, such as an update barrier, is refused.
     """
     repo = open_repository(repository, keys, brand)
-    withdrawn_from = repositories.withdraw(repo, parse_version(version), why, now(), names)
-    click.echo(f"{version} is withdrawn from {', '.join(withdrawn_from)}")
+    withdrawn_from = repositories.withdraw(
+        repo, parse_version(version), why, now(), names, allow_stranding
+    )
+    summary = f"{version} is withdrawn from {', '.join(withdrawn_from)}"
+    report_change(repo, summary, as_json, version=version, channels=withdrawn_from)
+    if dry_run:
+        return
     _warn_without_images(_state(repo), withdrawn_from)
     _update_feeds(repo, load_brand(brand_dir(brand)), withdrawn_from)
 
@@ -288,9 +345,9 @@ def withdraw(
 @click.command()
 @click.option(
     "--keep-days",
-    default=repositories.GRACE_PERIOD.days,
-    show_default=True,
-    help="Days to keep a file after the metadata stops referencing it.",
+    type=click.IntRange(max=36500),
+    help="Days to keep a file after the metadata stops referencing it.  "
+    "[default: 14, or the timestamp's lifetime if that is longer]",
 )
 @click.option(
     "--daily",
@@ -311,7 +368,7 @@ def withdraw(
 @repository_option
 @keys_option
 def refresh(
-    keep_days: int,
+    keep_days: int | None,
     scheduler: str | None,
     trust_clock: bool,
     channel: str | None,
@@ -342,6 +399,11 @@ def refresh(
         task = _daily_task(repo, keep_days, keys, brand, channel)
         click.echo(schedule.TEMPLATES[scheduler](task), nl=False)
         return
+    if keep_days is None:
+        keep_days = max(
+            repositories.GRACE_PERIOD.days, repo.keys.keyring.lifetime_days("timestamp")
+        )
+    require_grace_period(repo, datetime.timedelta(days=keep_days))
     signed = repositories.refresh(repo, now(), trust_clock=trust_clock)
     state = _state(repo)
     expires = state.timestamp.signed.expires
@@ -374,7 +436,7 @@ def refresh(
     if collected.pending:
         files = counted(collected.pending, "unreferenced file")
         click.echo(f"{files} will be removed after {keep_days} days")
-    for name in [channel] if channel else _expired_in_support(repo, state):
+    for name in [channel] if channel else _expired_in_support(brand, state):
         try:
             repo.keys.require_threshold(name)
         except KeysError as error:
@@ -382,14 +444,13 @@ def refresh(
             raise KeysError(message, error.advice, command=error.command) from error
 
 
-def _expired_in_support(repo: Repository, state: State) -> list[str]:
-    ends, today = repo.support_ends(), now().date()
-    return [
-        name
-        for name in state.channel_names()
-        if (channel := state.channel(name)) and channel.expires <= now()
-        if today < (ends.get(name) or datetime.date.max)
-    ]
+def _expired_in_support(brand: str, state: State) -> Iterator[str]:
+    for channel in filter(None, map(state.channel, state.channel_names())):
+        if channel.expires <= now():
+            own = load_brand(brand_dir(brand))
+            end = own.support_end(channel.name) if channel.name in own.lines else None
+            if end is None or now().date() < end:
+                yield channel.name
 
 
 def _warn_without_images(state: State, names: Iterable[str]) -> None:
@@ -415,14 +476,14 @@ def _update_feeds(repo: Repository, brand: Brand, channels: Iterable[str]) -> No
 
 
 def _daily_task(
-    repo: Repository, keep_days: int, keys: Path | None, brand: str, channel: str | None
+    repo: Repository, keep_days: int | None, keys: Path | None, brand: str, channel: str | None
 ) -> schedule.Task:
     """Return this `refresh` invocation with absolute paths, so that it can run anywhere."""
     argv = [str((assembled_product() or repo_root()) / "strake"), "refresh", "--brand", brand]
     argv += ["--repository", str(repo.store.directory.resolve())]
     if keys:
         argv += ["--keys", str(keys.resolve())]
-    if keep_days != repositories.GRACE_PERIOD.days:
+    if keep_days is not None:
         argv += ["--keep-days", str(keep_days)]
     if channel:
         argv += ["--channel", channel]
@@ -468,7 +529,8 @@ def _as_json(
                 "version": str(offer.version),
                 "since": format_time(offer.since),
                 "manifest": offer.manifest.sha256,
-                "floor": str(offer.floor) if offer.floor else None,
+                "floor": str(offer.barrier) if offer.barrier else None,
+                "barrier": str(offer.barrier) if offer.barrier else None,
                 "rollout": offer.rollout,
                 "architectures": list(offer.architecture_names),
                 "qualification": (record := passed[channel.name, offer.version])

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import click
+from click.core import ParameterSource
 
 from cli.groups import SubcommandGroup
 from cli.hints import propagate_options, shell_path, suggest
@@ -94,6 +95,11 @@ def _add_platform(platform: str, what: str) -> None:
     ) -> None:
         (pattern, render), keys = _PLATFORMS[platform], _brand_keys(brand)
         saved = generated.saved_settings(_checkout(), pattern(brand), brand)
+        given_by = click.get_current_context().get_parameter_source("repository")
+        if saved and given_by is ParameterSource.ENVIRONMENT and repository != saved.repository:
+            text = f"note: the jobs keep {saved.repository}; only --repository changes that"
+            click.echo(text, err=True)
+            repository = None
         settings = _settings(saved, brand, repository, runner, test_runner, s3_secrets)
         pipelines, root = make_plan(settings, keys), output or _checkout()
         texts = render(pipelines, settings)

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-import json
 import textwrap
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from pathlib import Path
 
 import click
 
-from cli.commands.releases.gate import open_gate, print_admission, staged_qualifier, waiver_options
+from cli.commands.releases.effects import effect_options, offer_fields, print_effect, report_change
+from cli.commands.releases.gate import (
+    parse_waiver,
+    print_admission,
+    staged_qualifier,
+    waiver_options,
+)
 from cli.commands.releases.package import make_packages
 from cli.commands.system.build import run_build
 from cli.hints import suggest
@@ -21,8 +25,8 @@ from cli.options.checkout import open_checkout, regressions_option, warn_if_unsu
 from cli.options.rebuilders import rebuilders, rebuilders_option
 from cli.options.release_options import (
     CHANNEL,
+    barrier_option,
     brand_dir,
-    floor_option,
     keys_option,
     now,
     open_or_create_repository,
@@ -35,13 +39,16 @@ from cli.progress.byte_bar import DelayedProgressBar
 from cli.progress.download_bar import download_bar
 from release.assurance.rebuilds import Store, Tally
 from release.contents.delta.sandboxed import generate_delta
+from release.errors import RefusedError
 from release.manifest import Policy
 from release.repository import Repository
-from release.signing.keys import open_rsa
-from release.signing.keys.policy import EXEMPT
+from release.repository.lineage import Sighting
+from release.rules.requests import Overrides
+from release.signing.keys import has_own_keys, open_rsa
 from release.signing.sigstore import ArtifactSigner, KeySigner, find_token, keyless_signer
 from release.source_tree import versions
 from release.workflows import cut as cuts
+from release.workflows.cut.cut import plan_cut
 from release.workflows.hotfix import contents
 from release.workflows.hotfix.checkout import Checkout
 from release.workflows.hotfix.guard import Guard
@@ -59,12 +66,11 @@ from tools.workspace import repo_root, store_dir
 @click.command()
 @click.argument("channel", type=CHANNEL, metavar="CHANNEL")
 @click.option("--version", "requested", help="Cut this version instead of the next one.")
-@floor_option
+@barrier_option
 @click.option(
     "--rollout",
-    default=100,
     type=click.IntRange(0, 100),
-    help="Percentage of machines to offer it to.",
+    help="Percentage of machines to offer it to.  [default: 100, or for a hotfix, its base's]",
 )
 @click.option(
     "--trust-config",
@@ -77,14 +83,18 @@ from tools.workspace import repo_root, store_dir
 @repository_option
 @keys_option
 @rebuilders_option
-@click.option("--json", "as_json", is_flag=True, help="Print the artifacts as JSON.")
+@click.option(
+    "--new-repository", is_flag=True, help="Create a repository although the brand has releases."
+)
+@effect_options
 def cut(
     channel: str,
     requested: str | None,
-    floor: str | None,
-    rollout: int,
+    barrier: str | None,
+    rollout: int | None,
     trust_config: Path | None,
     dropped: tuple[str, ...],
+    dropped_flavors: tuple[str, ...],
     waive: tuple[str, ...],
     why: str,
     allow_regressions: bool,
@@ -92,6 +102,8 @@ def cut(
     keys: Path | None,
     brand: str,
     trusted: Path | None,
+    new_repository: bool,
+    dry_run: bool,
     as_json: bool,
 ) -> None:
     """Cut a release of the current commit and publish it in CHANNEL.
@@ -104,8 +116,8 @@ def cut(
     The Debian packages that the build used are archived in .packages in the repository.
 
     CHANNEL is alpha, beta, stable, or a channel that the brand defines. A cut into any but alpha
-    also qualifies its staged files, as ./strake qualify would. It is refused if the channel would
-    lose a fix or get an older package.
+    also qualifies its staged files, as ./strake qualify would. A cut is refused if the channel
+    would lose a fix or get an older package.
 
     \b
     ./strake cut alpha
@@ -115,12 +127,16 @@ def cut(
     selected = load_brand(brand_dir(brand))
     repo = open_or_create_repository(repository, keys, brand)
     require_channel(channel, selected, repo.keys.keyring)
-    gate = open_gate(repo, channel, waive, why)
+    overrides = Overrides(
+        parse_waiver(waive, why),
+        allow_regressions,
+        dropped + dropped_flavors,
+        move_line=bool(requested),
+    )
     checkout = open_checkout(root, brand)
-    # Alpha may follow any branch, but a cut for it on a hotfix branch is likely a mistake.
-    is_free = channel in EXEMPT and not checkout.hotfix_channel()
+    if not (new_repository or repo.store.exists()):
+        _require_first_release(checkout, selected, repo)
     warn_if_unsupported(selected, channel, now())
-    _tag_interrupted_cut(checkout, selected, repo)
     request = cuts.Request(
         root=root,
         brand=selected,
@@ -130,11 +146,16 @@ def cut(
         boot_signing=lambda: open_rsa(selected.keys.key_uri, selected.directory, prompt_secret),
         now=now(),
         version=parse_version(requested) if requested else None,
-        policy=Policy(parse_version(floor) if floor else None, rollout),
-        gate=gate,
-        guard=Guard(repo.store, checkout, log, allow_regressions or is_free, fetch=not is_free),
-        dropped_architectures=dropped,
+        policy=Policy(parse_version(barrier) if barrier else None, rollout),
+        guard=Guard(repo.store, checkout, log),
+        overrides=overrides,
     )
+    if dry_run:
+        version, _ = plan_cut(request)
+        report_change(repo, "", as_json, **offer_fields(repo, channel, version))
+        return
+    _tag_interrupted_cut(checkout, selected, repo)
+    checks = runs.Request(root, selected, repo.keys, channel, (), now)
     with DelayedProgressBar("publishing") as bar:
         effects = cuts.SideEffects(
             build=_build,
@@ -146,18 +167,15 @@ def cut(
             on_total=bar.set_total,
             generate_delta=generate_delta,
             archive=lambda: _archive(root, selected, repo),
+            qualify=staged_qualifier(repo, checks, overrides.waiver),
         )
-        if gate:
-            qualify = staged_qualifier(
-                gate, lambda jobs: runs.Request(root, selected, repo.keys, channel, jobs, now)
-            )
-            effects = replace(effects, qualify=qualify)
         result = cuts.cut(request, effects)
-    tag = _tag(checkout, selected, result)
+    tag = _tag(checkout, selected, result, repo)
     print_admission(result.qualification, channel)
     tally = Store(repo.store.directory).tally(result.manifest, rebuilders(trusted, repo.keys))
     if as_json:
-        click.echo(json.dumps(_as_json(result, tally) | {"tag": tag}, indent=2))
+        fields = _as_json(result, tally) | offer_fields(repo, channel, result.version)
+        report_change(repo, "", as_json, **fields, tag=tag)
         return
     click.echo(render(result, tally))
     directory = repo.store.directory
@@ -166,7 +184,11 @@ def cut(
         f"{result.version} is in {channel}, {megabytes(size)}, published in {directory}",
         err=True,
     )
+    print_effect(repo)
     if tag and checkout.own.origin():
+        if not checkout.origin_has_brand():
+            text = f"origin is {checkout.own.origin()}, which lacks this brand; if it is not yours"
+            suggest(text, command="git remote set-url origin URL", err=True)
         branch = "HEAD " if checkout.own.branch() else ""
         suggest("push its commit and tag", command=f"git push origin {branch}{tag}", err=True)
     if checkout.hotfix_channel():
@@ -217,10 +239,27 @@ def _as_json(result: cuts.Result, tally: Tally) -> dict[str, object]:
     }
 
 
-def _tag(checkout: Checkout, brand: Brand, result: cuts.Result) -> str | None:
+def _require_first_release(checkout: Checkout, brand: Brand, repository: Repository) -> None:
+    """Machines refuse a repository that starts again. With test keys, there are none to lose."""
+    if has_own_keys(repository.keys.path) and (release := checkout.earlier_release(brand)):
+        raise RefusedError(
+            f"there is no repository in {repository.store.directory}, but this brand has been "
+            f"released before ({release})",
+            "name its repository with --repository, pass --new-repository for a separate one, or "
+            "get a lost one back",
+            command="./strake repository restore --served HOST:DIR",
+        )
+
+
+def _tag(
+    checkout: Checkout, brand: Brand, result: cuts.Result, repository: Repository
+) -> str | None:
     """Tag the release and return the tag. A failure is only a warning, since it is published."""
     try:
-        checkout.tag(result.version, result.commit, brand.pretty_name(result.version))
+        message = brand.pretty_name(result.version)
+        if state := repository.state():
+            message += f"\n\n{Sighting.of(repository.store, state).trailer()}"
+        checkout.tag(result.version, result.commit, message)
     except StrakeError as error:
         log(f"warning: {error.message}" + (f"; {error.hint}" if error.hint else ""))
         return None

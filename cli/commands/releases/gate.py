@@ -1,9 +1,10 @@
-"""The gate of a channel, as `cut` and `promote` use it."""
+"""The options and the output of a channel's gate, and the checks of a direct cut."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
+from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
@@ -11,15 +12,17 @@ import click
 
 from cli.hints import suggest
 from cli.options.repository_reader import history_session
-from release.assurance.qualification.decision import Waiver
-from release.assurance.qualification.gate import TURN_ON, Gate
-from release.assurance.qualification.record import Record
+from release.assurance.qualification.evidence import RESULTS
+from release.assurance.qualification.gate import TURN_ON
 from release.manifest import Manifest
-from release.repository import RefusedError, Repository
-from release.signing.keys import Keyring
-from release.signing.keys.policy import EXEMPT
+from release.repository import Repository
+from release.rules.checks import Waiver
+from release.rules.gates import stricter
+from release.rules.record import Record
+from release.signing.keys.policy import EXEMPT, QualificationPolicy
 from services.lib.text.controls import replace_unprintable
-from tests.runner import plan, runs
+from tests.runner import runs
+from tests.runner.definitions import jobs_for
 from tests.runner.signer import qualifier
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
@@ -36,45 +39,42 @@ def waiver_options(function: _Command) -> _Command:
     )(why(function))
 
 
-def open_gate(repository: Repository, channel: str, waive: Sequence[str], why: str) -> Gate | None:
-    """Return the gate of a channel, or None if it has none. Raises RefusedError, QualifyError."""
+def parse_waiver(waive: Sequence[str], why: str) -> Waiver:
+    """Return the waiver that the options give. Raises click.UsageError."""
     if why and not waive:
         raise click.UsageError("--why is the reason for --waive")
-    keyring = repository.keys.keyring
-    if not keyring.gates(channel):
-        if waive:
-            raise RefusedError(
-                f"{channel} requires no qualification, so there is nothing to waive",
-                "leave out --waive",
-            )
-        return None
-    requirements = tuple(job.requirement for job in _required(keyring, channel))
-    names = tuple(name for each in waive for name in each.split(","))
-    reason = " ".join(replace_unprintable(why).split())
-    return Gate(repository, channel, requirements, Waiver(names, reason))
+    names = tuple(name for listed in waive for name in listed.split(","))
+    return Waiver(names, " ".join(replace_unprintable(why).split()))
 
 
 def staged_qualifier(
-    gate: Gate, request: Callable[[Sequence[plan.Job]], runs.Request]
-) -> Callable[[Path, Manifest], Sequence[bytes]]:
+    repository: Repository, request: runs.Request, waiver: Waiver
+) -> Callable[[Path, Manifest], None]:
     """Return the function that qualifies a cut's staged files. Waived checks are not run.
 
-    The key is opened now, so that its absence does not show only after a long build.
+    Results go into the repository at once, so that every clone knows of a failure. The key is
+    opened now, so that its absence does not show only after a long build.
     """
-    repository = gate.repository
-    jobs = _required(repository.keys.keyring, gate.channel)
-    chosen = [job for job in jobs if not gate.waiver.covers(job.name)]
-    signer = qualifier(repository.keys) if chosen else None
+    keys, store = repository.keys, repository.store
+    published = repository.published(repository.state(), request.clock()).channel(request.channel)
+    gate = stricter(published.gate, repository.gates().get(request.channel))
+    policy = keys.keyring.qualification or QualificationPolicy()
+    jobs = jobs_for((check.name for check in gate.checks), policy, request.brand, gate)
+    chosen = [job for job in jobs if not waiver.covers(job.name)]
+    signer = qualifier(keys) if chosen else None
 
-    def qualify(directory: Path, manifest: Manifest) -> Sequence[bytes]:
-        root, place = repository.keys.complete_roots()[-1].to_bytes(), repository.store
-        opened = history_session(str(place.directory), "", root) if place.exists() else None
+    def qualify(directory: Path, manifest: Manifest) -> None:
+        root = keys.complete_roots()[-1].to_bytes()
+        opened = history_session(str(store.directory), "", root) if store.exists() else None
         with opened or nullcontext() as session:
-            run, ledger, prepare = runs.of_staged(request(jobs), directory, manifest, session)
+            run, ledger, prepare = runs.of_staged(
+                replace(request, jobs=jobs), directory, manifest, session
+            )
+            ledger.include(RESULTS.read(store, manifest.version))
+            ledger.publish_to(store)
             if signer:
                 ledger.sign_with(signer)
             run.complete(chosen, True, prepare)
-        return tuple(ledger.bundles.values())
 
     return qualify
 
@@ -86,8 +86,3 @@ def print_admission(record: Record | None, channel: str) -> None:
     elif channel not in EXEMPT:
         warning = "warning: nothing is qualified, because the keyring has no policy"
         suggest(f"{warning}; turn the gate on", command=TURN_ON, err=True)
-
-
-def _required(keyring: Keyring, channel: str) -> tuple[plan.Job, ...]:
-    assert keyring.qualification is not None
-    return plan.required(keyring.qualification, channel)

@@ -32,7 +32,13 @@ from release.signing.keys import (
 )
 from release.signing.keys.keyring import FILE, KeyEntry
 from release.signing.keys.policy import LISTS, LONG, SHORT, QualificationPolicy
-from release.signing.keys.replacement import online_keys, provide_online_keys, replace_keys
+from release.signing.keys.replacement import (
+    online_keys,
+    provide_online_keys,
+    replace_keys,
+    replace_with_files,
+    retire,
+)
 from release.signing.keys.service import ServiceUri
 from release.signing.keys.setup import add_policy
 from services.lib.cli.table import table_row
@@ -256,7 +262,7 @@ def replace(directory: Path, service: str | None, uri: str | None, names: tuple[
         if each.retired:
             click.echo(
                 f"  {each.old.name} stays listed as a public key, so that what it signed still "
-                f"verifies; if it was stolen, remove it from {FILE} and rotate"
+                f"verifies; if it was stolen, remove it from {FILE} and rotate with --revoke"
             )
     if not entries:
         click.echo("all online keys are in such a service already; to replace one, pass --key")
@@ -280,13 +286,66 @@ def _named(key_directory: KeyDirectory, names: Iterable[str]) -> list[KeyEntry]:
 @keys.command()
 @_key_directory_argument
 @click.option("--renew", is_flag=True, help="Extend the expiry even if no key has changed.")
-def rotate(directory: Path, renew: bool) -> None:
+@click.option(
+    "--replace",
+    "replaced",
+    metavar="KEY",
+    multiple=True,
+    help="First replace this key with a new key file.",
+)
+@click.option(
+    "--passphrase", is_flag=True, help="Prompt for a passphrase to encrypt the new files."
+)
+@click.option(
+    "--retire",
+    "retired",
+    metavar="KEY",
+    multiple=True,
+    help="Keep trusting what this removed key has signed.",
+)
+@click.option(
+    "--revoke",
+    "revoked",
+    metavar="KEY",
+    multiple=True,
+    help="Stop trusting what this removed or replaced key has signed.",
+)
+def rotate(
+    directory: Path,
+    renew: bool,
+    replaced: tuple[str, ...],
+    passphrase: bool,
+    retired: tuple[str, ...],
+    revoked: tuple[str, ...],
+) -> None:
     """Draft new root and targets metadata to match keyring.toml.
 
     A new root must be signed by a threshold of both the old and the new root keys.
+
+    The signatures of artifacts, qualifiers and rebuilders stay in the repository. So if you remove
+    such a key from the keyring, say whether to retire or to revoke it.
+
+    \b
+    ./strake keys rotate --replace stable-1
+    ./strake keys rotate --replace artifacts-1 --revoke artifacts-1     after a theft
     """
     key_directory = KeyDirectory(directory, prompt_secret)
-    drafts = key_directory.draft(now(), ("root", "targets") if renew else ())
+    kept = {entry.name for entry in key_directory.keyring.keys}.difference(replaced).union(retired)
+    for name in revoked:
+        if name in kept or name not in key_directory.known_keys():
+            message = f"{name} is not a removed key"
+            raise KeysError(message, f"remove it from {FILE}, or also pass --replace {name}")
+    if retired:
+        retire(key_directory, retired)
+    if entries := _named(key_directory, replaced):
+        secret = prompt_secret("passphrase for the new keys") if passphrase else ""
+        for done in replace_with_files(key_directory, entries, revoked, secret):
+            click.echo(f"{done.new.name} replaces {done.old.name}; back up {done.new.uri}")
+    key_directory = KeyDirectory(directory, prompt_secret)
+    drafts = key_directory.draft(now(), ("root", "targets") if renew else (), revoked)
+    if revoked:
+        text = "if it has signed artifacts, complete the draft, and then sign them again"
+        suggest(text, command="./strake repository resign")
     if not drafts:
         click.echo("nothing to do: root and targets already match the keyring")
     _print_drafts(drafts)
@@ -298,13 +357,21 @@ def rotate(directory: Path, renew: bool) -> None:
     "--key", "names", multiple=True, help="Sign with this key from the keyring; may be repeated."
 )
 @click.option("--all", "all_keys", is_flag=True, help="Sign with every available key.")
-def sign(directory: Path, names: tuple[str, ...], all_keys: bool) -> None:
+@click.option(
+    "--from",
+    "folder",
+    type=CallerPath(exists=True, file_okay=False),
+    help="Look for key files in this directory first, such as your offline storage.",
+)
+def sign(directory: Path, names: tuple[str, ...], all_keys: bool, folder: Path | None) -> None:
     """Sign the newest root and targets metadata."""
     key_directory = KeyDirectory(directory, prompt_secret)
     named = _named(key_directory, names)
     if not names and not all_keys:
         raise click.UsageError("pass --key or --all")
     entries = key_directory.ceremony_keys() if all_keys else named
+    if folder:
+        entries = key_directory.read_from(folder, entries)
     _print_drafts(key_directory.sign(entries))
 
 

@@ -31,10 +31,13 @@ from cli.options.repository_reader import history_session, location_option
 from cli.paths import CallerPath, assembled_product, resolve_from_caller
 from release.assurance.qualification.evidence import RESULTS
 from release.assurance.qualification.gate import TURN_ON
-from release.assurance.qualification.record import Status
 from release.contents.artifacts import DEFAULT_BRAND
 from release.repository import Store
 from release.repository.bucket import BucketError, path_at
+from release.repository.channel_log import read_published
+from release.rules.checks import standing_failures
+from release.rules.gates import GateRules, stricter
+from release.rules.record import Status
 from release.signing.keys import open_signer
 from release.signing.keys.keyring import QUALIFIERS
 from release.signing.keys.policy import GATED, LONG, SHORT, QualificationPolicy
@@ -44,6 +47,7 @@ from services.lib.release.version import parse_version
 from services.lib.trust import Session, is_url
 from services.lib.trust.layout import CHANNELS, previous_channel
 from tests.runner import plan, report, runs, subjects
+from tests.runner.definitions import checkout_gates, jobs_for, require_committed
 from tests.runner.errors import QualifyError
 from tests.runner.ledger import SignedLedger
 from tests.runner.runner import Run
@@ -61,13 +65,21 @@ class _Choice:
     retry: bool
     list_only: bool
     as_json: bool
+    again: bool = False
 
     def apply(
-        self, request: runs.Request, policy: QualificationPolicy
+        self,
+        request: runs.Request,
+        policy: QualificationPolicy,
+        published: GateRules | None = None,
+        failed: Sequence[str] = (),
     ) -> tuple[runs.Request, Sequence[plan.Job]]:
         """Return the request with the checks to report, and the checks to run here."""
-        required = plan.required(policy, request.channel)
-        chosen = plan.named(policy, self.only) if self.only else required
+        own = checkout_gates(replace(request.keys.keyring, qualification=policy), request.brand)
+        gate = stricter(published, own.get(request.channel))
+        names = [*(check.name for check in gate.checks), *plan.known(policy, failed)]
+        required = jobs_for(names, policy, request.brand, gate)
+        chosen = jobs_for(self.only, policy, request.brand, gate) if self.only else required
         covered = tuple(dict.fromkeys((*required, *chosen)))
         mine = plan.share(chosen, *self.shard) if self.shard else chosen
         if self.shard and not mine:
@@ -109,6 +121,7 @@ def _parse_shard(
 @click.option("--only", metavar="NAME", multiple=True, help="Run only this check; may be repeated.")
 @click.option("--shard", metavar="I/N", callback=_parse_shard, help="Run share I of N hosts.")
 @click.option("--retry", is_flag=True, help="Also run the checks that have failed.")
+@click.option("--again", is_flag=True, help="Also run the checks that have passed.")
 @click.option(
     "--changed-since",
     metavar="REV",
@@ -144,6 +157,7 @@ def qualify(
     only: tuple[str, ...],
     shard: tuple[int, int] | None,
     retry: bool,
+    again: bool,
     changed_since: str | None,
     list_only: bool,
     additions: tuple[Path, ...],
@@ -176,8 +190,8 @@ def qualify(
         ((additions or key) and not is_release, "--add and --key need a VERSION"),
         (additions and list_only, "choose one of --add and --list"),
         (
-            scheduler and (additions or list_only or retry),
-            "--daily excludes --add, --list, --retry",
+            scheduler and (additions or list_only or retry or again),
+            "--daily excludes --add, --list, --retry, --again",
         ),
     ):
         if is_wrong:
@@ -189,7 +203,7 @@ def qualify(
         repo_root(), own, key_directory, channel or GATED[0], (), now, output, key or ""
     )
     names = tuple(name for each in only for name in each.split(","))
-    choice = _Choice(names, shard, retry, list_only, as_json)
+    choice = _Choice(names, shard, retry, list_only, as_json, again or (retry and bool(names)))
     policy = key_directory.keyring.qualification
     if not is_release:
         default = QualificationPolicy(LONG if brand == DEFAULT_BRAND else SHORT)
@@ -235,8 +249,11 @@ def _qualify_release(
     location: str,
     additions: Sequence[Path],
 ) -> None:
-    request, chosen = choice.apply(request, policy)
     run, ledger, prepare = runs.of_published(request, release, location)
+    gate = read_published(release.session, now(), [request.channel]).channel(request.channel).gate
+    failures = () if choice.shard else standing_failures(ledger.results)
+    request, chosen = choice.apply(request, policy, gate, [failure.name for failure in failures])
+    run = replace(run, jobs=request.jobs, again=choice.again)
     version, channel = release.manifest.version, request.channel
     for text in ledger.rejected:
         click.echo(f"not counted: {text}", err=True)
@@ -257,6 +274,7 @@ def _qualify_release(
         run.add_logs(additions)
         chosen = ()
     elif run.pending(chosen, choice.retry):
+        require_committed(request.root, request.brand, chosen)
         here = resolve_from_caller(Path())
         given = open_signer(request.key, here, prompt_secret) if request.key else None
         ledger.sign_with(qualifier(request.keys, given))
@@ -273,9 +291,14 @@ def _qualify_release(
     if additions:
         chosen = [job for job in request.jobs if run.finding(job).status is Status.FAILED]
     _exit_unless_met(run, chosen, " ".join([again, *choice.options(request)]))
-    required = plan.required(policy, channel)
+    required = [job for job in request.jobs if job.published]
     if left := sum(run.finding(job).blocks for job in required):
         suggest(f"{channel} requires {left} more", command=again, err=True)
+    elif failed := ", ".join(failure.name for failure in standing_failures(ledger.results)):
+        raise QualifyError(
+            f"{version} has also failed {failed}, which keeps it out of {channel}",
+            "retry that in a checkout that has the check",
+        )
     elif not ledger.unpublished and release.channel != channel:
         promote = f"./strake promote {version} {release.channel} {channel}"
         suggest(f"{version} has passed the checks of {channel}", command=promote, err=True)
@@ -303,6 +326,7 @@ def _qualify_work_tree(
         click.echo(f"the changes since {since} affect {len(chosen)} of {count} checks", err=True)
     request = replace(request, jobs=chosen)
     run, prepare = runs.of_work_tree(request, lambda targets: run_build(*targets))
+    run = replace(run, again=choice.again)
     if not choice.list_only:
         run.complete(chosen, True, prepare)
     _print(run, chosen, choice, None, request.channel)

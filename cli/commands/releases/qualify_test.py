@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cli.testkit import call, small_tree
-from release.assurance.qualification.result import Outcome
+from release.rules.result import Outcome
 from release.signing.keys import load_keyring
 from release.workflows.cut.testkit import NOW, assert_nothing_published
 from tests.runner import runner
@@ -40,7 +40,7 @@ class Checks:
 @pytest.fixture
 def ungated(tmp_path, monkeypatch):
     made = small_tree(tmp_path, monkeypatch)
-    for module in ("cut", "channels", "export_oci", "keys", "qualify", "verify"):
+    for module in ("cut", "channels", "export_oci", "keys", "qualify", "rules", "verify"):
         monkeypatch.setattr(f"cli.commands.releases.{module}.now", lambda: NOW)
     monkeypatch.setenv("STRAKE_KEYS", str(tmp_path / "keys"))
     monkeypatch.setenv("STRAKE_REPOSITORY", str(tmp_path / "repository"))
@@ -205,8 +205,10 @@ def test_a_changed_command_needs_a_new_pass_but_hides_no_failure(tree, tmp_path)
     _ok("qualify", FIRST)
     change("exit 0", "exit 1")
     assert "till: missing: its command has changed" in _refused("promote", FIRST, "alpha", "beta")
+    _ok("rules", "--loosen", "--why", "Another till")
     _refused("qualify", FIRST)
     change("exit 1", "exit 0")
+    _ok("rules", "--loosen", "--why", "The old till")
     assert "till: failed" in _refused("promote", FIRST, "alpha", "beta")
     _ok("qualify", FIRST, "--retry")
     assert "passed after a retry: till" in _ok("promote", FIRST, "alpha", "beta").stderr
@@ -316,6 +318,8 @@ def test_the_source_under_test_is_the_releases_commit(tree, monkeypatch):
     tree.git("commit", "-qm", "Add a marker")
     _ok("cut", "alpha")
     tree.write("marker", "edited")
+    assert "marker has uncommitted changes" in _refused("qualify", FIRST, "--only", "reproduce")
+    tree.git("commit", "-qam", "Edit the marker")
 
     def read(job, setting, directory, tick):
         return Verdict(Outcome.PASSED, (setting.source() / "marker").read_text())
@@ -378,12 +382,13 @@ def test_an_older_keyring_warns_until_the_gate_is_on(ungated, tmp_path):
 def test_the_gate_can_be_turned_on_a_second_time(ungated, checks, tmp_path):
     keyring = tmp_path / "keys/keyring.toml"
     without_policy = keyring.read_text()
-    for name in ("qualifiers-1", "qualifiers-2"):
-        keyring.write_text(without_policy)
-        printed = _ok("keys", "gate", "--checks", "short").stdout
-        assert f"added the key {name}" in printed
-        assert "keys sign --key targets-1" in printed
-        _ok("keys", "sign", "--all")
+    assert "keys sign --key targets-1" in _ok("keys", "gate", "--checks", "short").stdout
+    _ok("keys", "sign", "--all")
+    keyring.write_text(without_policy)
+    assert "keys rotate --retire qualifiers-1" in _refused("keys", "gate", "--checks", "short")
+    _ok("keys", "rotate", "--retire", "qualifiers-1")
+    assert "qualifiers-2" in keyring.read_text()
+    _ok("keys", "sign", "--all")
     _ok("cut", "beta")
 
 

@@ -1,4 +1,4 @@
-"""`./strake repository`: configure a repository, check it from outside, or move it to a bucket."""
+"""`./strake repository`: configure a repository, check it from outside, or move it."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from pathlib import Path
 
 import click
 
+from cli.commands.releases import repository_copies
+from cli.commands.releases.effects import effect_as_json, print_effect
 from cli.groups import SubcommandGroup
 from cli.hints import suggest
 from cli.options.release_options import (
@@ -26,7 +28,11 @@ from release.repository import Repository, RepositoryError, Store, public, setti
 from release.repository import move as moves
 from release.repository.garbage import live_files
 from release.repository.settings import Settings
+from release.rules.pruning import kept_releases
+from release.rules.requests import Proposal, PruneReleases
+from release.rules.routes import named_versions
 from services.lib.errors import StrakeError
+from services.lib.release.version import Version
 from services.lib.text.plural import counted
 from services.lib.text.sizes import megabytes
 
@@ -35,13 +41,19 @@ _CONFIGURE = "./strake repository configure"
 
 @click.group(cls=SubcommandGroup)
 def repository() -> None:
-    """Configure a release repository, check it from outside, or move it to a bucket.
+    """Configure, copy, restore or move a release repository.
 
     \b
+    ./strake repository copy web.example.org:/srv/releases
     ./strake repository move s3://acme-os/releases --public-url https://os.example.org
     ./strake repository configure --keep-releases 5
     ./strake repository check --repository s3://acme-os/releases
     """
+
+
+repository.add_command(repository_copies.copy)
+repository.add_command(repository_copies.restore)
+repository.add_command(repository_copies.resign)
 
 
 def _count(context: click.Context, parameter: click.Parameter, text: str | None) -> str | None:
@@ -98,10 +110,18 @@ def configure(
     if not exists:
         click.echo(f"note: nothing has been published in {store.directory} yet", err=True)
     due = []
+    kept: dict[str, list[Version]] = {}
+    opened = None
     if new.keep_releases and exists:
         opened = open_repository(store.directory, keys, brand)
         state = opened.state()
         due = opened.to_prune(state, now(), new.keep_releases) if state else []
+        names = state.channel_names() if state else ()
+        after = opened.preview(state, PruneReleases(new.keep_releases, names), now()).state
+        reasons = kept_releases(after, Proposal(opened.gates()), new.keep_releases, now().date())
+        for version, reason in sorted(reasons.items()):
+            if reason:
+                kept.setdefault(reason, []).append(version)
     if not dry_run and (public_url, keep_releases) != (None, None):
         new = settings.change(writable_store(store.directory, brand), change)
     if keep_releases and new.keep_releases == 1:
@@ -111,15 +131,24 @@ def configure(
             {"channel": e.channel, "version": str(e.version), "files": len(e.files), "size": e.size}
             for e in due
         ]
-        click.echo(json.dumps({**asdict(new), "to_prune": rows}, indent=2))
+        also = {str(version): reason for reason, versions in kept.items() for version in versions}
+        effect = effect_as_json(opened) if opened else {}
+        click.echo(
+            json.dumps({**asdict(new), "to_prune": rows, "also_kept": also, **effect}, indent=2)
+        )
         return
     click.echo(f"public URL:     {new.public_url or 'none'}")
     click.echo(f"releases kept:  {new.keep_releases or 'all'}")
     for each in due:
         files = f"{counted(len(each.files), 'file')}, {megabytes(each.size)}"
         click.echo(f"{each.version} in {each.channel} will lose {files}")
+    for reason, versions in kept.items():
+        click.echo(f"also kept:      {named_versions(versions)} ({reason})")
+    if opened:
+        print_effect(opened)
     if dry_run:
-        click.echo("nothing was changed", err=True)
+        if opened is None:
+            click.echo("nothing was changed", err=True)
     elif due:
         suggest("apply it now", command="./strake refresh", err=True)
     elif public_url and new.public_url and exists:

@@ -105,7 +105,8 @@ def verify(
 
     The metadata must be signed as the root requires, must not have expired, and must not be older
     than metadata seen before. Every file must match its signed digest. Every signature and
-    statement must cover these files and come from a signer listed in the metadata.
+    statement must cover these files and come from a signer listed in the metadata. Each channel
+    must keep its published rules.
 
     Rebuilders' statements count if their key is in the metadata or in --rebuilders. Deltas are
     checked by digest like all other files. --apply also checks that each delta produces its target.
@@ -164,7 +165,10 @@ def _verify(
             f"the disk of {cache} is full, so the metadata of {location} cannot be cached", hint
         ) from error
     except trust.RollbackError as error:
-        hint = "this may be a rollback attack; if you recreated the repository, pass --fresh"
+        hint = (
+            "machines refuse this as a rollback attack; after restoring a backup, run `repository "
+            "restore`; only for a new repository without machines, pass --fresh"
+        )
         raise trust.RollbackError(error.message, hint) from error
 
 
@@ -231,6 +235,9 @@ def _print(report: Report, with_files: bool) -> None:
             click.echo(f"not counted: {text}", err=True)
         for text in release.qualification_notes:
             click.echo(f"warning: {text}", err=True)
+    for violation in report.violations:
+        if violation.accepted:
+            click.echo(f"warning: {violation.channel} breaks a rule: {violation}", err=True)
     for problem in report.problems:
         click.echo(f"error: {problem.path} {problem.message}", err=True)
 

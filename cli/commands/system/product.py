@@ -30,9 +30,10 @@ from release.vendor.product import (
     set_base,
 )
 from release.vendor.product.settings import FILE
+from release.workflows.hotfix import launcher
 from services.lib.release.version import parse_version
 from tools.brand import load_brand
-from tools.workspace import cache_dir, repo_root
+from tools.workspace import HOTFIX_TREE_ENV, cache_dir, code_root, repo_root
 
 _RUN_DIRECTLY = ("", "new", "base", "completion", "doctor")
 """Commands that run directly, because they do not need the product's pinned base."""
@@ -229,6 +230,9 @@ def run_in_assembled_tree(root: Path, args: Sequence[str]) -> int:
     layout.sync(repo_root())
     environment = {**os.environ, "STRAKE_BRAND": layout.settings.name, ASSEMBLED_FOR_ENV: str(root)}
     program = [str(layout.merged.root / "strake"), *args]
+    if launcher.forwards(root, args):
+        environment[HOTFIX_TREE_ENV] = str(layout.merged.root)
+        program[0] = str(code_root() / "strake")
     where = os.environ.get("STRAKE_CALLER_DIR", ".")
     try:
         with subprocess.Popen(program, env=environment, cwd=where) as child:

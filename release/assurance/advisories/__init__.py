@@ -5,6 +5,7 @@ they change without a new release.
 
 The parts, from top to bottom:
 
+    baseline       what is published that an audit must not fall behind
     publish        audits the releases, and replaces the files that have changed, in one transaction
     openvex, csaf  the documents about one flavor of one release, and CSAF's directory of them
     atom           a channel's feed for people

@@ -27,7 +27,8 @@ from release.assurance.audit.model import LINUX
 from release.repository import RefusedError, Repository, RepositoryError, State, Store, supplements
 from release.repository.edit import Edit
 from release.repository.publish import retried
-from release.repository.supplements import Change, File
+from release.repository.supplements import DECISIONS, Change, File
+from release.rules.requests import RecordDecisions
 from services.lib.release.version import Version, parse_version
 from services.lib.trust import MetadataError, vulnerabilities
 from services.lib.trust.layout import (
@@ -67,10 +68,12 @@ def publish(
     now: datetime.datetime,
     *,
     force: bool = False,
+    decisions: RecordDecisions | None = None,
 ) -> list[Outcome]:
     """Publish each draft in those of `channels` that offer its release.
 
     `force` accepts feeds that are older than the last ones, or that seem to be incomplete.
+    `decisions` are those behind the drafts.
 
     Raises:
         StrakeError: nothing was published.
@@ -83,7 +86,9 @@ def publish(
             )
     store = repository.store
     with store.transaction() as transaction:
-        edit = Edit(store, repository.keys, transaction, now)
+        edit = repository.edit(transaction, now)
+        if decisions:
+            repository.change(edit, decisions, now)
         offered = {name: _channel(edit, name) for name in channels}
         documents, lists = (
             {name: Change(store, edit, transaction, name, kind) for name in channels}
@@ -94,7 +99,7 @@ def publish(
             where = tuple(name for name, each in offered.items() if each.offer(draft.version))
             if not where:
                 continue  # It was withdrawn during the audit.
-            listing = _list(draft, first)
+            listing = _list(draft, first, edit.published.decisions.revision if decisions else 0)
             for name in () if force else where:
                 if old := lists[name].files.get(listing.name):
                     _refuse_older(listing, old)
@@ -142,12 +147,16 @@ def _channel(edit: Edit, name: str) -> Channel:
     return channel
 
 
-def _list(draft: Draft, first: Mapping[str, str]) -> File:
+def _list(draft: Draft, first: Mapping[str, str], decisions: int) -> File:
     return File(
         vulnerabilities.file_name(draft.version, draft.flavor),
         with_first_times(draft.assessment, first).encode(),
         draft.version,
-        {"flavor": draft.flavor, "as_of": format_time(draft.assessment.as_of)},
+        {
+            "flavor": draft.flavor,
+            "as_of": format_time(draft.assessment.as_of),
+            DECISIONS: decisions,
+        },
     )
 
 
@@ -167,11 +176,11 @@ def _refuse_shrunken(draft: Draft, old: Assessment | None) -> None:
         )
 
 
-def shrinkage(draft: Draft, old: Assessment | None) -> str:
+def shrinkage(draft: Draft, old: Assessment | None, version: Version | None = None) -> str:
     """Describe how a draft shows its feeds to be incomplete, or return an empty string.
 
     A release never changes, so most of its published vulnerabilities cannot vanish. The kernel is
-    counted apart, because it has its own feed.
+    counted apart, because it has its own feed. `version` is that of `old`, if it differs.
     """
     for is_kernel, where in ((True, "its kernel"), (False, "its packages")):
         before = {
@@ -182,8 +191,9 @@ def shrinkage(draft: Draft, old: Assessment | None) -> str:
         vanished = sum(not draft.assessment.mentions(name) for name in before)
         if vanished >= _MIN_VANISHED and 2 * vanished > len(before):
             return (
-                f"{draft.version} has {len(before)} published vulnerabilities in {where}, and these"
-                f" feeds do not mention {vanished} of them"
+                f"{version or draft.version} has {len(before)} published "
+                f"vulnerabilities in {where},"
+                f" and these feeds do not mention {vanished} of them"
             )
     return ""
 

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import datetime
 import enum
+import re
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from release.assurance.audit.model import AuditError, Basis, Finding, Report, Status, by_product
+from release.assurance.audit.settings import JOINERS
 from services.lib.release.version import Version, parse_version
 from services.lib.text.controls import printable
 from services.lib.trust.layout import format_time
@@ -123,13 +125,14 @@ def _statements(report: Report, earlier: Container[str]) -> Iterator[Statement]:
         labels |= {each.purl: f"{each.name} {each.version}" for each in finding.binaries}
         products = (Product(purl, _line(labels[purl], MAX_TEXT)) for purl in purls[finding])
         fix = finding.fixed_version if finding.status.applies else ""
+        own_words = finding.evidence if finding.basis is Basis.DECISION else ""
         yield Statement(
             finding.id,
             _verdict(finding),
             tuple(sorted(products)),
             _line(finding.summary, _MAX_STATEMENT_TEXT),
             finding.justification,
-            _line(_reason(finding), _MAX_STATEMENT_TEXT),
+            _line(_reason(finding), _MAX_STATEMENT_TEXT + len(own_words)),
             _line(f"{finding.source} {fix}", MAX_TEXT) if fix else "",
         )
 
@@ -193,5 +196,6 @@ def _assessment(report: Report, now: datetime.datetime) -> Assessment:
 
 def _line(text: str, limit: int) -> str:
     """Return one printable line, which is also valid in XML."""
-    line = printable(" ".join(text.split()))
+    parts = re.split(f"([{JOINERS}])", " ".join(text.split()))
+    line = "".join(part if part in JOINERS else printable(part) for part in parts)
     return line if len(line) <= limit else line[: limit - 1] + "…"

@@ -7,7 +7,10 @@ from __future__ import annotations
 
 import datetime
 import enum
-from dataclasses import dataclass
+import hashlib
+import json
+import unicodedata
+from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from release.assurance.audit import fields
@@ -22,7 +25,11 @@ FILE = "audit.toml"
 DEBIAN_FEED = "https://security-tracker.debian.org/tracker/data/json"
 KERNEL_FEED = "https://git.kernel.org/pub/scm/linux/security/vulns.git/snapshot/vulns-master.tar.gz"
 MAX_AGE = "7d"
+MAX_FILE_BYTES = 2 << 20
 SEVERITIES = tuple(each.value for each in Severity if each is not Severity.UNRATED)
+
+JOINERS = "\u200c\u200d"
+"""Invisible characters that emoji and some scripts need."""
 
 _ID = StringFormat(fields.ID, "an ID such as CVE-2026-12345")
 _PACKAGE = StringFormat("[a-z0-9][a-z0-9.+-]+", "the name of a Debian package")
@@ -101,6 +108,18 @@ class Decision:
     expires: datetime.date | None = None
     architectures: tuple[str, ...] = ()
 
+    @property
+    def digest(self) -> str:
+        """Identifies the decision in a repository. It changes with every field."""
+        fields = {name: value for name, value in asdict(self).items() if value}
+        text = json.dumps(fields, sort_keys=True, default=str)
+        return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+    @property
+    def label(self) -> str:
+        """A short description, which ends with the status."""
+        return f"{self.id} in {self.package}: {self.status}"
+
     def covers(self, variant: Variant) -> bool:
         """Return whether the decision is about a flavor and architecture."""
         scopes = ((variant.flavor, self.flavors), (variant.architecture.name, self.architectures))
@@ -136,6 +155,8 @@ def load(brand: Path) -> Settings:
     path = brand / FILE
     if not (path.exists() or path.is_symlink()):
         return Settings()
+    if path.exists() and path.stat().st_size > MAX_FILE_BYTES:
+        raise AuditError(f"{path} is larger than 2 MiB", "remove the decisions that have expired")
     return parse(textfile.read(path, AuditError), path)
 
 
@@ -195,8 +216,10 @@ def _decision(row: Table) -> Decision:
         architectures=row.strings("architectures", _one_of(*architectures.NAMES), default=()),
         expires=row.date("expires") if "expires" in row else None,
     )
-    if not decision.reason.isprintable():
-        row.fail("reason has a control character")
+    for char in decision.reason:
+        if not char.isprintable() and char not in JOINERS:
+            name = unicodedata.name(char, "a control character")
+            row.fail(f"reason has U+{ord(char):04X}, {name}", "remove it")
     if decision.status is Ruling.NOT_AFFECTED and not decision.justification:
         row.fail("justification is missing", f"choose one of {', '.join(JUSTIFICATIONS)}")
     if decision.status is not Ruling.NOT_AFFECTED and decision.justification:

@@ -1,14 +1,10 @@
-"""The gate of a channel: a release enters only with signed results of the channel's checks.
+"""The signed test results in a repository. `release.rules` says how they count.
 
-The parts, from top to bottom:
+From top to bottom:
 
-    gate       applies the decision to a repository
-    published  reads what a published release has passed
-    evidence   verifies signed results, and stores them in the repository
-    decision   the rules by which results, days, rebuilders and waivers admit a release. It is pure
-    result     the in-toto test result that a qualifier signs for a check
-    record     what a release had passed when it entered a channel. The channel's key signs it
+    published   reads what a published release has passed
+    gate        collects the results and rebuilds by which a release is judged
+    evidence    verifies results, and stores them in the repository
 
-The policy is part of the keyring (`release.signing.keys.policy`). `tests.runner` runs the checks,
-and the command line passes their names down.
+`tests.runner` runs the checks.
 """

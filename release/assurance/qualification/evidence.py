@@ -6,8 +6,8 @@ import hashlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from release.assurance.qualification.result import Result, parse_result
 from release.repository.statements import StatementFolder
+from release.rules.result import Result, parse_result
 from release.signing.keys import KeyDirectory
 from release.signing.keys.keyring import QUALIFIERS
 from release.signing.sigstore import (

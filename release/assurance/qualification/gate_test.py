@@ -4,17 +4,17 @@ import json
 
 import pytest
 
-from release.assurance.qualification.decision import Requirement, Waiver
-from release.assurance.qualification.gate import NotQualifiedError
-from release.assurance.qualification.result import Outcome
 from release.assurance.qualification.testkit import make_gated
 from release.assurance.rebuilds import Store as Reproductions
 from release.assurance.rebuilds import report, statement
 from release.assurance.verify import Selection as Everything
 from release.assurance.verify import verify
+from release.errors import NotQualifiedError
 from release.manifest import Policy
 from release.publishing.export.oci import DirectoryDestination, Selection, export
 from release.repository import RefusedError, add, collect_garbage, promote, refresh, roll_out
+from release.rules.checks import Requirement, Waiver
+from release.rules.result import Outcome
 from release.signing.keys import KeyDirectory, KeysError
 from release.signing.keys.policy import ChannelRules, QualificationPolicy
 from release.signing.keys.source import generate
@@ -150,9 +150,10 @@ def test_rebuilders_must_agree_and_a_qualifier_is_none(tmp_path):
 
     same = {each.name: each.sha256 for each in manifest.artifacts}
     rebuilt("qualifiers", same)
+    rebuilt("artifacts", same)
     with pytest.raises(NotQualifiedError, match="reproduced by 0, 1 required"):
         gated.promote(manifest, ("alpha", "stable"))
-    rebuilt("artifacts", same)
+    rebuilt("rebuilders", same)
     gated.promote(manifest)
     rebuilt("artifacts", {})
     with pytest.raises(NotQualifiedError, match="a rebuilder got other digests"):

@@ -9,11 +9,11 @@ from __future__ import annotations
 import hashlib
 from dataclasses import dataclass
 
-from release.assurance.qualification.decision import overview
 from release.assurance.qualification.evidence import RESULTS, weigh
-from release.assurance.qualification.record import Record, recorded
 from release.repository import State, Store
 from release.repository.documents import location
+from release.rules.checks import overview
+from release.rules.record import Record, recorded
 from release.signing.keys.keyring import QUALIFIERS
 from release.signing.sigstore import Verifier, keys_by_hint
 from services.lib.trust import Offer, Session, TrustError

@@ -7,15 +7,19 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from release.assurance.qualification.decision import Requirement, Waiver
 from release.assurance.qualification.evidence import RESULTS
-from release.assurance.qualification.gate import Gate
-from release.assurance.qualification.result import Outcome, Result, statement
+from release.assurance.qualification.gate import gather_facts
 from release.manifest import Manifest, load_manifest
 from release.repository import Repository, promote, refresh
+from release.repository.publisher import PublishingCheckout
+from release.rules.checks import Requirement, Waiver
+from release.rules.gates import GateRules
+from release.rules.requests import Overrides
+from release.rules.result import Outcome, Result, statement
 from release.signing.keys import generate_keyring
-from release.signing.keys.keyring import QUALIFIERS
+from release.signing.keys.keyring import QUALIFIERS, KeyEntry
 from release.signing.keys.policy import QualificationPolicy
+from release.signing.keys.source import generate
 from release.signing.sigstore import KeySigner
 from release.testkit import NOW, make_keys, publish
 from services.lib.release.version import Version
@@ -51,13 +55,29 @@ class GatedRepository:
         waiver: Waiver | None = None,
     ) -> None:
         """Promote a release through the gate."""
-        gate = Gate(self.repository, route[1], self.requirements, waiver or Waiver())
-        promote(self.repository, manifest.version, *route, now, admit=gate.admission(manifest, now))
+        policy = self.repository.keys.keyring.qualification
+        assert policy is not None
+        rules = policy.rules(route[1])
+        gate = GateRules(policy.checks, self.requirements, rules.days, rules.rebuilders)
+        self.repository.publisher = PublishingCheckout(lambda: {route[1]: gate})
+        facts = gather_facts(self.repository, manifest)
+        overrides = Overrides(waiver or Waiver())
+        promote(
+            self.repository,
+            manifest.version,
+            *route,
+            now,
+            examine=lambda _: facts,
+            overrides=overrides,
+        )
 
 
 def make_gated(directory: Path, policy: QualificationPolicy | None = None) -> GatedRepository:
     """Create an empty repository whose keyring has a policy."""
     keyring = generate_keyring(directory / "keys", 1, 1, "", policy or QualificationPolicy())
+    generate(directory / "keys/rebuilder.pem")
+    rebuilder = KeyEntry("rebuilder", ("rebuilders",), "file:rebuilder.pem")
+    keyring = replace(keyring, keys=(*keyring.keys, rebuilder), days={"timestamp": 14})
     repository = Repository(directory / "repository", make_keys(directory / "keys", NOW, keyring))
     refresh(repository, NOW)
     return GatedRepository(directory, repository)

@@ -13,6 +13,7 @@ counted. Statements by untrusted keys, which anyone can submit, are only reporte
 The parts, from top to bottom:
 
     check     verifies the releases
+    rules     finds the rules that a channel breaks
     metadata  checks the server's copies of the metadata
     deltas    optionally applies each delta
     expiry    tells how long the metadata stays valid

@@ -18,6 +18,7 @@ from release.assurance.rebuilds.tally import Tally, tally
 from release.assurance.verify.deltas import ApplyDelta, check_deltas
 from release.assurance.verify.metadata import check_published_metadata
 from release.assurance.verify.report import FileReport, Problem, ReleaseReport, Report
+from release.assurance.verify.rules import violations_in_session
 from release.errors import ManifestError
 from release.manifest import Kind, Manifest, belongs_to, parse_manifest
 from release.repository.bucket import is_bucket
@@ -220,6 +221,8 @@ def verify(
                 each.differences,
             ):
                 each.fail(*failure)
+    violations = violations_in_session(session, [c.name for c in channels], signers.qualifiers)
+    broken = (Problem(v.channel, f"breaks a rule: {v}") for v in violations if not v.accepted)
     signed_at = session.timestamp.unrecognized_fields.get(SIGNED_AT)
     return Report(
         location=location,
@@ -227,13 +230,14 @@ def verify(
         signed=parse_time(signed_at) if signed_at else None,
         expires=session.timestamp.expires,
         test_keys=any(session.test_keys_sign(channel.name) for channel in channels),
-        metadata=(*check_published_metadata(session), *damaged),
+        metadata=(*check_published_metadata(session), *damaged, *broken),
         channels=tuple(channels),
         releases=tuple(_report(each) for each in releases),
         bytes_read=total,
         seconds=time.monotonic() - started,
         supplements=supplements,
         left_out=tuple(left_out),
+        violations=tuple(violations),
     )
 
 

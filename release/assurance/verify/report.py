@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 
-from release.assurance.qualification.record import Record
 from release.assurance.rebuilds.tally import Tally
 from release.canonical import Json
+from release.rules.record import Record
+from release.rules.violations import Violation
 from services.lib.release.version import Version
 from services.lib.trust import Target
 from services.lib.trust.layout import Channel, format_time
@@ -73,6 +74,7 @@ class Report:
         seconds: the duration of the verification.
         supplements: the advisories and other signed files that were read beside the releases.
         left_out: the channel and version of each release that an export has left out.
+        violations: the broken rules. Those that nobody has accepted are in `metadata` too.
     """
 
     location: str
@@ -87,6 +89,7 @@ class Report:
     seconds: float
     supplements: tuple[Target, ...] = ()
     left_out: tuple[tuple[str, Version], ...] = ()
+    violations: tuple[Violation, ...] = ()
 
     @property
     def problems(self) -> Iterator[Problem]:
@@ -112,6 +115,7 @@ class Report:
             "bytes": self.bytes_read,
             "milliseconds": int(self.seconds * 1000),
             "problems": [{"where": each.path, "what": each.message} for each in self.metadata],
+            "violations": [asdict(violation) for violation in self.violations],
             "releases": [_release(each) for each in self.releases],
             "left_out": [{"channel": name, "version": str(each)} for name, each in self.left_out],
         }

@@ -9,11 +9,11 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from release.assurance.advisories import names
-from release.assurance.qualification.record import Record
 from release.errors import ReleaseError
 from release.manifest import Artifact, Manifest, parse_manifest
 from release.publishing import diff
 from release.repository.documents import file_target, location
+from release.rules.record import Record
 from services.lib.errors import StrakeError
 from services.lib.release.version import Version
 from services.lib.trust import vulnerabilities
@@ -65,6 +65,7 @@ class Entry:
         qualification: what the release has passed, if anything is known.
         sources: the URL of the page with its source code, or empty.
         is_pruned: retention has removed files, which `files` then lacks.
+        follows: what a machine from these images follows, if that is not this channel.
     """
 
     channel: str
@@ -77,6 +78,7 @@ class Entry:
     advisories: tuple[Advisory, ...] = ()
     sources: str = ""
     is_pruned: bool = False
+    follows: str = ""
 
     @property
     def version(self) -> Version:
@@ -103,15 +105,17 @@ def entries(targets: Path, channel: Channel, supplements: Supplements) -> Iterat
     """Yield a channel's releases, newest first, noting missing files and size mismatches."""
     for offer in channel.offers:
         try:
-            files = _manifest(targets, channel.name, offer).artifacts
+            manifest = _manifest(targets, channel.name, offer)
         except (StrakeError, OSError):
             problem = (MANIFEST, "is missing or damaged")
             yield Entry(channel.name, offer, (), (problem,))
             continue
-        entry = Entry(channel.name, offer, files)
+        entry = Entry(channel.name, offer, manifest.artifacts)
+        followed = manifest.channel_followed(channel.name)
         sources = f"sources/{offer.version}/index.html"
         yield replace(
             entry,
+            follows="" if followed == channel.name else followed,
             problems=tuple(_file_problems(targets.parent, entry)),
             advisories=tuple(_advisories(targets, entry, supplements)),
             sources=sources if (targets.parent / sources).is_file() else "",

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import datetime
+import hashlib
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
@@ -42,6 +43,7 @@ from services.lib.release import flavors
 from services.lib.trust.layout import (
     ADVISORIES,
     MAX_RECENT_RELEASES,
+    Channel,
     custom_fields,
     delta_flavor,
     labelled_keys,
@@ -53,6 +55,8 @@ from services.lib.trust.layout import (
 from tools.formats.table import Format
 
 FRONT = "index.html"
+_RENDERED = ".pages"
+"""Lists a digest of the inputs of each archived release's page, as it was last written."""
 _FOLDERS = ("releases", "changes")
 _DOCUMENT = re.compile(r".+-[0-9]+[._][0-2][._][0-9]+-[a-z]+(\.openvex)?\.json")
 
@@ -67,14 +71,23 @@ def write(
     """Write new and changed pages, and remove the pages of releases that no longer exist.
 
     A page that was not generated here, such as a custom front page, is left alone. Each comparison
-    page is generated only once. `read` supplies file contents for its line diffs.
+    page is generated only once. `read` supplies file contents for its line diffs. The page of an
+    archived release is written again only if its inputs have changed.
 
     Raises:
         OSError: a page cannot be written, for example because the disk is full.
     """
     channels = tuple(filter(None, map(state.channel, recommended_first(state.channel_names()))))
     listed = _supplements(state)
-    releases = {each.name: tuple(_entries(store, state, each.name, listed)) for each in channels}
+    inputs = dict(_archived_inputs(state, channels, listed, (theme, formats)))
+    record = store.directory / _RENDERED
+    rendered = set(
+        record.read_text(errors="replace").split() if inputs and record.is_file() else ()
+    )
+    settled = {
+        path for path in inputs if inputs[path] in rendered and (store.directory / path).exists()
+    }
+    releases = {c.name: tuple(_entries(store, state, c, listed, settled)) for c in channels}
     pairs = dict(_pairs(releases))
     existing = {path for path in pairs if (store.directory / path).exists()}
     pages = {}
@@ -89,16 +102,47 @@ def write(
     _link_advisories(store, state, listed)
     _write_security_txt(store, site, state.timestamp.signed.expires)
     for entry in (entry for each in releases.values() for entry in each):
-        pages[release_path(entry.channel, entry.version)] = release(site, entry)
+        if (path := release_path(entry.channel, entry.version)) not in settled:
+            pages[path] = release(site, entry)
+        if entry.problems:
+            inputs.pop(path, None)
     newest = site.newest
     old = site.before(newest) if newest else None
     changes = compare_releases(store.targets, old, newest) if old and newest else None
     pages[FRONT] = front_page(site, changes)
     for path, text in pages.items():
         _write_page(store, store.directory / path, text)
-    for file in _generated_pages(store.directory):
-        if file.relative_to(store.directory).as_posix() not in pages.keys() | comparison_paths:
-            file.unlink()
+    for file in _generated_pages(store.directory, pages.keys() | comparison_paths | settled):
+        file.unlink()
+    if set(inputs.values()) != rendered:
+        store.replace(record, "\n".join(inputs.values()).encode())
+
+
+def _archived_inputs(
+    state: State, channels: Sequence[Channel], listed: Supplements, style: object
+) -> Iterator[tuple[str, str]]:
+    """Yield the page and a digest of its inputs, for the releases that no other page shows."""
+    about: dict[object, list[str]] = {}
+    for supplement in listed.values():
+        about.setdefault(supplement.fields.get("version"), []).append(supplement.location)
+    shared = hashlib.sha256(repr(style).encode()).hexdigest()
+    for channel in channels:
+        paused = next((n for n, offer in enumerate(channel.offers) if offer.rollout), 0)
+        archived = channel.offers[paused + MAX_RECENT_RELEASES + 1 :]
+        for offer, previous in pairwise(archived):
+            role = state.roles[release_role(channel.name, offer.version)].signed
+            parts = (
+                shared,
+                channel.name,
+                offer,
+                previous.version,
+                role.version,
+                sorted(about.get(str(offer.version), ())),
+            )
+            yield (
+                release_path(channel.name, offer.version),
+                hashlib.sha256(repr(parts).encode()).hexdigest()[:16],
+            )
 
 
 def _supplements(state: State) -> Supplements:
@@ -144,10 +188,15 @@ def _write_security_txt(store: Store, site: Site, now: datetime.datetime) -> Non
         store.replace(path, data)
 
 
-def _entries(store: Store, state: State, name: str, listed: Supplements) -> Iterator[Entry]:
-    channel = state.channel(name)
-    assert channel is not None
-    for entry in entries(store.targets, channel, listed):
+def _entries(
+    store: Store, state: State, channel: Channel, listed: Supplements, settled: Container[str]
+) -> Iterator[Entry]:
+    name = channel.name
+    for offer in channel.offers:
+        if release_path(name, offer.version) in settled:
+            yield Entry(name, offer, ())  # Other pages only link to it.
+            continue
+        (entry,) = entries(store.targets, replace(channel, offers=(offer,)), listed)
         role = state.roles[release_role(name, entry.version)].signed
         found = tuple(
             (origin[0], file.length)
@@ -185,8 +234,9 @@ def _write_page(store: Store, path: Path, text: str) -> None:
     store.replace(path, data)
 
 
-def _generated_pages(directory: Path) -> Iterator[Path]:
+def _generated_pages(directory: Path, without: Container[str]) -> Iterator[Path]:
     for folder in _FOLDERS:
         for path in sorted((directory / folder).glob("*/*.html")):
-            if GENERATOR.encode() in path.read_bytes():
+            name = f"{folder}/{path.parent.name}/{path.name}"
+            if name not in without and GENERATOR.encode() in path.read_bytes():
                 yield path

@@ -16,8 +16,8 @@ from __future__ import annotations
 
 import datetime
 import re
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeVar
 
@@ -92,6 +92,15 @@ class KeyDirectory:
             _named(signer.public_key, entry.name)
             self._opened[entry.name] = signer
         return self._opened[entry.name]
+
+    def read_from(self, folder: Path, entries: Iterable[KeyEntry]) -> list[KeyEntry]:
+        """Return the entries with their key files in another folder, as far as it has them."""
+        found = []
+        for entry in entries:
+            path = folder.absolute() / Path(entry.uri.removeprefix("file:")).name
+            is_there = entry.uri.startswith("file:") and path.is_file()
+            found.append(replace(entry, uri=f"file:{path}") if is_there else entry)
+        return found
 
     def signers(self, role: str) -> list[Signer]:
         """Return the signers for all keys of a role that are available here.
@@ -200,11 +209,14 @@ class KeyDirectory:
             if key_usage(targets[f"{KEYS}/{name}"]).get("usage") in roles
         ]
 
-    def draft(self, now: datetime.datetime, renew: Iterable[str] = ()) -> tuple[MetadataDraft, ...]:
+    def draft(
+        self, now: datetime.datetime, renew: Iterable[str] = (), revoke: Collection[str] = ()
+    ) -> tuple[MetadataDraft, ...]:
         """Write new unsigned versions of root and targets if the keyring has changed.
 
         An existing draft that lacks signatures is replaced. `renew` lists the roles, `root` or
-        `targets`, that get a new version with a later expiry even if nothing changed.
+        `targets`, that get a new version with a later expiry even if nothing changed. `revoke`
+        names the keys whose old signatures are meant to become invalid.
 
         Return the documents that now need signatures.
         """
@@ -217,6 +229,7 @@ class KeyDirectory:
         ]
         for each in accepted[-1:]:
             require_channels(self.keyring.channels, each.signed)
+            _require_old_signers(each.signed, files, revoke, all_targets[-1].signed)
         versions = len(complete) + 1, max((each.signed.version for each in accepted), default=0) + 1
         root = make_root(self.keyring, keys, versions[0], now)
         targets = make_targets(self.keyring, keys, versions[1], now, files)
@@ -378,6 +391,21 @@ class KeyDirectory:
     def _write(self, path: Path, data: bytes) -> None:
         path.parent.mkdir(exist_ok=True)
         files.write(path, data)
+
+
+def _require_old_signers(
+    signed: Targets, kept: Collection[str], revoke: Collection[str], drafted: Targets
+) -> None:
+    """Refuse to drop a key unasked whose signatures stay in the repository."""
+    for path, file in signed.targets.items():
+        name = key_usage(file).get("name")
+        is_dropped = path in drafted.targets and path.rpartition("/")[2] not in kept
+        if name and is_dropped and name not in revoke:
+            raise KeysError(
+                f"without the key {name}, nothing that it has signed would verify",
+                f"if it was stolen, pass --revoke {name}; otherwise, keep its public key",
+                command=f"./strake keys rotate --retire {name}",
+            )
 
 
 def _has_signed(root: Metadata[Root], key: Key) -> bool:

@@ -13,6 +13,7 @@
     command = ["checks/till.sh", "{release}"]
     channel = "beta"            # the first channel that requires it
     timeout_minutes = 60
+    max_age_days = 2            # optional: a pass expires
 
 A channel also requires the checks and the rebuilders of the channels before it. A brand's own
 channel comes after stable.
@@ -20,9 +21,11 @@ channel comes after stable.
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from services.lib.text import toml
 from services.lib.text.toml import StringFormat, Table
@@ -41,6 +44,7 @@ FIELD = re.compile(r"(?<!\$)\{([a-z]+)\}")
 _NAME = StringFormat("[a-z][a-z0-9-]{0,63}", "lowercase letters, digits and hyphens")
 _LIST = StringFormat("|".join(LISTS), " or ".join(LISTS))
 _MAX_DAYS = 3650
+_SCRIPTS = (".sh", ".bash", ".py", ".js", ".pl", ".rb")
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +64,20 @@ class OwnCheck:
     command: tuple[str, ...]
     channel: str = GATED[0]
     timeout_minutes: int = 60
+    max_age_days: int = 0
+
+    @property
+    def paths(self) -> list[str]:
+        """The words of the command that may name a file, relative to the brand's directory."""
+        words = re.findall(r"[\w./+-]+", " ".join(self.command))
+        return sorted({w for w in (*words, *self.command) if not w.startswith("/")})
+
+    def programs(self, brand: Path) -> list[str]:
+        """Return the scripts and executables that the command names in a brand's directory."""
+        found = (name for name in self.paths if os.path.isfile(brand / name))
+        return [
+            name for name in found if name.endswith(_SCRIPTS) or os.access(brand / name, os.X_OK)
+        ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +108,8 @@ class QualificationPolicy:
         for check in self.own:
             yield from ("[[qualification.check]]", f"name = {toml.quote(check.name)}")
             yield from (f"command = {_array(check.command)}", f'channel = "{check.channel}"')
+            if check.max_age_days:
+                yield f"max_age_days = {check.max_age_days}"
             yield from (f"timeout_minutes = {check.timeout_minutes}", "")
 
 
@@ -125,7 +145,10 @@ def _own_check(row: Table, gated: Sequence[str]) -> OwnCheck:
         row.strings("command", StringFormat(r"[^\0]*", "text without a null character")),
         row.string("channel", channel, default=GATED[0]),
         row.integer("timeout_minutes", minimum=1, default=60),
+        row.integer("max_age_days", minimum=1, default=0),
     )
+    if check.max_age_days > _MAX_DAYS:
+        row.fail(f"max_age_days must be at most {_MAX_DAYS}")
     if check.name in RESERVED:
         row.fail(f"the name {check.name} is reserved for waivers", "choose another name")
     if not check.command or not check.command[0]:

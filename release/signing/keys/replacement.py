@@ -8,7 +8,7 @@ from __future__ import annotations
 import dataclasses
 import re
 import tomllib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -26,11 +26,12 @@ from release.signing.keys.keyring import (
     parse_keyring,
 )
 from release.signing.keys.service import KeyType, ServiceUri, is_service_uri, provide_key
-from release.signing.keys.setup import next_name, roles_of
+from release.signing.keys.setup import PRIVATE, next_name, roles_of
 from release.signing.keys.signers import ServiceSigner
+from release.signing.keys.source import generate
 from release.source_tree.settings import rewrite
 from services.lib.text import textfile
-from services.lib.trust.layout import KEYS, labelled_keys
+from services.lib.trust.layout import KEYS, key_usage, labelled_keys
 
 _NOT_ONLINE = frozenset({"root", "targets", REBUILDERS})
 _OUTLIVE = (ARTIFACTS, QUALIFIERS, REBUILDERS)
@@ -107,6 +108,47 @@ def replace_keys(
     path = keys.path / FILE
     rewrite(path, with_replacements(textfile.read(path, KeysError), done, str(path)))
     return done
+
+
+def replace_with_files(
+    keys: KeyDirectory, entries: Sequence[KeyEntry], revoked: Collection[str], passphrase: str
+) -> list[Replacement]:
+    """Replace keys with newly generated key files. Raises KeysError."""
+    _require_root_threshold(keys, entries)
+    known = keys.known_keys()
+    taken = {*known, *(entry.name for entry in keys.keyring.keys)}
+    folder = keys.path / PRIVATE
+    folder.mkdir(mode=0o700, exist_ok=True)
+    (folder / ".gitignore").write_text("*\n")
+    taken.update(path.stem for path in folder.iterdir())
+    done = []
+    for old in entries:
+        name = next_name(old.name, taken)
+        taken.add(name)
+        generate(folder / f"{name}.pem", passphrase)
+        retired = None if old.name in revoked else _retired(old, known.get(old.name))
+        done.append(
+            Replacement(old, KeyEntry(name, old.roles, f"file:{PRIVATE}/{name}.pem"), retired)
+        )
+    path = keys.path / FILE
+    rewrite(path, with_replacements(textfile.read(path, KeysError), done, str(path)))
+    return done
+
+
+def retire(keys: KeyDirectory, names: Iterable[str]) -> None:
+    """List removed keys again as public keys, so that their signatures verify. Raises KeysError."""
+    signed = keys.complete_targets().signed.targets
+    paths = {key_usage(file).get("name"): path for path, file in signed.items()}
+    listed = {entry.name for entry in keys.keyring.keys if entry.uri}
+    lines = [textfile.read(keys.path / FILE, KeysError)]
+    for name in dict.fromkeys(names):
+        if name not in paths or name in listed:
+            message = f"{name} is not a removed key of {', '.join(_OUTLIVE)}"
+            raise KeysError(message, f"first replace its entry in {FILE}")
+        entry = KeyEntry(name, (key_usage(signed[paths[name]])["usage"],), public=paths[name])
+        if entry not in keys.keyring.keys:
+            lines += entry.render()
+    rewrite(keys.path / FILE, "\n".join(lines))
 
 
 def with_replacements(text: str, replacements: Sequence[Replacement], where: str) -> str:

@@ -7,6 +7,7 @@ import pytest
 from release.assurance.verify import Selection, verify
 from release.manifest import Kind, belongs_to
 from release.repository import DeltaGenerator, RefusedError, promote, roll_out
+from release.rules.requests import Overrides
 from release.testkit import channel_of, pinned_root
 from release.workflows.cut import CutError, cut
 from release.workflows.cut.promotion import Promotion, approve
@@ -51,7 +52,7 @@ def test_one_version_and_one_promotion_cover_both_architectures(tree, tmp_path):
         booted.append((image / "disk.raw.zst").read_text())
         return ()
 
-    approve(repository, Promotion(new, "alpha", "beta"), None, NOW, boot, print)
+    approve(repository, Promotion(new, "alpha", "beta"), NOW, boot, print)
     assert booted == [f"disk {new}", f"disk {new}", f"disk {new} for arm64"]
     promote(repository, new, "alpha", "beta", NOW, delta_generator=deltas)
     roll_out(repository, new, "beta", NOW, 50)
@@ -108,7 +109,7 @@ def test_an_architecture_is_dropped_only_on_request(tree):
     tree.take_own_key()
     tree.set_architectures("arm64")
     with pytest.raises(RefusedError, match="has arm64, and a channel gets all"):
-        cut_one(tree, dropped_architectures=("arm64",))
+        cut_one(tree, overrides=Overrides(dropped=("arm64",)))
     cut_one(tree)
     repository = tree.request().repository
     promote(repository, FIRST, "alpha", "beta", NOW)
@@ -118,12 +119,16 @@ def test_an_architecture_is_dropped_only_on_request(tree):
         cut_one(tree)
     assert "--drop-architecture arm64" in error.value.hint
     assert not tree.built
-    cut_one(tree, dropped_architectures=("arm64",))
+    cut_one(tree, overrides=Overrides(dropped=("arm64",)))
     new = cut_one(tree).version  # alpha has ended it, so nobody is asked again
 
     def ask(*dropped):
         approve(
-            repository, Promotion(new, "alpha", "beta", dropped), None, NOW, lambda _: (), print
+            repository,
+            Promotion(new, "alpha", "beta", Overrides(dropped=dropped)),
+            NOW,
+            lambda _: (),
+            print,
         )
 
     with pytest.raises(RefusedError, match=f"lacks arm64, which {FIRST} in beta has"):

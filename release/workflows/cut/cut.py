@@ -8,16 +8,20 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from release.assurance.qualification.gate import Gate, NotQualifiedError
-from release.assurance.qualification.record import Record
+from release.assurance.qualification.gate import gather_facts
 from release.canonical import Json
 from release.contents import notes as release_notes
 from release.contents import provenance
 from release.contents.artifacts import BRANDS, ArtifactSet, artifact_set
 from release.contents.drivers import signatures as modules
-from release.errors import ReleaseError
-from release.manifest import Manifest, Policy, Release
+from release.errors import NotQualifiedError, ReleaseError
+from release.manifest import CHOOSES_CHANNEL, LINE, Artifact, Kind, Manifest, Policy, Release
 from release.repository import DeltaGenerator, GenerateDelta, Repository, State, add
+from release.repository.lineage import Sighting
+from release.repository.publish import offer_of
+from release.rules.decide import ApprovedChange
+from release.rules.record import Record
+from release.rules.requests import NO_OVERRIDES, AddRelease, Loss, Overrides, ReleaseFacts
 from release.signing.keys import RsaSigner, is_test_key
 from release.signing.sigstore import ArtifactSigner, sign_release
 from release.source_tree import versions
@@ -34,7 +38,7 @@ from release.workflows.cut.stage import (
     staging,
 )
 from release.workflows.hotfix import contents
-from release.workflows.hotfix.carry import require_current_keys
+from release.workflows.hotfix.carry import Tools, require_current_keys
 from release.workflows.hotfix.guard import Guard
 from services.lib.release.version import Version
 from services.lib.runtime import locks
@@ -60,8 +64,7 @@ class CutError(ReleaseError):
 class Request:
     """The parameters of a cut. If `version` is None, the next version as of `now` is used.
 
-    `gate` is required if the keyring has a policy for the channel. `guard` refuses a release that
-    would take something away from the channel.
+    `guard` finds what the release would take away from the channel.
     """
 
     root: Path
@@ -73,9 +76,8 @@ class Request:
     now: datetime.datetime
     version: Version | None = None
     policy: Policy = field(default_factory=Policy)
-    gate: Gate | None = None
     guard: Guard | None = None
-    dropped_architectures: tuple[str, ...] = ()
+    overrides: Overrides = NO_OVERRIDES
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +104,7 @@ class SideEffects:
         progress: receives the number of additional bytes that were published.
         on_total: receives the total number of bytes to publish.
         generate_delta: generates the delta between two releases. If None, no deltas are published.
-        qualify: runs the gate's checks on the staged files, and returns the signed results.
+        qualify: runs the gate's checks on the staged files, and stores the signed results.
         archive: saves the Debian packages that the build used.
     """
 
@@ -114,7 +116,7 @@ class SideEffects:
     progress: Callable[[int], None] = lambda _: None
     on_total: Callable[[int], None] = lambda _: None
     generate_delta: GenerateDelta | None = None
-    qualify: Callable[[Path, Manifest], Sequence[bytes]] = lambda *_: ()
+    qualify: Callable[[Path, Manifest], None] = lambda *_: None
     archive: Callable[[], None] = lambda: None
 
 
@@ -133,13 +135,7 @@ def cut(request: Request, effects: SideEffects) -> Result:
         _require_clean_tree(tree)
         _require_complete_brand(request.root, request.brand)
         _check_keys(request, tree)
-        _check_gate(request)
-        state = request.repository.state()
-        require_current_keys(request.repository.keys, state)
-        version = _choose_version(request, state)
-        if request.guard:  # Missing commits show before the build, and packages after it.
-            early = contents.Contents(version, tree.head())
-            request.guard.check(state, request.channel, early)
+        version, planned = plan_cut(request)
         line = versions.line_of(request.channel)
         new_version = _commit_version(tree, version, line, effects.log)
         if not new_version and not any(release_notes.cuts(tree, request.brand)):
@@ -147,15 +143,46 @@ def cut(request: Request, effects: SideEffects) -> Result:
         try:
             if request.brand.keys.key_uri:
                 _sign_for_secure_boot(request, effects, tree, version, new_version)
-            return _build_and_publish(request, effects, tree, version)
+            return _build_and_publish(request, effects, tree, version, planned.record)
         except BaseException:
             if new_version:
                 effects.log(f"keeping the commit for {version}: the next cut will reuse it")
             raise
 
 
+def plan_cut(request: Request) -> tuple[Version, ApprovedChange]:
+    """Ask the rules before the build, as if every check passed. Raises ReleaseError."""
+    repository = request.repository
+    if repository.keys.keyring.gates(request.channel) and not repository.publisher.gates():
+        raise CutError(f"{request.channel} takes only qualified releases", "supply its rules")
+    state = repository.state()
+    require_current_keys(repository.keys, state)
+    version = _choose_version(request, state)
+    kinds = (v.kind(kind) for v in request.brand.variants for kind in (Kind.SLOT, Kind.UKI))
+    unbuilt = Manifest(version, tuple(Artifact(kind, "0" * 64, 0, kind) for kind in kinds))
+    early = contents.Contents(version, WorkTree(request.root).head())
+    facts = ReleaseFacts(None, losses=_losses(request, state, early))
+    return version, _preview(request, state, unbuilt, facts, request.now)
+
+
+def _losses(request: Request, state: State | None, new: contents.Contents) -> tuple[Loss, ...]:
+    return request.guard.losses(state, request.channel, new) if request.guard else ()
+
+
+def _preview(
+    request: Request,
+    state: State | None,
+    manifest: Manifest,
+    facts: ReleaseFacts,
+    now: datetime.datetime,
+) -> ApprovedChange:
+    offer = offer_of(manifest, now)
+    addition = AddRelease(request.channel, offer, request.policy, "", facts, request.overrides)
+    return request.repository.preview(state, addition, now)
+
+
 def _build_and_publish(
-    request: Request, effects: SideEffects, tree: WorkTree, version: Version
+    request: Request, effects: SideEffects, tree: WorkTree, version: Version, gate: Record | None
 ) -> Result:
     started, commit = effects.clock(), tree.head()
     built = artifact_set(request.root, request.brand, version)
@@ -175,10 +202,11 @@ def _build_and_publish(
         with report_full_disk(stage.files):
             manifest = _stage(request, effects, tree, built, stage, version)
             staged = contents.of_staged(stage.files, manifest, commit)
-            if request.guard:
-                request.guard.check(request.repository.state(), request.channel, staged)
-            verdicts = _check(request, effects, built, stage, manifest)
-            record, results = _qualify(request, effects, stage, manifest)
+            state = request.repository.state()
+            untested = ReleaseFacts(None, losses=_losses(request, state, staged))
+            _preview(request, state, manifest, untested, effects.clock())
+            verdicts = _check(request, effects, built, stage, manifest, gate)
+            record = _qualify(request, effects, stage, manifest) if gate else None
             effects.log(f"sign {len(manifest.artifacts)} artifacts and their provenance")
             statement = _provenance(request, tree, built, manifest, started, finished)
             _require_same_head(tree, commit)  # The manifest and provenance were derived from HEAD.
@@ -192,7 +220,11 @@ def _build_and_publish(
         delta_generator = (
             DeltaGenerator(effects.generate_delta, effects.log) if effects.generate_delta else None
         )
-        admit = request.gate.admission(manifest, moment, results) if request.gate else None
+
+        def examine(current: State) -> ReleaseFacts:
+            facts = gather_facts(request.repository, manifest)
+            return replace(facts, losses=_losses(request, current, staged))
+
         add(
             request.repository,
             release,
@@ -201,7 +233,8 @@ def _build_and_publish(
             moment,
             effects.progress,
             delta_generator,
-            request.guard.before(admit, request.channel, staged) if request.guard else admit,
+            examine,
+            request.overrides,
         )
     return Result(version, manifest, _with_boot(verdicts, record), commit, record)
 
@@ -222,7 +255,12 @@ def _stage(
 
 
 def _check(
-    request: Request, effects: SideEffects, built: ArtifactSet, stage: Stage, manifest: Manifest
+    request: Request,
+    effects: SideEffects,
+    built: ArtifactSet,
+    stage: Stage,
+    manifest: Manifest,
+    gate: Record | None,
 ) -> tuple[CheckResult, ...]:
     """Run the release checks. Raises CutError if any of them fails."""
     candidate = Candidate(
@@ -239,7 +277,7 @@ def _check(
         archives=built.extension_archives(request.root),
     )
     # A gate that requires `boot` runs it itself, and signs the result.
-    is_deferred = request.gate and any(e.name == BOOT.name for e in request.gate.requirements)
+    is_deferred = gate and any(finding.name == BOOT.name for finding in gate.findings)
     checks = [check for check in CHECKS if not (is_deferred and check is BOOT)]
     verdicts = run_checks(candidate, effects.log, checks)
     _require_checks_passed(verdicts)
@@ -251,26 +289,16 @@ def _check(
     return verdicts
 
 
-def _check_gate(request: Request) -> None:
-    if request.gate:
-        request.gate.check_direct_cut()
-    elif request.repository.keys.keyring.gates(request.channel):
-        raise CutError(
-            f"{request.channel} takes only qualified releases", "give the request a gate"
-        )
-
-
 def _qualify(
     request: Request, effects: SideEffects, stage: Stage, manifest: Manifest
-) -> tuple[Record | None, Sequence[bytes]]:
-    """Qualify the staged files. Return the record and the signed results, or raise CutError."""
-    if request.gate is None:
-        return None, ()
+) -> Record | None:
+    """Qualify the staged files. Return the record, or raise CutError."""
     effects.log(f"qualify the staged files for {request.channel}")
-    results = effects.qualify(stage.files, manifest)
+    effects.qualify(stage.files, manifest)
+    facts = gather_facts(request.repository, manifest)
     state = request.repository.state()
     try:
-        return request.gate.require(state, manifest, effects.clock(), results), results
+        return _preview(request, state, manifest, facts, effects.clock()).record
     except NotQualifiedError as error:
         raise CutError(
             error.message,
@@ -354,40 +382,25 @@ def published_versions(repository: Repository) -> frozenset[Version]:
 
 def _choose_version(request: Request, state: State | None) -> Version:
     taken = contents.published_versions(state)
+    if state and request.guard:  # Machines may run a release that a restored backup lacks.
+        taken |= request.guard.checkout.tagged_versions(
+            Sighting.of(request.repository.store, state)
+        )
     tree = versions.load(request.root)
     if request.version is not None:
         versions.check_requested(request.version, tree, request.channel, request.now.date(), taken)
         version = request.version
     else:
         version = versions.next_version(tree, request.channel, request.now.date(), taken)
-        _require_same_build(state, request.channel, version)
-    request.policy.check(version)
-    architectures.require_kept(
-        state,
-        request.channel,
-        version,
-        [each.architecture.name for each in request.brand.variants],
-        request.dropped_architectures,
-    )
     return version
-
-
-def _require_same_build(state: State | None, name: str, version: Version) -> None:
-    """A cut from the wrong branch would move all machines of a long-term line to another one."""
-    channel = state.channel(name) if state and versions.line_of(name) else None
-    if channel and channel.current and channel.current.version.build != version.build:
-        raise CutError(
-            f"{channel.name} is at {channel.current.version}, and this tree is another line: it "
-            f"would be cut as {version}",
-            f"to move the channel on purpose, pass --version {version}; otherwise, run",
-            command=f"./strake hotfix {channel.name}",
-        )
 
 
 def _fields(request: Request, tree: WorkTree) -> dict[str, Json]:
     """Return the additional manifest fields. They are identical in every clone."""
     line = versions.line_of(request.channel)
-    own: dict[str, Json] = {contents.LINE: line} if line else {}
+    own: dict[str, Json] = {LINE: line} if line else {}
+    if Tools.at(tree, "HEAD").has_rules:  # The agent learned to choose at the same time.
+        own[CHOOSES_CHANNEL] = True
     return {
         **own,
         "architecture": "x86-64",

@@ -41,6 +41,7 @@ def test_a_release_is_published(tree: FakeTree) -> None:
     names = {each.name for each in result.manifest.artifacts}
     assert {"strake_324.0.0.root", "strake_324.0.0.qcow2", "strake_324.0.0.md"} <= names
     assert dict(result.manifest.fields) == {
+        "chooses_channel": True,
         "architecture": "x86-64",
         "brand": "strake",
         "name": "Strake",
@@ -168,7 +169,7 @@ def test_a_shallow_clone_is_refused_before_building(tree: FakeTree, tmp_path: Pa
 def test_a_min_version_above_the_release_is_refused_before_building(tree: FakeTree) -> None:
     when = NOW + datetime.timedelta(days=1)
     with pytest.raises(
-        ManifestError, match=r"version 999\.0\.0 is newer than the release 325\.0\.0"
+        ManifestError, match=r"barrier 999\.0\.0 is newer than the release 325\.0\.0"
     ):
         cut(tree.request(now=when, policy=Policy(Version(999, 0, 0))), tree.effects())
     assert tree.built == []

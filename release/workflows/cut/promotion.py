@@ -1,18 +1,20 @@
-"""What precedes a promotion: the guard, the gate, and the release checks that the cut skipped."""
+"""What precedes a promotion: the channel's rules, and the release checks that the cut skipped."""
 
 from __future__ import annotations
 
 import datetime
 import tempfile
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from release.assurance.qualification.gate import Gate
-from release.assurance.qualification.record import Record
+from release.assurance.qualification.gate import gather_facts
+from release.manifest import LINE, Manifest, Policy
 from release.repository import RefusedError, Repository, State, Store
-from release.repository.publish import Admit, check_promotion, published_file
-from release.workflows.cut import architectures
+from release.repository.publish import Examine, check_promotion, published_file
+from release.repository.resign import require_trusted_signature
+from release.rules.record import Record
+from release.rules.requests import NO_OVERRIDES, AddRelease, Overrides, ReleaseFacts
 from release.workflows.cut.checks import (
     DEFERRABLE,
     KEYS,
@@ -21,7 +23,7 @@ from release.workflows.cut.checks import (
     ReleaseFiles,
     errors_in_any_flavor,
 )
-from release.workflows.hotfix.contents import LINE, manifest_of
+from release.workflows.hotfix.contents import manifest_of
 from release.workflows.hotfix.guard import Guard
 from services.lib.release.version import Version
 from services.lib.trust.layout import Blob
@@ -34,15 +36,8 @@ class Promotion:
     version: Version
     source: str
     destination: str
-    dropped_architectures: tuple[str, ...] = ()
-
-
-@dataclass(frozen=True, slots=True)
-class Approval:
-    """What lets a promotion go ahead. `record` is None for a channel without a gate."""
-
-    record: Record | None = None
-    admit: Admit | None = None
+    overrides: Overrides = NO_OVERRIDES
+    policy: Policy = field(default_factory=Policy)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -76,45 +71,63 @@ def skipped_checks(state: State, promotion: Promotion) -> tuple[Check[ReleaseFil
     )
 
 
+def examiner(
+    repository: Repository, version: Version, source: str, destination: str, guard: Guard | None
+) -> Examine:
+    """Return the function that finds out what `destination` needs to know about a release."""
+
+    def examine(state: State) -> ReleaseFacts:
+        channel = state.channel(source)
+        if channel is None or (offer := channel.offer(version)) is None:
+            return ReleaseFacts()  # The rules refuse it.
+        facts = gather_facts(repository, manifest_of(repository.store, source, offer))
+        if guard is None:
+            return facts
+        new = guard.published(state, source, offer)
+        return replace(facts, losses=guard.losses(state, destination, new))
+
+    return examine
+
+
 def approve(
     repository: Repository,
     promotion: Promotion,
-    gate: Gate | None,
     now: datetime.datetime,
     boot_test: BootTest,
     log: Callable[[str], None],
     guard: Guard | None = None,
-) -> Approval:
-    """Ask the guard and the gate, and then run the skipped checks on the published files.
+) -> Manifest:
+    """Ask the rules, and then run the skipped checks on the published files, except in a dry run.
 
     A signed result or a waiver settles a check, except for `keys`, which nothing overrides. The
-    repository is not locked meanwhile, so `Approval.admit` asks both again.
+    repository is not locked meanwhile, so `promote` asks the rules again.
 
     Raises:
-        RefusedError: the release takes a fix away or is not qualified, or a check failed.
+        RefusedError: the rules refuse the release, or a check failed.
         RepositoryError, KeysError: the promotion would fail for another reason.
     """
     version, source, store = promotion.version, promotion.source, repository.store
-    state, offer = check_promotion(repository, version, source, promotion.destination, now)
-    has, dropped = offer.architecture_names, promotion.dropped_architectures
-    architectures.require_kept(state, promotion.destination, version, has, dropped)
-    manifest, destination = manifest_of(store, source, offer), promotion.destination
+    destination = promotion.destination
+    if repository.dry_run and (state := repository.state()):
+        offer = repository.published(state, now).channel(source).require(version)
+    else:
+        state, offer = check_promotion(repository, version, source, destination, now)
+    manifest = manifest_of(store, source, offer)
     if (line := str(manifest.fields.get(LINE, ""))) not in ("", destination):
         raise RefusedError(
             f"{version} was cut for {line}, so machines installed from {destination} would "
             f"follow {line}",
             f"cut a hotfix of {destination} instead",
         )
-    if guard:
-        guard.check(state, destination, guard.published(state, source, offer))
-    record, admit, settled = None, None, set()
-    if gate:
-        record, admit = gate.require(state, manifest, now), gate.admission(manifest, now)
-        for reason in gate.ignored(manifest):
-            log(f"not counted: {reason}")
-        settled = {each.name for each in gate.requirements} - {KEYS.name}
-    if guard and (gate or not repository.keys.keyring.gates(destination)):
-        admit = guard.before(admit, destination, guard.published(state, source, offer))
+    require_trusted_signature(repository, state, source, version)
+    facts = examiner(repository, version, source, destination, guard)(state)
+    request = AddRelease(destination, offer, promotion.policy, source, facts, promotion.overrides)
+    record = repository.preview(state, request, now).record or Record(())
+    for reason in facts.ignored:
+        log(f"not counted: {reason}")
+    if repository.dry_run:
+        return manifest
+    settled = {finding.name for finding in record.findings} - {KEYS.name}
     with tempfile.TemporaryDirectory(prefix="promote-") as scratch:
         files = _PublishedFiles(
             directory=Path(scratch, "files"),
@@ -133,4 +146,4 @@ def approve(
                     f"{version} fails a release check of {promotion.destination}:{lines}",
                     "nothing was published; fix the cause and cut a new release",
                 )
-    return Approval(record, admit)
+    return manifest

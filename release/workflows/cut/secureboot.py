@@ -77,7 +77,9 @@ def _store(brand: Brand, signed: Iterable[tuple[bytes, bytes, bytes]]) -> Path:
                 f"{brand.keys.key_uri} does not match the certificate {certificate}",
                 "set a matching key and certificate in [keys] of brand.toml",
             )
-        found[signatures.signature_id(data, der)] = signature
+        # A new line goes first and so ends in a comma, which lets git merge by union.
+        name = signatures.signature_id(data, der)
+        found = {name: signature} | {other: kept for other, kept in found.items() if other != name}
     path = brand.directory / signatures.SIGNATURES_FILE
     path.write_text(signatures.dump(found))
     return path

@@ -2,7 +2,8 @@
 
 The key directory is in git, but describes the repository rather than a commit. With the keys of an
 old commit, nothing could be published after a rotation. The same holds for the place of the Secure
-Boot key, for the programs that sign, and for the URLs and contacts that a cut publishes.
+Boot key, the programs that sign or check, audit.toml, and for the URLs and contacts that a cut
+publishes.
 
 The Secure Boot certificate stays: machines that run the release are known to accept only that one.
 """
@@ -15,6 +16,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from release.assurance.audit import settings as audit_settings
 from release.repository import RepositoryError, State
 from release.signing.keys import KeyDirectory, Keyring, load_keyring
 from release.signing.keys import keyring as keyrings
@@ -22,7 +24,7 @@ from release.signing.keys.service.uri import COMMAND, ServiceUri, is_service_uri
 from release.source_tree import settings
 from release.source_tree.git import WorkTree
 from release.vendor.brand.secureboot_service import certified_key
-from release.workflows.hotfix import brand_settings
+from release.workflows.hotfix import brand_settings, launcher
 from release.workflows.hotfix.checkout import Checkout
 from release.workflows.hotfix.commits import CARRY_SUBJECT
 from release.workflows.hotfix.errors import HotfixError
@@ -43,17 +45,18 @@ class Tools:
     has_gate: bool = True
     has_bump: bool = True
     has_services: bool = True
+    has_rules: bool = True
 
     @classmethod
     def at(cls, tree: WorkTree, commit: str) -> Tools:
         """Examine a commit.
 
         Only a tree with `release/cut` can lack a feature. Those that have the cut in
-        `release/workflows` are later than all four features.
+        `release/workflows` are later than all these features.
         """
         if not tree.has_path(commit, Path("release/cut")):
             return cls()
-        packages = ("hotfix", "qualification", "bump", "keys/service")
+        packages = ("hotfix", "qualification", "bump", "keys/service", "rules")
         return cls(*(tree.has_path(commit, Path("release", name)) for name in packages))
 
 
@@ -74,9 +77,11 @@ def carry(
     lines: Mapping[str, Line],
     tools: Tools,
     log: Callable[[str], None],
+    checks: Iterable[str] = (),
 ) -> bool:
     """Commit the key directory of the commit `source`, and its signing and publishing settings.
 
+    `checks` are the programs of the brand's own checks, relative to its directory.
     Return whether anything had changed. Raises StrakeError.
     """
     tree, trust = checkout.own, checkout.brand_path / TRUST
@@ -101,11 +106,18 @@ def carry(
         programs += _programs(trust, (each.uri for each in keyring.keys))
         if not tools.has_lines and (readable := for_older_tools(keyring, tools)) != keyring:
             settings.rewrite(tree.root / trust / keyrings.FILE, readable.render())
+    audit = checkout.brand_path / audit_settings.FILE
+    programs += [audit, *(Path(os.path.normpath(checkout.brand_path / name)) for name in checks)]
+    if not tree.has_path(source, audit) and tree.has_path("HEAD", audit):
+        (tree.root / audit).write_text("")
+    if tools.has_lines and not tools.has_rules:
+        launcher.forward_to(tree, source)
     programs = [path for path in programs if tree.has_path(source, path)]
     for path in programs:
         tree.take(source, path)
     paths = map(Path, tree.uncommitted())
-    changed = [p for p in paths if p in (brand_file, *programs) or _is_carried(tree, p, trust)]
+    carried = (brand_file, audit, launcher.LAUNCHER, *programs)
+    changed = [p for p in paths if p in carried or _is_carried(tree, p, trust)]
     if changed:
         tree.commit(CARRY_SUBJECT, *changed)
     return bool(changed)

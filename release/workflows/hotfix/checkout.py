@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from release.contents.artifacts import BRANDS, DEFAULT_BRAND
+from release.repository.lineage import Sighting
 from release.source_tree import versions
 from release.source_tree.git import GitError, WorkTree
 from release.vendor.product import MergedTree
 from release.vendor.product.history import VERSION
 from release.workflows.hotfix.errors import HotfixError
-from services.lib.release.version import Version
+from services.lib.release.version import Version, parse_version
+from tools.brand import Brand
+from tools.image.boot.signatures import SIGNATURES_FILE
+
+_MAIN_BRANCHES = ("origin/HEAD", "origin/main", "origin/master", "main", "master")
 
 
 @dataclass(slots=True)
@@ -59,6 +65,64 @@ class Checkout:
         pattern = rf"hotfix/{re.escape(self._prefix)}([a-z0-9]+)-\d+\.\d+\.\d+(-\d+)?"
         match = re.fullmatch(pattern, self.own.branch())
         return match[1] if match else ""
+
+    def why_not_current(self) -> str:
+        """Return why this checkout may lack the team's latest settings, or "". It asks `origin`."""
+        tree = self.own
+        if tree.branch().startswith("hotfix/"):
+            return "is on a hotfix branch"
+        if not tree.resolve("HEAD"):
+            return ""
+        if tree.origin() and not tree.try_fetch_origin() and self.origin_has_brand():
+            return "cannot reach its origin"
+        main = next(filter(self._has_brand, _MAIN_BRANCHES), "HEAD")
+        for branch in (main, f"origin/{tree.branch()}", "@{upstream}"):
+            if self._has_brand(branch) and not tree.is_ancestor(branch, "HEAD"):
+                return f"is behind {branch}"
+        return ""
+
+    def origin_has_brand(self) -> bool:
+        """Return False if `origin` is only where the sources came from, and not the team's."""
+        return any(self._has_brand(name) for name in _MAIN_BRANCHES if name.startswith("origin/"))
+
+    def release_tags(self) -> dict[str, str]:
+        """Return the messages of the tags that cuts of this brand have made, by name."""
+        with suppress(GitError):
+            return self.own.annotated_tags(f"{self._prefix}v[0-9]*.[0-2].[0-9]*")
+        return {}
+
+    def sightings(self) -> list[Sighting]:
+        """Return how far the tags say that repositories have been."""
+        return list(filter(None, itertools.starmap(Sighting.in_tag, self.release_tags().items())))
+
+    def tagged_versions(self, repository: Sighting) -> set[Version]:
+        """Return the versions that the tags say were published in a repository."""
+        return {
+            parse_version(name.rpartition("v")[2])
+            for name, message in self.release_tags().items()
+            if (seen := Sighting.in_tag(name, message)) and seen.identity == repository.identity
+        }
+
+    def earlier_release(self, brand: Brand) -> str:
+        """Return a tag or a pushed commit of a release whose machines trust the brand's keys."""
+        tree = self.own
+        if tree.origin():
+            tree.try_fetch_origin()
+        candidates = list(self.release_tags())
+        main = next(filter(self._has_brand, _MAIN_BRANCHES), "")
+        if main.startswith("origin/"):
+            signed = tree.log(main, self.brand_path / SIGNATURES_FILE)
+            candidates += [c.id[:12] for c in signed if c.subject.startswith("Sign the UKI")]
+        root = self.brand_path / "trust/1.root.json"
+        if not tree.has_path("HEAD", root):
+            root = self.brand_path / brand.root.relative_to(brand.directory)
+        for name in reversed(candidates):
+            if tree.has_path(name, root) and tree.read(name, root) == tree.read("HEAD", root):
+                return name
+        return ""
+
+    def _has_brand(self, commit: str) -> bool:
+        return self.own.has_path(commit, self.brand_path / "brand.toml")
 
     def find(self, commit: str, *, fetch: bool = False) -> str:
         """Return the commit in `own` for a release's commit, or "" if this clone lacks it.

@@ -30,9 +30,6 @@ from services.lib.trust.layout import (
 )
 from services.lib.trust.vulnerabilities import Assessment
 
-LINE = "line"
-"""The manifest's field that names the brand's own channel which the images follow, if any."""
-
 Package = Mapping[str, Any]
 """A package as packages.json describes it. It has at least `version` and `source`."""
 

@@ -1,4 +1,4 @@
-"""Keep a release from taking something away from a channel, and list what newer lines lack."""
+"""Find what a release would take away from a channel, and list what newer lines lack."""
 
 from __future__ import annotations
 
@@ -6,9 +6,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from itertools import combinations
 
-from release.canonical import Json
-from release.repository import DamagedError, RefusedError, State, Store
-from release.repository.publish import Admit
+from release.repository import DamagedError, State, Store
+from release.rules.requests import Loss
 from release.source_tree.git import GitError
 from release.workflows.hotfix import commits, contents
 from release.workflows.hotfix.checkout import Checkout
@@ -19,10 +18,6 @@ from services.lib.trust.layout import CHANNELS, Channel, Offer
 
 FLAG = "--allow-regressions"
 _MAX_EARLIER = 5
-
-
-class RegressionError(RefusedError):
-    """A release would take a fix away from a channel, or lower the version of a package."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,14 +36,12 @@ class Guard:
     """Compares the releases of one repository. Each is read only once.
 
     Attributes:
-        allow: whether a regression is only a warning.
         fetch: whether a commit that this clone lacks is fetched from `origin`.
     """
 
     store: Store
     checkout: Checkout
     log: Callable[[str], None]
-    allow: bool = False
     fetch: bool = True
     _read: dict[tuple[str, Version], Contents] = field(default_factory=dict, init=False)
     _commits: dict[tuple[str, str], list[Regression]] = field(default_factory=dict, init=False)
@@ -61,48 +54,39 @@ class Guard:
             self._read[key] = contents.of_published(self.store, state, channel, offer)
         return self._read[key]
 
-    def check(self, state: State | None, name: str, new: Contents) -> None:
-        """Check what the machines of a channel would lose by an update to `new`.
+    def losses(self, state: State | None, name: str, new: Contents) -> tuple[Loss, ...]:
+        """Return what the machines of a channel would lose by an update to `new`.
 
-        Raises:
-            RegressionError: they would lose something, and that is not allowed.
+        A release that is in the channel already is compared with those that have entered since.
         """
         channel = state.channel(name) if state else None
         if state is None or channel is None:
-            return
-        for offer in replaced(channel, new.version):
-            found = self._compare(state, channel, offer, new)
-            has = f"what {name} has in {offer.version}"
-            if found and not self.allow:
-                message = f"{new.version} would take away {has}:{listing(found)}"
-                raise RegressionError(message, _hint(found))
-            if unsaid := [each for each in found if each not in self._said]:
-                self._said.update(unsaid)
-                self.log(f"warning: {new.version} takes away {has}:{listing(unsaid)}")
-        if channel.current and channel.current.version > new.version:
+            return ()
+        own = channel.offer(new.version)
+        if not own and channel.current and channel.current.version > new.version:
             self._say(
-                f"warning: {name} has the higher version {channel.current.version}, so only "
-                f"machines that ask for {new.version} will install it"
+                f"warning: {name} has the higher version {channel.current.version}, so machines "
+                f"in its rollout will not get or keep what only {new.version} has"
             )
-
-    def before(self, admit: Admit | None, channel: str, new: Contents) -> Admit:
-        """Return a gate that first checks again, since a hotfix may have been published meanwhile.
-
-        `admit` may be None only for a channel without a policy.
-        """
-
-        def guarded(state: State, offer: Offer) -> Json:
-            self.check(state, channel, new)
-            return admit(state, offer) if admit else None
-
-        return guarded
+        return tuple(
+            Loss(f"what {name} has in {offer.version}:{listing(found)}", _hint(found))
+            for offer in replaced(channel, new.version)
+            if own is None or offer.since >= own.since
+            if (found := self._compare(state, channel, offer, new))
+        )
 
     def lacking(self, state: State) -> Iterator[Lack]:
         """Yield what each channel's current release lacks of an older line's."""
         channels = filter(None, map(state.channel, state.channel_names()))
         current = [(channel, channel.current) for channel in channels if channel.current]
         current.sort(key=lambda each: _age(each[0].name, each[1]))
-        for (older, old), (newer, new) in combinations(current, 2):
+        pairs = list(combinations(current, 2))
+        for (line, newest), (other, _) in combinations(current, 2):
+            build = newest.version.build  # A line also needs the hotfixes of its own BUILD.
+            hotfixes = [o for o in other.offers if o.version.build == build and o.version.branch]
+            if line.name not in CHANNELS and hotfixes:
+                pairs.append(((other, hotfixes[0]), (line, newest)))
+        for (older, old), (newer, new) in pairs:
             if old.version == new.version or old.version.build > new.version.build:
                 continue
             try:
@@ -139,10 +123,7 @@ class Guard:
             lost = [] if problem else commits.missing(tree, old.commit, new.commit, brand)
         except GitError as error:
             problem, lost = error.message, []
-        # A release that was cut for alpha comes from the main line, as later ones do.
-        if problem and old.version.channel == CHANNELS[0]:
-            self._say(f"note: only the packages of {old.version} were compared: {problem}")
-        elif problem:
+        if problem:
             return [_unknown(old.version, problem)]
         shown = ((self.checkout.find(each.id) or each.id, each.subject) for each in lost)
         return [
@@ -197,6 +178,11 @@ def _unknown(version: Version, why: str) -> Regression:
 
 def _hint(found: list[Regression]) -> str:
     remedy = "bring the fixes to this release's branch and cut again"
+    if commit := next((lost.name for lost in found if lost.kind is Kind.COMMIT), ""):
+        remedy += (
+            f" (if it has that fix in another form, put `(cherry picked from commit {commit[:12]})`"
+            " into the message of a commit, which may be empty)"
+        )
     if all(each.kind is Kind.UNKNOWN for each in found):
         remedy = "push the tag from the clone that cut it, or run git fetch --unshallow here"
         if not any(" clone" in each.detail for each in found):

@@ -9,9 +9,9 @@ import pytest
 
 from cli.options.release_options import now
 from cli.testkit import call
-from release.assurance.qualification.result import Outcome
 from release.manifest import Policy
 from release.repository import Repository, add
+from release.rules.result import Outcome
 from release.signing.keys import KeysError, generate_keyring
 from release.signing.keys.keyring import parse_keyring
 from release.signing.keys.policy import QualificationPolicy

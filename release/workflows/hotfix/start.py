@@ -93,7 +93,7 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
     )
     versions.require_channel(file, channel)
     tools = Tools.at(checkout.built, built)
-    _check_tools(request, tools, version, channel, log)
+    _check_tools(request, state, tools, version, channel, log)
     _warn_about_newer(state, channel, version, log)
     held = state.channel(holders[0])
     restored = _restore_packages(request, built, held.offer(version) if held else None, log)
@@ -171,9 +171,18 @@ def _version_file(checkout: Checkout, commit: str) -> VersionFile:
 
 
 def _check_tools(
-    request: Request, tools: Tools, version: Version, channel: str, log: Callable[[str], None]
+    request: Request,
+    state: State,
+    tools: Tools,
+    version: Version,
+    channel: str,
+    log: Callable[[str], None],
 ) -> None:
     if tools.has_lines:
+        if not tools.has_rules:
+            log(
+                f"note: the commands of {version} know no published rules, so the branch uses yours"
+            )
         return
     keyring, old = request.repository.keys.keyring, f"the release commands of {version}"
     if channel not in CHANNELS:
@@ -187,7 +196,9 @@ def _check_tools(
             "copy the repository to a directory, make the hotfix there, and move it back",
             command="./strake repository move DIR",
         )
-    if keyring.gates(channel) and not tools.has_gate and not request.without_gate:
+    published = request.repository.published(state, state.timestamp.signed.expires).channel(channel)
+    is_gated = keyring.gates(channel) or bool(published.gate and published.gate.policy)
+    if is_gated and not tools.has_gate and not request.without_gate:
         raise HotfixError(
             f"{old} cannot qualify a release, which {channel} requires",
             "to let the hotfix enter it unqualified, pass --without-gate",
@@ -196,6 +207,12 @@ def _check_tools(
         f"warning: this branch has {old}. They make no tag, do not look for lost fixes, and know "
         "neither buckets nor key services. Run refresh, promote and keys only on your main branch."
     )
+    if (offer := published.listing.offer(version)) and (offer.barrier or offer.rollout < 100):
+        barrier = f" --floor {offer.barrier}" if offer.barrier else ""
+        log(
+            f"warning: their cut forgets the limits of {version}; pass --rollout "
+            f"{offer.rollout}{barrier}"
+        )
 
 
 def _warn_about_newer(
@@ -206,6 +223,11 @@ def _warn_about_newer(
         return
     if channel.current and channel.current.version > version:
         log(f"warning: {name} already has {channel.current.version}, which is newer than {version}")
+    if (offer := channel.offer(version)) and offer.rollout < 100:
+        log(
+            f"note: {name} offers {version} to {offer.rollout} %, and its hotfix gets that share; "
+            "to fix the other machines, start from the version that they run"
+        )
     for each in channel.withdrawn:
         if each.version == version:
             log(f"note: {version} was withdrawn from {name}: {each.why}")
@@ -267,10 +289,13 @@ def _switch(
     tree = request.checkout.own
     before, head = tree.branch(), tree.head()
     is_new = not tree.resolve(f"refs/heads/{branch}")
+    policy = request.repository.keys.keyring.qualification
+    own = policy.own if policy else ()
+    checks = [name for check in own for name in check.programs(request.brand.directory)]
     tree.switch(branch, commit if is_new else "")
     try:
         lines = request.brand.lines
-        if before != branch and carry.carry(request.checkout, head, lines, tools, log):
+        if before != branch and carry.carry(request.checkout, head, lines, tools, log, checks):
             log("committed the current keys and channels, which have changed since the release")
     except BaseException:
         with suppress(GitError):

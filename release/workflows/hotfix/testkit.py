@@ -51,6 +51,12 @@ class Vendor:
             "commands.releases.hotfix",
             "commands.releases.keys",
             "commands.releases.add_channel",
+            "commands.releases.advise",
+            "commands.releases.qualify",
+            "commands.releases.repository",
+            "commands.releases.repository_copies",
+            "commands.releases.rules",
+            "commands.releases.verify",
         ):
             monkeypatch.setattr(f"cli.{module}.now", lambda: made.now)
         monkeypatch.setenv("STRAKE_KEYS", str(directory / "keys"))

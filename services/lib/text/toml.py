@@ -55,6 +55,8 @@ def parse(text: str, name: str, error: type[StrakeError] = textfile.TextError) -
         document = tomllib.loads(f"{text}\n")
     except ValueError as cause:
         raise error(f"{name}: {_explain(text, str(cause))}") from cause
+    except RecursionError:
+        raise error(f"{name}: arrays or tables are nested too deeply") from None
     return Table(document, name, error)
 
 
@@ -137,6 +139,8 @@ class Table:
 
     def date(self, key: str) -> datetime.date:
         """Return a date without a time."""
+        if isinstance(self._data.get(key), str):
+            self.fail(f"{key} must be a date such as 2026-01-01", "remove the quotes")
         return self._get(key, datetime.date, "a date such as 2026-01-01", None)
 
     def mapping(

@@ -136,7 +136,7 @@ class Offer:
         slot: the root slot image.
         uki: the unified kernel image.
         since: the time at which the release entered the channel.
-        floor: the minimum version that can update directly to this release.
+        barrier: the release that older machines install first. The metadata calls it `floor`.
         rollout: the percentage of machines that get the release. See `release.manifest.Policy`.
         flavors: the files of the flavors other than the default one.
         architectures: the files of the architectures other than x86-64.
@@ -147,10 +147,15 @@ class Offer:
     slot: Blob
     uki: Blob
     since: datetime.datetime
-    floor: Version | None = None
+    barrier: Version | None = None
     rollout: int = 100
     flavors: tuple[FlavorFiles, ...] = ()
     architectures: tuple[FlavorFiles, ...] = ()
+
+    @property
+    def floor(self) -> Version | None:
+        """The earlier name of `barrier`, which users of `release.trust` know."""
+        return self.barrier
 
     @property
     def all_flavors(self) -> tuple[FlavorFiles, ...]:
@@ -191,7 +196,7 @@ class Offer:
                 "slot": _blob_fields(self.slot),
                 "uki": _blob_fields(self.uki),
                 "since": format_time(self.since),
-                "floor": str(self.floor) if self.floor else None,
+                "floor": str(self.barrier) if self.barrier else None,
                 "rollout": self.rollout,
                 **({"flavors": flavors} if flavors else {}),
                 **({"architectures": others} if others else {}),
@@ -382,14 +387,14 @@ def parse_offer(channel: str, path: str, sha256: str, size: int, custom: object)
         rollout = fields["rollout"]
         if not isinstance(rollout, int) or not 0 <= rollout <= 100:
             raise MetadataError(f"{path}: rollout {rollout!r} is not a percentage")
-        floor = fields["floor"]
+        barrier = fields["floor"]
         return Offer(
             version=version,
             manifest=Blob(MANIFEST, sha256, size),
             slot=_blob(fields["slot"]),
             uki=_blob(fields["uki"]),
             since=parse_time(fields["since"]),
-            floor=None if floor is None else parse_version(str(floor)),
+            barrier=None if barrier is None else parse_version(str(barrier)),
             rollout=rollout,
             flavors=_flavor_files(fields.get("flavors", {}), architectures.DEFAULT),
             architectures=tuple(

@@ -556,18 +556,17 @@ class _TrackingFetcher(FetcherInterface):
 def _can_skip_archive(newest: Channel, running: Version, wanted: Version | None) -> bool:
     """Return whether an update can be chosen from the newest offers, without the archive.
 
-    The archive is needed if `wanted` is neither running nor among the offers. Without `wanted`, it
-    is needed if a newer offer has a minimum version that is above `running` and not among the
-    offers.
+    The archive is needed if `wanted` is neither running nor among the offers, or if a newer offer
+    has a barrier that is above `running` and not among the offers.
     """
     known = {offer.version for offer in newest.offers}
-    if wanted is not None:
-        return wanted in known | {running}
+    if wanted is not None and wanted not in known:
+        return wanted == running
     return all(
         offer.version <= running
-        or offer.floor is None
-        or offer.floor <= running
-        or offer.floor in known
+        or offer.barrier is None
+        or offer.barrier <= running
+        or offer.barrier in known
         for offer in newest.offers
     )
 

@@ -25,6 +25,7 @@ from services.update.machine import boot, status
 from services.update.machine.status import Operation, Result, State, Status
 from services.update.repository.origin import CONFIGURED, Origin
 from services.update.settings import Settings, SettingsError
+from services.update.settings.model import ChannelSource
 
 if TYPE_CHECKING:
     from services.update.install.preview import Preview
@@ -104,8 +105,10 @@ class Engine:
         state = status.load(self._env.state_path)
         settings = self._env.settings()
         try:
-            request = self._request(settings, state, requested, channel, origin)
             installer = self._env.installer()
+            if not channel:
+                state = self._with_channel(installer, settings, state, origin)
+            request = self._request(settings, state, requested, channel, origin)
             link = self._open_link(installer.running, state, channel)
             return installer.preview(follower.for_preview(link, request) if link else request)
         except OSError as error:
@@ -128,6 +131,15 @@ class Engine:
         """
         with self._operation(channel) as installer:
             settings = self._env.settings()
+            if (
+                not channel
+                and settings.channel_source(self.recorder.state) is ChannelSource.UNDECIDED
+            ):
+                self.recorder.state = self._with_channel(
+                    installer, settings, self.recorder.state, origin
+                )
+                status.save(self.recorder.state, self._env.state_path)  # before any installation
+                self._link = self._open_link(installer.running, self.recorder.state, channel)
             pin = self.recorder.state.pin
             if requested is not None and (pin is not None or requested < installer.running):
                 pin = requested
@@ -189,6 +201,15 @@ class Engine:
             if version is not None and installer.next_boot_version not in (None, version):
                 installer.cancel_staged()
             self.recorder.change(pin=version)
+
+    def _with_channel(
+        self, installer: Installer, settings: Settings, state: State, origin: Origin
+    ) -> State:
+        """Return the state with the channel of a newly installed machine. Raises StrakeError."""
+        if settings.channel_source(state) is not ChannelSource.UNDECIDED:
+            return state
+        chosen = installer.first_channel(self._request(settings, state, None, "", origin))
+        return replace(state, followed=chosen, chosen_for=installer.running)
 
     def _cancel_update(self, installer: Installer, update: Version) -> Outcome:
         installer.cancel_staged()

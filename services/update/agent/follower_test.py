@@ -29,7 +29,7 @@ from services.update.machine import status
 from services.update.testkit import SmallMachine, small_release
 
 OLD, FIRST, NEXT, CAUTIOUS, BEYOND, WITHDRAWN = (f"{build}.0.0" for build in range(323, 329))
-POLICIES = {CAUTIOUS: Policy(rollout=0), BEYOND: Policy(min_version=v(NEXT))}
+POLICIES = {CAUTIOUS: Policy(rollout=0), BEYOND: Policy(barrier=v(NEXT))}
 OFFER = UpdateCheck(NEXT)
 PAUSED = UpdateCheck(reason=Reason("paused", "the rollout is paused"))
 KEYS = {"GROUP": "alpha", "SERVER": "http://127.0.0.1:1/v1/update/", "MACHINE_ZONE": "a"}

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
 from functools import partial
 
 from services.lib import trust
@@ -21,6 +22,7 @@ from services.update.machine import disk, slots
 from services.update.machine.boot import utc_now
 from services.update.machine.status import Operation, Result
 from services.update.repository import sources
+from services.update.repository.first_channel import choose_channel
 
 _LOOK_S = 10.0
 """How long the return to a local release waits for the repository."""
@@ -57,6 +59,25 @@ class ThisMachine:
         """Return what became of a version that was staged in an earlier boot."""
         return slots.boot_result(self.machine.read_disk_state().entries, version)
 
+    def first_channel(self, request: UpdateRequest) -> str:
+        """Return the channel of a new machine, whose image names that of the request."""
+        answers: dict[str, Collection[str] | StrakeError] = {}
+
+        def roles_at(channel: str) -> Collection[str]:
+            location = request.origin.location or request.settings.repository_url(channel)
+            if location not in answers:
+                try:
+                    with self._private_session(replace(request, channel=channel)) as session:
+                        answers[location] = session.snapshot.meta.keys()
+                except StrakeError as error:
+                    answers[location] = error
+            if isinstance(answer := answers[location], StrakeError):
+                raise answer
+            return answer
+
+        request.report(Operation.CHECKING_FOR_UPDATE)
+        return choose_channel(request.channel, self.running, roles_at)
+
     def attempt(self, request: UpdateRequest) -> Outcome:
         """Check for an update and stage it, or return to a release that is on the machine."""
         keeper = self._keeper(request)
@@ -83,12 +104,7 @@ class ThisMachine:
         """Read the channel briefly. An error is raised only for what the command itself names."""
 
         def look() -> trust.Channel:
-            repository = self._repository(request)
-            root, now = repository.root.read_bytes(), repository.now or utc_now()
-            with (
-                catalog.private_cache(repository.work / "trust") as cache,
-                trust.session(cache, root, repository.source, now) as session,
-            ):
+            with self._private_session(request) as session:
                 return session.channel(request.channel, self.running, version)
 
         request.report(Operation.CHECKING_FOR_UPDATE)
@@ -99,6 +115,16 @@ class ThisMachine:
             return catalog.within(_LOOK_S, look)
         except StrakeError as error:
             return error
+
+    @contextmanager
+    def _private_session(self, request: UpdateRequest) -> Iterator[trust.Session]:
+        repository = self._repository(request)
+        root, now = repository.root.read_bytes(), repository.now or utc_now()
+        with (
+            catalog.private_cache(repository.work / "trust") as cache,
+            trust.session(cache, root, repository.source, now) as session,
+        ):
+            yield session
 
     def _repository(self, request: UpdateRequest) -> Repository:
         return self.repository(sources.source(request.settings, request.channel, request.origin))

@@ -28,6 +28,9 @@ class Installer(Protocol):
     def boot_result(self, version: Version) -> Result:
         """Return what became of a version that was staged in an earlier boot."""
 
+    def first_channel(self, request: UpdateRequest) -> str:
+        """Return the channel of a new machine, whose image names that of the request."""
+
     def attempt(self, request: UpdateRequest) -> Outcome: ...
     def preview(self, request: UpdateRequest) -> Preview: ...
     def roll_back(self) -> Outcome: ...

@@ -30,6 +30,10 @@ class FakeMachine:
         """A version that still boots next was not tried. Any other has failed."""
         return Result.DROPPED if version == self.next_boot_version else Result.FAILED
 
+    def first_channel(self, request: UpdateRequest) -> str:
+        """No other channel has carried the running version."""
+        return request.channel
+
     def attempt(self, request: UpdateRequest) -> Outcome:
         """Stage the requested, pinned or offered version."""
         requested, state, report = request.version, request.state, request.report

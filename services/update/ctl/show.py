@@ -27,6 +27,7 @@ from services.update.machine.boot import boot_id, running, utc_now
 from services.update.machine.status import Awaited, Failure, Operation, Result, State, Status
 from services.update.repository import origin
 from services.update.settings import Settings, SettingsError, Strategy
+from services.update.settings.model import ChannelSource
 
 _ETC_NOTES = (Path("/var/lib/strake/etc/notes"), Path("/run/strake/etc/notes"))
 """One line for each file in /etc that could not be merged with the running release."""
@@ -180,6 +181,7 @@ def as_json(snapshot: Snapshot, now: datetime.datetime) -> dict[str, object]:
         "architecture": architectures.running().name,
         "support_end": snapshot.support_end.isoformat() if snapshot.support_end else None,
         "channel": snapshot.settings.effective_channel(state),
+        "channel_source": snapshot.settings.channel_source(state),
         "server": _server(snapshot)[0] or None,
         "update_server": _update_server(snapshot),
         "operation": snapshot.status.operation,
@@ -281,7 +283,15 @@ def _retry_after(state: State, now: datetime.datetime) -> datetime.datetime | No
 
 def _channel(snapshot: Snapshot) -> str:
     channel = snapshot.settings.effective_channel(snapshot.state)
-    return f"{channel} (set with --channel)" if snapshot.state.channel else channel
+    source = {
+        ChannelSource.COMMAND: "set with --channel",
+        ChannelSource.SETTINGS: "set with GROUP",
+        ChannelSource.RELEASE: f"the most stable channel that had {snapshot.state.chosen_for}",
+        ChannelSource.FIRST_CHECK: "followed since the first update check",
+        ChannelSource.IMAGE: "the image's default",
+        ChannelSource.UNDECIDED: "until the first update check finds this release's channel",
+    }[snapshot.settings.channel_source(snapshot.state)]
+    return f"{channel} ({source})" if channel else ""
 
 
 def _update_server(snapshot: Snapshot) -> dict[str, object] | None:

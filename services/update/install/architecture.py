@@ -38,7 +38,7 @@ def choose_built(
         return choice
     built = [each for each in channel.offers if architecture.name in each.architecture_names]
     # A minimum version stays, even without a build: it must hold the later releases back.
-    kept = {version for each in built for version in (each.version, each.floor)}
+    kept = {version for each in built for version in (each.version, each.barrier)}
     offers = tuple(each for each in channel.offers if each.version in kept)
     choice = choose(replace(channel, offers=offers), criteria)
     if choice.offer is not None and choice.offer not in built:

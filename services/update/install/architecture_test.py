@@ -35,7 +35,7 @@ def test_a_release_without_the_architecture_is_passed_over_and_named():
 
 
 def test_a_minimum_version_without_the_architecture_is_not_skipped():
-    offered = channel(offer(TWO, arm=False), offer(THREE, arm=True, floor=TWO))
+    offered = channel(offer(TWO, arm=False), offer(THREE, arm=True, barrier=TWO))
     choice = choose_built(offered, ReleaseCriteria(ONE), ARM64)
     assert choice.offer is None
     assert choice.why == "3.0.0 requires 2.0.0 first, but that has no build for arm64"
@@ -56,9 +56,9 @@ def test_x86_64_chooses_as_ever_and_arm64_only_what_it_can_boot():
             for each in dice.sample(versions, dice.randrange(7))
         ]
         floors = (dice.choice([None, *(v for v in versions if v < e.version)]) for e in offers)
-        offered = channel(*(replace(e, floor=f) for e, f in zip(offers, floors, strict=True)))
+        offered = channel(*(replace(e, barrier=f) for e, f in zip(offers, floors, strict=True)))
         criteria = ReleaseCriteria(dice.choice(versions), failed=dice.sample(versions, 1))
         assert choose_built(offered, criteria, X86_64) == choose(offered, criteria)
         if chosen := choose_built(offered, criteria, ARM64).offer:
             assert chosen.architectures
-            assert chosen.version > criteria.running >= (chosen.floor or ONE)
+            assert chosen.version > criteria.running >= (chosen.barrier or ONE)

@@ -95,7 +95,7 @@ def choose(channel: Channel, criteria: ReleaseCriteria) -> ReleaseChoice:
             why = _not_included(offer)
         else:
             why = f"{offer.version} is the newest release in {channel.name}"
-            return _respect_minimum_version(channel, offer, criteria, why)
+            return _respect_barriers(channel, offer, criteria, why)
     return ReleaseChoice(None, why)
 
 
@@ -113,7 +113,7 @@ def _choose_granted(channel: Channel, grant: Grant, criteria: ReleaseCriteria) -
         return ReleaseChoice(offer, grant.why)
     if not (grant.ordered or in_rollout(criteria.machine_id, offer, criteria.wariness)):
         return ReleaseChoice(None, _not_included(offer))
-    return _respect_minimum_version(channel, offer, criteria, grant.why)
+    return _respect_barriers(channel, offer, criteria, grant.why)
 
 
 def _not_included(offer: Offer) -> str:
@@ -131,15 +131,15 @@ def in_rollout(machine_id: str, offer: Offer, wariness: float | None = None) -> 
     return int.from_bytes(digest[:4], "big") * 100 < offer.rollout << 32
 
 
-def _respect_minimum_version(
+def _respect_barriers(
     channel: Channel, offer: Offer, criteria: ReleaseCriteria, why: str
 ) -> ReleaseChoice:
     """Choose `offer`, or the intermediate release that its minimum version requires first."""
-    while offer.floor is not None and criteria.running < offer.floor:
-        first = channel.offer(offer.floor)
+    while offer.barrier is not None and criteria.running < offer.barrier:
+        first = channel.offer(offer.barrier)
         if first is None or first == offer:
             return ReleaseChoice(
-                None, f"{offer.version} requires {offer.floor} first, which is withdrawn"
+                None, f"{offer.version} requires {offer.barrier} first, which is withdrawn"
             )
         why = f"{offer.version} requires {first.version} first"
         if first.version in criteria.failed:

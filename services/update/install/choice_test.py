@@ -16,9 +16,9 @@ NOW = datetime.datetime(2026, 12, 21, tzinfo=datetime.UTC)
 MACHINES = 4000
 
 
-def offer(version: str, floor: str = "", rollout: int = 100) -> Offer:
+def offer(version: str, barrier: str = "", rollout: int = 100) -> Offer:
     blob = Blob("x", "0" * 64, 1)
-    return Offer(v(version), blob, blob, blob, NOW, v(floor) if floor else None, rollout)
+    return Offer(v(version), blob, blob, blob, NOW, v(barrier) if barrier else None, rollout)
 
 
 def channel(*offers: Offer, withdrawn: str = "") -> Channel:

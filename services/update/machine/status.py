@@ -143,6 +143,7 @@ class State:
         channel: the channel set with `--channel`, which overrides update.conf.
         followed: the channel of the first update check. It overrides the image's default, because a
             promoted image still names the channel that it was built for.
+        chosen_for: the installed version, if the channels that had carried it decided `followed`.
         history: the installations, oldest first. A staged version is the last entry.
         failed: versions that were rolled back. They are reinstalled only on explicit request.
         downgraded_from: versions that an update server took the machine back from. They are stored
@@ -171,6 +172,7 @@ class State:
     errors: int = 0
     awaited: Awaited | None = None
     rolled_back_to: Version | None = None
+    chosen_for: Version | None = None
     unknown: Mapping[str, object] = field(default_factory=dict, repr=False)
 
     @property
@@ -326,6 +328,7 @@ def _state_to_json(state: State) -> dict[str, object]:
         "pin": _text(state.pin),
         "channel": state.channel,
         "followed": state.followed,
+        "chosen_for": _text(state.chosen_for),
         "history": [
             {
                 "version": str(entry.version),
@@ -371,6 +374,7 @@ def _state_from_json(document: dict[str, Any]) -> State:
         pin=_version(document.get("pin")),
         channel=str(document.get("channel", "")),
         followed=str(document.get("followed", "")),
+        chosen_for=_version(document.get("chosen_for")),
         history=tuple(_history(document.get("history", ()))),
         failed=frozenset(map(parse_version, document.get("failed", ()))) - downgraded_from,
         downgraded_from=downgraded_from,

@@ -14,6 +14,7 @@ from services.lib.machine import reboot_windows
 from services.lib.oci import reference
 from services.lib.omaha.paths import REPOSITORY_PATH, UPDATE_PATH
 from services.lib.release.rebuilders import Demand
+from services.lib.release.version import BRANCHES
 from services.update.errors import UpdateError
 from services.update.machine.status import State
 
@@ -28,6 +29,19 @@ _OFF = frozenset({"disabled", "off", "none", "false"})
 
 class SettingsError(UpdateError):
     """A setting is invalid or disables updates. The message names the key."""
+
+
+class ChannelSource(StrEnum):
+    """Where a machine's channel comes from."""
+
+    COMMAND = "command"
+    SETTINGS = "settings"
+    RELEASE = "release"
+    """It is the most stable channel that had carried the installed release."""
+    FIRST_CHECK = "first-check"
+    IMAGE = "image"
+    UNDECIDED = "undecided"
+    """The machine is new, and has not read verified metadata yet."""
 
 
 class Strategy(StrEnum):
@@ -125,6 +139,19 @@ class Settings:
         """
         configured = self.channel if self.channel_is_explicit else state.followed or self.channel
         return state.channel or configured
+
+    def channel_source(self, state: State) -> ChannelSource:
+        """Return where the channel comes from."""
+        if state.channel:
+            return ChannelSource.COMMAND
+        if self.channel_is_explicit:
+            return ChannelSource.SETTINGS
+        if state.followed:
+            return ChannelSource.RELEASE if state.chosen_for else ChannelSource.FIRST_CHECK
+        is_in_service = bool(state.last_check or state.history)
+        if is_in_service or self.group or self.channel not in BRANCHES[:-1]:
+            return ChannelSource.IMAGE
+        return ChannelSource.UNDECIDED
 
     @property
     def disabled(self) -> bool:

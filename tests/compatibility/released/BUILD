@@ -8,12 +8,15 @@ python_sources(
                 "release:data",
             ],
         },
+        "brand.py": {"dependencies": [":brand"]},
         "old_agent.py": {"dependencies": [":old-agent"]},
         "old_publisher.py": {"dependencies": [":old-publisher"]},
     },
 )
 
 resource(name="architectures", source="architectures.py.in")
+
+resource(name="brand", source="brand.py.in")
 
 resource(name="old-agent", source="old_agent.py.in")
 

@@ -9,6 +9,7 @@ The samples are too large for the repository. The directory has this layout:
     strake_VERSION.raw.zst      the disk of a release that has no update agent
     COMMIT/repository/          the same for a later release
     COMMIT/fleet/               a snapshot of fleet's registry, and the output of fleetctl for it
+    COMMIT/brand.tar.xz         a brand with its keys, its git history and its repository
     COMMIT/product/             the settings files of a product
     COMMIT/used-machine.raw.zst the disk of a machine with users, containers, etcd and fleet
     COMMIT/update-server.tar.xz its SQLite data, its repository, and what updateservicectl printed
@@ -31,6 +32,7 @@ The parts, from top to bottom:
                         registry
     lab_data            checks of what a released cluster member and a released gear stored, on a
                         system in a lab
+    brand               a released brand takes this tree's release commands
     release_data        checks of released TUF repositories and OCI exports, and of a released
                         product's settings
     update_server_data  checks of a released update server's databases, tokens and REST routes

@@ -12,6 +12,7 @@ from pathlib import Path
 from services.lib.errors import StrakeError
 from tests.compatibility.released import (
     architectures,
+    brand,
     cluster_data,
     etcd_v2_data,
     lab_data,
@@ -47,6 +48,7 @@ def data_checks(samples: Path) -> list[Check]:
         "etcd-data.tar.xz": check_etcd_data,
         "*/fleet": cluster_data.check_fleet_registry,
         "**/repository": release_data.check_repository,
+        "*/brand.tar.xz": brand.check,
         "*/product": release_data.check_product,
         "*/oci-export.tar.xz": release_data.check_oci_export,
         "*/etcd-v2.tar.xz": etcd_v2_data.check,

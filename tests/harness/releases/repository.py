@@ -12,6 +12,7 @@ from release.contents.delta.sandboxed import generate_delta
 from release.manifest import Kind, Manifest, Policy, Release, describe_file, load_manifest
 from release.repository import Repository, add
 from release.repository.deltas import DeltaGenerator, Payload
+from release.rules.requests import Overrides
 from release.signing.keys import KeyDirectory
 from services.lib.files import link_or_copy
 from services.lib.release import variants
@@ -70,6 +71,7 @@ def publish(
             Policy(),
             now,
             delta_generator=DeltaGenerator(_delta) if deltas else None,
+            overrides=_any_variants(load_manifest(folder)),
         )
     return repository
 
@@ -87,9 +89,23 @@ def republish(directories: Iterable[Path], keys: KeyDirectory, directory: Path) 
         for name in (MANIFEST, *(artifact.name for artifact in manifest.artifacts)):
             link_or_copy(source / name, folder / name)
         release = Release(manifest.version, folder, allow_hardlink=True)
-        add(repository, release, CHANNEL, Policy(), now, delta_generator=DeltaGenerator(_delta))
+        add(
+            repository,
+            release,
+            CHANNEL,
+            Policy(),
+            now,
+            delta_generator=DeltaGenerator(_delta),
+            overrides=_any_variants(manifest),
+        )
     return repository
 
 
 def _delta(old: Payload, new: Payload, path: Path) -> str | None:
     return generate_delta(old, new, path) if new.size else None
+
+
+def _any_variants(manifest: Manifest) -> Overrides:
+    """A test's release need not have the flavors and architectures of the one before it."""
+    lacking = (variant.name for variant in variants.ALL if variant not in manifest.variants)
+    return Overrides(dropped=tuple(lacking))

@@ -16,7 +16,7 @@ BUDGETS = {
     "containers": 6000,
     "operate": 7000,
     "cluster": 8000,
-    "release": 14500,
+    "release": 15200,
     "contribute": 5000,
     "migrate": 6000,
 }

@@ -81,7 +81,7 @@ class Filter:
                 self.since is None
                 or offer.version >= self.since
                 or (not self.even_current and all(newer.rollout < 100 for newer in kept))
-                or any(newer.floor == offer.version for newer in kept)
+                or any(newer.barrier == offer.version for newer in kept)
             ):
                 kept.append(offer)
         return kept

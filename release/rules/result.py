@@ -55,6 +55,7 @@ class Result:
         retries: the SHA-256 of each failed result that this run repeats.
         environment: facts about the run, such as the accelerator and the commit of the checks.
         command: for a brand's own check, the SHA-256 of its command in the policy.
+        inputs: the SHA-256 of the brand's files or settings that decide what the check does.
     """
 
     check: str
@@ -67,6 +68,7 @@ class Result:
     retries: tuple[str, ...] = ()
     environment: Mapping[str, str] = field(default_factory=dict)
     command: str = ""
+    inputs: str = ""
 
 
 def statement(result: Result) -> bytes:
@@ -82,6 +84,8 @@ def statement(result: Result) -> bytes:
     }
     if result.command:
         annotations["command"] = result.command
+    if result.inputs:
+        annotations["inputs"] = result.inputs
     check: Json = {
         "name": result.check,
         "uri": f"urn:check:{result.check}",
@@ -122,6 +126,7 @@ def parse_result(found: Statement, where: str) -> Result:
             retries=tuple(map(str, notes["retries"])),
             environment={str(key): str(value) for key, value in notes["environment"].items()},
             command=str(notes.get("command", "")),
+            inputs=str(notes.get("inputs", "")),
         )
     except (KeyError, TypeError, ValueError, AttributeError, OverflowError, StrakeError) as error:
         raise BundleError(f"{where}: malformed test result: {error!r}") from error

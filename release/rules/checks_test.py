@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from release.assurance.qualification.decision import Requirement, Waiver, judge_check, with_waiver
-from release.assurance.qualification.record import Finding, Record, Status
-from release.assurance.qualification.result import Outcome, Result, parse_result, statement
+from release.rules.checks import Requirement, Waiver, judge_check, with_waiver
+from release.rules.record import Finding, Record, Status
+from release.rules.result import Outcome, Result, parse_result, statement
 from release.signing.sigstore import BundleError, parse_statement
 from release.testkit import HOUR, NOW
 
@@ -43,14 +43,18 @@ def test_the_rules_hold_for_random_histories(upgrade):
         own = {
             key: each
             for key, each in results.items()
-            if each.check == "boot" and (each.previous == "current" or not upgrade)
+            if each.check == "boot"
+            and (each.previous == "current" or not upgrade or each.outcome is Outcome.FAILED)
         }
         outcomes = {each.outcome for each in own.values()}
         failures = {key for key, each in own.items() if each.outcome is Outcome.FAILED}
-        repeated = {key for each in own.values() if each.outcome in PASSES for key in each.retries}
+        runs = [run for run in results.values() if run.check == "boot"]
+        repeated = {key for each in runs if each.outcome in PASSES for key in each.retries}
         has_pass = not outcomes.isdisjoint({*PASSES, Outcome.NOT_APPLICABLE})
         assert finding.status.is_met == (has_pass and failures <= repeated), seed
-        assert failures <= set(finding.results) <= own.keys(), seed
+        assert set(finding.results) <= own.keys(), seed
+        if finding.status in (Status.FAILED, Status.RETRIED):
+            assert failures <= set(finding.results), seed
         if finding.status is Status.PASSED:
             assert outcomes.isdisjoint({Outcome.FAILED, Outcome.RETRIED}), seed
         shuffled = dict(generator.sample(list(results.items()), len(results)))

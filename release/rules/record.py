@@ -14,8 +14,10 @@ from enum import StrEnum
 from tuf.api.metadata import Targets
 
 from release.canonical import Json
-from release.repository.documents import QUALIFICATION
 from services.lib.trust.errors import MetadataError
+
+QUALIFICATION = "x-strake-qualification"
+"""The field of a release role that says what the release had passed to enter the channel."""
 
 _MAX_NAMES = 6
 
@@ -133,6 +135,6 @@ def recorded(role: Targets | None) -> Record | None:
             )
             for each in fields["checks"]
         )
-        return Record(findings, str(fields["policy"]))
+        return Record(findings, str(fields["policy"] or ""))
     except (KeyError, TypeError, ValueError) as error:
         raise MetadataError(f"{QUALIFICATION} is malformed: {error!r}") from error

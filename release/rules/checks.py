@@ -1,4 +1,4 @@
-"""The rules of the gate. Nothing here does I/O.
+"""How test results count.
 
 These always hold:
 
@@ -6,8 +6,9 @@ These always hold:
 - A check is met only by a pass or by "not applicable". A skipped check is not met.
 - A failure stands until a pass names it as the run that it repeats. The check then shows as passed
   after a retry. The order in which results arrive, and the clocks of their hosts, do not matter.
-- An upgrade counts only if it started from the destination's current release.
-- If the command of a brand's own check changes, only its failures still count.
+- An upgrade's pass counts only if it started from the destination's current release.
+- If a check's command or inputs change, only its failures still count.
+- The pass of a check with a maximum age expires. A failure never does.
 - A waiver changes no status. It only lets an unmet requirement through.
 """
 
@@ -17,15 +18,14 @@ import datetime
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
-from release.assurance.qualification.record import Finding, Record, Status
-from release.assurance.qualification.result import Outcome, Result
-from release.assurance.rebuilds.tally import Tally
-from release.manifest import Manifest
-from release.signing.keys.policy import ALL, DAYS, REBUILDERS
+from release.rules.record import Finding, Record, Status
+from release.rules.result import Outcome, Result
+from release.signing.keys.policy import ALL
 from services.lib.release.version import Version
 from services.lib.text.plural import counted
 from services.lib.trust.layout import Channel, Offer
-from services.lib.trust.layout import previous_channel as previous_channel
+
+_CLOCK_SKEW = datetime.timedelta(hours=1)
 
 Results = Mapping[str, Result]
 """Trusted results about one release, by the SHA-256 of their files."""
@@ -39,6 +39,14 @@ class Requirement:
     upgrade: bool = False
     command: str = ""
     """For a brand's own check, the SHA-256 of its command."""
+    inputs: str = ""
+    """The SHA-256 of the brand's files or settings that decide what the check does."""
+    max_age_days: int = 0
+    """The age at which a pass expires, or 0 if it never does."""
+
+    def is_same_check(self, other: Requirement) -> bool:
+        """Return whether both run the same command with the same inputs."""
+        return (self.name, self.command, self.inputs) == (other.name, other.command, other.inputs)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,24 +67,46 @@ def upgraded_from(destination: Channel | None, version: Version) -> Offer | None
     return next((offer for offer in offers if offer.version < version), None)
 
 
-def relevant(requirement: Requirement, results: Results, previous: str) -> dict[str, Result]:
-    """Return the results of a check. `previous` is the manifest digest of `upgraded_from`."""
+def relevant(
+    requirement: Requirement, results: Results, previous: str, now: datetime.datetime | None = None
+) -> dict[str, Result]:
+    """Return the results that count. `previous` is the manifest digest of `upgraded_from`."""
     return {
         digest: result
         for digest, result in sorted(results.items(), key=lambda item: (item[1].finished, item[0]))
         if result.check == requirement.name
-        and (not requirement.upgrade or result.previous == previous)
-        and (result.outcome is Outcome.FAILED or not _ran_other_command(requirement, result))
+        and (result.outcome is Outcome.FAILED or not _why_stale(requirement, result, previous, now))
     }
 
 
-def _ran_other_command(requirement: Requirement, result: Result) -> bool:
-    return bool(requirement.command) and result.command not in ("", requirement.command)
+def _why_stale(
+    requirement: Requirement, result: Result, previous: str, now: datetime.datetime | None
+) -> str:
+    if _ran_other_check(requirement, result):
+        return "its command has changed since it ran"
+    if requirement.upgrade and result.previous != previous:
+        return "it did not run against the channel's current release"
+    limit = datetime.timedelta(days=requirement.max_age_days)
+    if limit and now and not -_CLOCK_SKEW <= now - result.finished <= limit:
+        return f"its result of {result.finished:%Y-%m-%d} counts for {counted(limit.days, 'day')}"
+    return ""
 
 
-def judge_check(requirement: Requirement, results: Results, previous: str) -> Finding:
+def _ran_other_check(requirement: Requirement, result: Result) -> bool:
+    """Older tools recorded no inputs, so only their runs from a clean checkout are believed."""
+    if requirement.command and result.command not in ("", requirement.command):
+        return True
+    if requirement.inputs and not result.inputs:
+        return result.environment.get("checks", "").endswith("-dirty")
+    return requirement.inputs not in ("", result.inputs)
+
+
+def judge_check(
+    requirement: Requirement, results: Results, previous: str, now: datetime.datetime | None = None
+) -> Finding:
     """Return the state of a check."""
-    own = relevant(requirement, results, previous)
+    own = relevant(requirement, results, previous, now)
+    runs = [result for result in results.values() if result.check == requirement.name]
 
     def having(*outcomes: Outcome) -> dict[str, Result]:
         return {digest: each for digest, each in own.items() if each.outcome in outcomes}
@@ -86,7 +116,13 @@ def judge_check(requirement: Requirement, results: Results, previous: str) -> Fi
         return Finding(requirement.name, status, detail or newest.detail, tuple(basis))
 
     passes, failures = having(Outcome.PASSED, Outcome.RETRIED), having(Outcome.FAILED)
-    repeated = {digest for each in passes.values() for digest in each.retries}
+    repeated = {
+        digest
+        for run in runs
+        if run.outcome in (Outcome.PASSED, Outcome.RETRIED)
+        and not _ran_other_check(requirement, run)
+        for digest in run.retries
+    }
     if standing := [each for digest, each in failures.items() if digest not in repeated]:
         return finding(Status.FAILED, failures, standing[-1].detail)
     if retried := [each for each in passes.values() if each.outcome is Outcome.RETRIED]:
@@ -97,34 +133,17 @@ def judge_check(requirement: Requirement, results: Results, previous: str) -> Fi
         return finding(Status.NOT_APPLICABLE, basis)
     if basis := having(Outcome.SKIPPED):
         return finding(Status.SKIPPED, basis)
-    stale = [each for each in results.values() if each.check == requirement.name]
-    detail = "it did not run against the channel's current release" if stale else ""
-    if stale and all(_ran_other_command(requirement, each) for each in stale):
-        detail = "its command has changed since it ran"
+    stale = (run for run in runs if run.outcome is not Outcome.FAILED)
+    newest = max(stale, key=lambda run: run.finished, default=None)
+    detail = _why_stale(requirement, newest, previous, now) if newest else ""
     return Finding(requirement.name, Status.MISSING, detail)
 
 
-def judge_days(
-    days: int, channel: str, since: datetime.datetime | None, now: datetime.datetime
-) -> Finding:
-    """Return whether a release that entered `channel` at `since` has been there long enough."""
-    wanted = f"{counted(days, 'day')} in {channel}"
-    if since is None:
-        return Finding(DAYS, Status.MISSING, f"it needs {wanted}, and is not there")
-    ready = since + datetime.timedelta(days=days)
-    if now < ready:
-        return Finding(DAYS, Status.MISSING, f"it needs {wanted}, until {ready:%Y-%m-%d %H:%M} UTC")
-    return Finding(DAYS, Status.PASSED, f"{counted((now - since).days, 'day')} in {channel}")
-
-
-def judge_rebuilders(wanted: int, manifest: Manifest, tally: Tally) -> Finding:
-    """Return whether enough rebuilders have reproduced every artifact, and none disagrees."""
-    if tally.mismatched:
-        detail = f"a rebuilder got other digests for {counted(len(tally.mismatched), 'file')}"
-        return Finding(REBUILDERS, Status.FAILED, detail)
-    count = tally.min_count(manifest)
-    status = Status.PASSED if count >= wanted else Status.MISSING
-    return Finding(REBUILDERS, status, f"reproduced by {count}, {wanted} required")
+def standing_failures(results: Results) -> list[Finding]:
+    """Return the checks that have failed without a retry, whether or not anyone requires them."""
+    record = overview(results)
+    findings = record.findings if record else ()
+    return [finding for finding in findings if finding.status is Status.FAILED]
 
 
 def with_waiver(findings: Iterable[Finding], waiver: Waiver) -> tuple[Finding, ...]:

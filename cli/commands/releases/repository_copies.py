@@ -1,0 +1,165 @@
+"""`./strake repository copy`, `restore` and `resign`: mirrors, backups and recovery."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict
+from pathlib import Path
+
+import click
+
+from cli.commands.releases.effects import print_effect
+from cli.hints import suggest
+from cli.options.release_options import (
+    CHANNEL,
+    keys_option,
+    now,
+    open_or_create_repository,
+    open_repository,
+    repository_option,
+)
+from cli.paths import resolve_from_caller
+from cli.progress.builds import log
+from cli.progress.byte_bar import DelayedProgressBar
+from release.repository import Repository, recovery
+from release.repository.mirror import PACKAGE_ARCHIVE, copy_repository
+from release.repository.resign import resign as resign_releases
+from release.repository.shell_directory import ShellDirectory
+from release.rules.exposure import live_offers
+from release.rules.model import ChannelState
+from services.lib.text.plural import counted
+from services.lib.text.sizes import megabytes
+
+
+@click.command()
+@click.argument("destination")
+@click.option("--backup", is_flag=True, help="Also copy the package archive and the settings.")
+@click.option("--dry-run", is_flag=True, help="Check DESTINATION, and change nothing.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@repository_option
+@keys_option
+def copy(
+    destination: str,
+    backup: bool,
+    dry_run: bool,
+    as_json: bool,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """Copy the repository to DESTINATION: a directory, HOST:DIR or ssh://HOST:PORT/DIR.
+
+    Only changes are sent, and the timestamp goes last, so machines always see a whole repository.
+    The command refuses to replace another repository, or a newer state of this one. If it is
+    interrupted, run it again. It needs no private key, and copies none.
+
+    \b
+    ./strake repository copy web.example.org:/srv/releases
+    ./strake repository copy /mnt/backup/releases --backup
+    """
+    place = ShellDirectory.parse(destination, resolve_from_caller(Path()))
+    source = open_repository(repository, keys, brand)
+    source.store.refuse_moved()
+    state = source.state()
+    assert state is not None
+    with DelayedProgressBar("copying") as bar:
+        done = copy_repository(
+            source.store,
+            state,
+            place,
+            whole=backup,
+            dry_run=dry_run,
+            on_total=bar.set_total,
+            progress=bar.advance,
+        )
+    if backup:
+        _warn_without_archive(source)
+    if as_json:
+        click.echo(
+            json.dumps({"destination": str(place), "dry_run": dry_run, **asdict(done)}, indent=2)
+        )
+        return
+    verb = "would get" if dry_run else "got"
+    click.echo(
+        f"{place} {verb} {counted(done.sent, 'file')}, {megabytes(done.size)}; "
+        f"obsolete: {done.removed}"
+    )
+
+
+@click.command()
+@click.option("--served", metavar="COPY", help="The copy that machines read: DIR or HOST:DIR.")
+@click.option("--backup", metavar="COPY", help="A backup, which may be older: DIR or HOST:DIR.")
+@click.option("--no-pause", is_flag=True, help="Keep offering what an older state has offered.")
+@repository_option
+@keys_option
+def restore(
+    served: str | None,
+    backup: str | None,
+    no_pause: bool,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """Get a lost repository back, or go on from a backup. No machine needs to be touched.
+
+    With --served, publishing goes on from what machines have seen, and --backup adds the package
+    archive. Without it, the repository may be older than that. The command then has you replace the
+    online key, and pauses every release, because later withdrawals and pauses may be lost.
+
+    \b
+    ./strake repository restore --served web.example.org:/srv/releases --backup /mnt/backup/releases
+    ./strake repository restore --backup /mnt/backup/releases
+    ./strake repository restore      after you have put a backup in place yourself
+    """
+    here = resolve_from_caller(Path())
+    copies = [ShellDirectory.parse(text, here) for text in (served, backup) if text is not None]
+    repo = (open_or_create_repository if copies else open_repository)(repository, keys, brand)
+    for origin in copies:
+        log(f"read {origin}")
+        with DelayedProgressBar("copying") as bar:
+            bar.set_total(sum(origin.sizes().values()))
+            recovery.take_copy(repo, origin, bar.advance)
+    _warn_without_archive(repo)
+    if served:
+        recovery.go_on_from_served(repo, now())
+    else:
+        before = recovery.move_past_lost_state(repo, now(), pause=not no_pause)
+        print_effect(repo)
+        for channel in () if no_pause else before.channels.values():
+            _suggest_resuming(channel)
+    click.echo(f"{repo.store.directory} is restored")
+    suggest(
+        "refresh it, copy it to your web server, and check it", command="./strake verify", err=True
+    )
+
+
+@click.command()
+@click.argument("channels", nargs=-1, type=CHANNEL, metavar="[CHANNEL]...")
+@repository_option
+@keys_option
+def resign(
+    channels: tuple[str, ...], repository: Path | None, keys: Path | None, brand: str
+) -> None:
+    """Sign the releases again that a revoked artifacts key has signed. Their files do not change.
+
+    This needs the new artifacts key and the key of each CHANNEL. The default is all channels.
+    """
+    roles = resign_releases(open_repository(repository, keys, brand), channels, now())
+    click.echo(f"signed again: {', '.join(roles) or 'nothing'}")
+
+
+def _suggest_resuming(channel: ChannelState) -> None:
+    live = list(live_offers(channel))
+    barriers = {offer.barrier for offer in channel.offers}
+    for offer in reversed(channel.offers):
+        if offer.rollout and (offer in live or offer.version in barriers):
+            command = f"./strake rollout {offer.version} {channel.name} {offer.rollout}"
+            suggest("paused; unless you had stopped it since the backup", command=command, err=True)
+
+
+def _warn_without_archive(repository: Repository) -> None:
+    if not (repository.store.directory / PACKAGE_ARCHIVE.rstrip("/")).is_dir():
+        log(
+            f"warning: {repository.store.directory} has no package archive, which hotfixes of its "
+            "releases need; `repository restore --backup` takes it from a backup"
+        )

@@ -1,0 +1,119 @@
+"""`./strake rules`: show or change the rules that a repository has published."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from dataclasses import asdict
+from pathlib import Path
+
+import click
+
+from cli.commands.releases.effects import effect_options, report_change
+from cli.options.release_options import (
+    CHANNEL,
+    keys_option,
+    now,
+    open_repository,
+    repository_option,
+)
+from release.repository.publish import submit
+from release.rules.fields import RULES, channel_fields
+from release.rules.gates import GateRules, loosenings, stricter
+from release.rules.model import ChannelState
+from release.rules.requests import ChangeRules
+from release.rules.violations import caught_up
+from services.lib.release.version import parse_version
+
+
+@click.command()
+@click.argument("channels", nargs=-1, type=CHANNEL, metavar="[CHANNEL]...")
+@click.option(
+    "--publish", is_flag=True, help="Publish this checkout's rules, unless they are looser."
+)
+@click.option(
+    "--loosen", is_flag=True, help="Publish this checkout's rules, even if they are looser."
+)
+@click.option(
+    "--remove-barrier",
+    "barriers",
+    metavar="VERSION",
+    multiple=True,
+    help="Let the machines of CHANNEL skip this barrier; may be repeated.",
+)
+@click.option("--why", default="", help="The reason for loosening, which is published.")
+@effect_options
+@repository_option
+@keys_option
+def rules(
+    channels: tuple[str, ...],
+    publish: bool,
+    loosen: bool,
+    barriers: tuple[str, ...],
+    why: str,
+    dry_run: bool,
+    as_json: bool,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """Show or change the published rules of each CHANNEL: checks, days, rebuilders and barriers.
+
+    They are signed with the channel's key, and apply in every clone. A cut, promotion or refresh
+    from an up-to-date checkout tightens them to its keyring's [qualification]. Only this command
+    loosens them.
+
+    \b
+    ./strake rules
+    ./strake rules stable --loosen --why "The till is no longer sold"
+    ./strake rules stable --remove-barrier 400.2.0 --why "401.0.0 migrates the data itself"
+    """
+    if why and not (loosen or barriers):
+        raise click.UsageError("--why is the reason for --loosen or --remove-barrier")
+    if barriers and (publish or not channels):
+        raise click.UsageError("--remove-barrier needs a CHANNEL, and excludes --publish")
+    repo = open_repository(repository, keys, brand)
+    published, gates = caught_up(repo.published(repo.state(), now()), now()), repo.gates()
+    chosen = [published.channel(name) for name in dict.fromkeys(channels or published.channels)]
+    if publish or loosen or barriers:
+        names = tuple(c.name for c in chosen if barriers or _differences(c, gates))
+        request = ChangeRules(names, loosen, tuple(map(parse_version, barriers)), why)
+        after = submit(repo, lambda _: request, now()).state
+        summary = (
+            f"published the rules of {', '.join(names)}" if names else "the rules are the same"
+        )
+        described = {c.name: _as_json(after.channels.get(c.name, c), gates) for c in chosen}
+        report_change(repo, summary, as_json, channels=described)
+    elif as_json:
+        click.echo(json.dumps({"channels": {c.name: _as_json(c, gates) for c in chosen}}, indent=2))
+    else:
+        for channel in chosen:
+            click.echo("\n  ".join(_lines(channel, gates)))
+
+
+def _differences(channel: ChannelState, gates: Mapping[str, GateRules]) -> list[str]:
+    if (own := gates.get(channel.name)) is None:
+        return []
+    found = [f"is looser: {what}" for what in loosenings(channel.gate or own, own)]
+    if stricter(channel.gate, own) != (channel.gate or GateRules()):
+        found.append(f"has rules that are not published: {own.summary()}")
+    return found
+
+
+def _lines(channel: ChannelState, gates: Mapping[str, GateRules]) -> Iterator[str]:
+    yield f"{channel.name} requires: {(channel.gate or GateRules()).summary()}"
+    for barrier in channel.barriers:
+        yield f"barrier {barrier.version}, before {barrier.needed_from} and later releases"
+    for exemption in channel.exemptions:
+        yield f"{exemption.when[:10]}: {exemption.what} ({exemption.why})"
+    for difference in _differences(channel, gates):
+        yield f"this checkout {difference}"
+
+
+def _as_json(channel: ChannelState, gates: Mapping[str, GateRules]) -> dict[str, object]:
+    return {
+        **channel_fields(channel)[RULES],
+        "decisions": sorted(channel.decisions.current.values()),
+        "exemptions": [asdict(exemption) for exemption in channel.exemptions],
+        "checkout": _differences(channel, gates),
+    }

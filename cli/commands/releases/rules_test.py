@@ -1,0 +1,286 @@
+"""Histories of a team, through the real commands with fake builds."""
+
+import datetime
+import json
+import re
+import shutil
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from release.repository.documents import with_offer
+from release.repository.edit import Edit
+from release.rules.result import Outcome
+from release.testkit import channel_of
+from release.workflows.hotfix.testkit import Vendor
+from services.lib.trust import RollbackError
+from tests.runner.verdict import Verdict
+
+PAGE = Path(__file__).resolve().parents[3] / "docs/release/recovery.md"
+KEYRING = "os/brands/strake/trust/keyring.toml"
+SCRIPT = "os/brands/strake/till.sh"
+TILL = '\n[[qualification.check]]\nname = "till"\ncommand = ["sh", "till.sh"]\n'
+URGENT = "--waive all --why urgent"
+SERVER = "web.example.org:srv/releases"
+
+
+@pytest.fixture(scope="module")
+def template(tmp_path_factory):
+    """A brand with a gate and its keys in git, and 324.0.0 in alpha and stable."""
+    directory = tmp_path_factory.mktemp("team")
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        vendor = Vendor.new(directory, monkeypatch)
+        trust = vendor.tree.brand.directory / "trust"
+        (trust / "private/secure-boot.pem").rename(directory / "keys/private/secure-boot.pem")
+        shutil.rmtree(trust)
+        (directory / "keys").rename(trust)
+        (directory / "keys").symlink_to(trust.relative_to(directory))
+        vendor.run("keys gate --checks short")
+        vendor.run("keys sign --all")
+        vendor.commit("Keep the keys in git", ".gitattributes", "secure-boot.json merge=union\n")
+        assert "stable takes its rules from this checkout" in vendor.run("cut alpha")
+        vendor.run(f"promote 324.0.0 alpha stable {URGENT}")
+    return directory
+
+
+@pytest.fixture
+def failing():
+    return set()
+
+
+@pytest.fixture
+def vendor(template, tmp_path, monkeypatch, failing):
+    made = Vendor.in_directory(tmp_path, monkeypatch)
+    for path in tmp_path.iterdir():
+        shutil.rmtree(path)
+    shutil.copytree(template, tmp_path, symlinks=True, dirs_exist_ok=True)
+    monkeypatch.setattr(
+        "tests.runner.runner.execute",
+        lambda job, *_: Verdict(Outcome.FAILED if job.name in failing else Outcome.PASSED),
+    )
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/ssh").write_text(f'#!/bin/sh\ncd "{tmp_path}" && exec sh -c "$2"\n')
+    (tmp_path / "bin/ssh").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}/bin:/usr/bin:/bin")
+    return made
+
+
+def add_rules(vendor, text):
+    vendor.commit("Change the rules", KEYRING, (vendor.tree.root / KEYRING).read_text() + text)
+
+
+def release(vendor, options=""):
+    vendor.next_day()
+    version = vendor.json("cut alpha")["version"]
+    return vendor.json(f"promote {version} alpha stable {URGENT} {options}")
+
+
+def machine_sees(vendor):
+    """Read stable from the web server, as a machine that keeps its metadata."""
+    served = vendor.tree.request(repository=vendor.tree.root.with_name("srv") / "releases")
+    channel = channel_of(served.repository, "stable", vendor.now)
+    return {str(offer.version): offer.rollout for offer in channel.offers}
+
+
+def follow(vendor, heading):
+    """Run the commands below a heading of the page. Those that it says stop must fail."""
+    section = PAGE.read_text().partition(f"# {heading}\n")[2]
+    for line in re.search(r"(?s)```sh\n(.*?)```", section)[1].splitlines():
+        command = line.partition(" #")[0].replace(":/srv", ":srv")
+        command = command.replace("~", str(vendor.tree.root.parent))
+        if command.startswith("./strake "):
+            (vendor.refused if "# stops" in line else vendor.run)(command.removeprefix("./strake "))
+        else:
+            done = subprocess.run(command, shell=True, cwd=vendor.tree.root)
+            assert bool(done.returncode) == ("# stops" in line), line
+
+
+def put_keys_offline(directory):
+    (directory / "acme-offline").mkdir()
+    for path in directory.glob("keys/private/[rt]*.pem"):
+        path.rename(directory / "acme-offline" / path.name)
+
+
+def test_a_colleague_who_has_not_pulled(vendor, failing, tmp_path):
+    git = vendor.tree.git
+    git("branch", "stale")
+    vendor.tree.write(SCRIPT, "exit 1\n")
+    add_rules(vendor, TILL)
+    failing.add("till")
+    vendor.refused("qualify 324.0.0 --for beta")
+    git("switch", "-q", "stale")
+    assert "till: failed" in vendor.refused("promote 324.0.0 alpha beta")
+    assert "although its check till has failed" in vendor.refused("verify")
+    vendor.run("rollout 324.0.0 stable 0")
+    assert "till: failed" in vendor.refused("rollout 324.0.0 stable 50")
+    git("switch", "-q", "main")
+    assert "beta takes stricter rules" in vendor.run("refresh")
+    git("switch", "-q", "stale")
+    assert "published definition of till" in vendor.refused("qualify 324.0.0 --for beta --retry")
+    assert "is behind main" in vendor.refused("rules --loosen --why mine")
+
+    git("switch", "-q", "main")
+    failing.clear()
+    vendor.tree.write(SCRIPT, "exit 0\n")
+    assert "uncommitted" in vendor.refused("qualify 324.0.0 --for beta --retry")
+    git("commit", "-qam", "Repair the check")
+    assert "another definition of the check till" in vendor.refused("rules --publish")
+    vendor.run("rules --loosen --why repaired")
+    assert "(repaired)" in vendor.run("rules beta")
+    vendor.run("qualify 324.0.0 --for beta --retry")
+    assert "passed after a retry: till" in vendor.run("promote 324.0.0 alpha beta")
+    failing.add("boot")
+    assert "failed: boot" in vendor.refused("qualify 324.0.0 --only boot --again")
+    (tmp_path / "huge").write_bytes(bytes(2 << 20))
+    assert "at most 1 MiB" in vendor.refused(f"qualify 324.0.0 --add {tmp_path}/huge")
+
+
+def test_a_clone_behind_its_origin_publishes_no_rules(vendor, tmp_path):
+    git = vendor.tree.git
+    add_rules(vendor, "\n[qualification.stable]\ndays = 9\n")
+    vendor.commit("Go on", "later")
+    git("clone", "-q", "--bare", ".", str(tmp_path / "origin"))
+    git("remote", "add", "origin", str(tmp_path / "origin"))
+    git("reset", "-q", "--hard", "HEAD~")
+    assert "because it is behind origin/" in vendor.run("refresh")
+    assert vendor.json("rules")["channels"]["stable"]["gate"]["days"] == 0
+
+
+def test_time_without_a_valid_timestamp_and_old_passes_do_not_count(vendor):
+    add_rules(vendor, f"{TILL}max_age_days = 1\n[qualification.beta]\ndays = 3\n")
+    vendor.run("qualify 324.0.0 --for beta")
+    vendor.now += datetime.timedelta(days=10)
+    vendor.run("refresh")
+    refusal = vendor.refused("promote 324.0.0 alpha beta")
+    assert "timestamp had expired" in refusal and "counts for 1 day" in refusal
+    vendor.next_day()
+    vendor.run("qualify 324.0.0 --for beta")
+    vendor.run("promote 324.0.0 alpha beta")
+
+
+def test_a_barrier_and_a_staged_rollout_outlast_a_hotfix(vendor, failing, tmp_path):
+    release(vendor)
+    release(vendor, "--rollout 10 --floor 325.0.0")
+    assert "machines on 324.0.0 have no path" in vendor.refused("withdraw 325.0.0 --why bad")
+    vendor.run("hotfix stable")
+    before = (tmp_path / "repository/metadata/timestamp.json").read_bytes()
+    assert "324.0.0 → 325.0.0 → 326.2.0, for 10 %" in vendor.run("cut stable --dry-run")
+    assert "STRANDED" in vendor.run("withdraw 325.0.0 --why bad --allow-stranding --dry-run")
+    assert (tmp_path / "repository/metadata/timestamp.json").read_bytes() == before
+    failing.add("boot")
+    vendor.refused("cut stable")
+    failing.clear()
+    shutil.rmtree(vendor.tree.root / "dist")
+    done = vendor.json("cut stable")
+    assert (done["rollout"], done["barrier"]) == (10, "325.0.0")
+    assert done["qualification"]["checks"][1]["status"] == "passed-after-retry"
+
+    repository = vendor.tree.request().repository
+    with repository.store.transaction() as transaction:  # as older tools do
+        edit = Edit(repository.store, repository.keys, transaction, vendor.now)
+        forgetful = replace(edit.state.channel("stable").current, barrier=None)
+        edit.set_releases("stable", with_offer(edit.releases("stable"), "stable", forgetful))
+        edit.publish()
+    assert "326.2.0 lacks the barrier 325.0.0" in vendor.refused("verify --newest")
+    vendor.run(vendor.json("channels")["violations"][0]["command"].removeprefix("./strake "))
+    assert vendor.json("channels")["violations"] == []
+
+
+def test_resuming_a_release_does_not_undo_a_hotfix(vendor):
+    release(vendor, "--rollout 0")
+    vendor.run("hotfix 324.0.0")
+    vendor.commit("Fix a crash", "crash")
+    vendor.run("cut stable")
+    refusal = vendor.refused("rollout 325.0.0 stable 100")
+    assert "is missing: Fix a crash" in refusal and "cherry picked from commit" in refusal
+    vendor.tree.git("merge", "-q", "--no-edit", "-X", "theirs", "main")
+    assert len(json.loads((vendor.tree.brand.directory / "keys/secure-boot.json").read_text())) == 6
+
+
+def test_a_lost_workstation(vendor, tmp_path):
+    follow(vendor, "Back up and recover")
+    release(vendor)
+    vendor.run(f"repository copy {SERVER}")
+    assert vendor.json(f"repository copy {SERVER}")["sent"] == 0
+    assert not (tmp_path / "srv/releases/.packages").exists()
+    assert next(tmp_path.glob("srv/releases/targets/stable/325.0.0/*.root")).stat().st_nlink > 1
+    machine_sees(vendor)
+    old = f"--repository {tmp_path}/srv/backup"
+    assert "has a newer state" in vendor.refused(f"repository copy {SERVER} {old}")
+    assert "is a copy" in vendor.refused(f"refresh {old}")
+    for name in ("repository", "cache"):
+        shutil.rmtree(tmp_path / name)
+    assert "has been released before (v325.0.0)" in vendor.refused("cut alpha")
+    vendor.run(f"cut alpha --new-repository --repository {tmp_path}/trial")
+    trial = f"repository copy {SERVER} --repository {tmp_path}/trial"
+    assert "has another repository" in vendor.refused(trial)
+    follow(vendor, "A lost workstation")
+    assert machine_sees(vendor) == {"325.0.0": 100, "324.0.0": 100}
+    assert vendor.json("hotfix stable")["version"] == "325.0.0"
+    assert (tmp_path / "repository/.packages").is_dir()
+
+
+def test_only_a_backup_is_left(vendor, tmp_path):
+    put_keys_offline(tmp_path)
+    release(vendor)
+    follow(vendor, "Back up and recover")
+    shutil.copytree(tmp_path / "repository", tmp_path / "yesterday")
+    release(vendor)
+    vendor.run("withdraw 325.0.0 --why bad")
+    vendor.run(f"repository copy {SERVER}")
+    machine_sees(vendor)
+    for name in ("repository", "srv/releases"):
+        shutil.rmtree(tmp_path / name)
+        shutil.copytree(tmp_path / "yesterday", tmp_path / name)
+    with pytest.raises(RollbackError):
+        machine_sees(vendor)
+    assert "is out of date" in vendor.refused("refresh")
+    follow(vendor, "Only a backup is left")
+    assert machine_sees(vendor) == {"324.0.0": 0}
+    assert vendor.json("cut alpha")["version"] == "326.0.1"
+    vendor.run("verify")
+
+
+def test_a_stolen_key(vendor, tmp_path):
+    put_keys_offline(tmp_path)
+    vendor.run(f"repository copy {SERVER}")
+    machine_sees(vendor)
+    follow(vendor, "A stolen key")
+    assert machine_sees(vendor) == {"324.0.0": 100}
+    keyring = (vendor.tree.root / KEYRING).read_text()
+    vendor.tree.write(KEYRING, keyring.replace("artifacts-2", "artifacts-1"))
+    assert "--retire artifacts-2" in vendor.refused("keys rotate")
+    vendor.run("keys rotate --revoke artifacts-2")
+    vendor.run(f"keys sign --all --from {tmp_path}/acme-offline")
+    assert "repository resign" in vendor.refused(f"promote 324.0.0 alpha beta {URGENT}")
+
+
+def test_merging_a_newer_strake(vendor, tmp_path):
+    git, upstream = vendor.tree.git, tmp_path / "upstream"
+    git("clone", "-q", ".", str(upstream))
+    git("remote", "add", "upstream", str(upstream))
+    file = upstream / "release/version.toml"
+    file.write_text(file.read_text().replace("build = 324", "build = 999"))
+    git("-C", str(upstream), "commit", "-qam", "Cut 999.0.0")
+    vendor.next_day()
+    vendor.run("cut alpha")
+    follow(vendor, "Merge a newer Strake into a fork")
+    assert vendor.held("alpha")[0] == "325.0.1"
+
+
+def test_an_old_release_hands_its_commands_to_the_current_tools(vendor):
+    tree = vendor.tree
+    tree.write("strake", "#!/bin/sh\necho old $1\n")
+    (tree.root / "strake").chmod(0o755)
+    for name in ("cut", "hotfix", "qualification", "bump", "keys/service"):
+        vendor.commit("Have the old commands", f"release/{name}/__init__.py")
+    vendor.run("cut alpha")
+    assert "its images follow alpha" in vendor.run(f"promote 324.0.1 alpha stable {URGENT}")
+    assert "follows alpha" in tree.root.with_name("repository").joinpath("index.html").read_text()
+    vendor.commit("Upgrade", "strake", "#!/bin/sh\necho new $1 $STRAKE_HOTFIX_TREE\n")
+    vendor.run("hotfix stable")
+    said = subprocess.check_output("./strake cut; ./strake bump", shell=True, cwd=tree.root)
+    assert said.decode() == f"new cut {tree.root}\nold bump\n"
+    assert tree.git("status", "-s") == ""

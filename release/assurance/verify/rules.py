@@ -1,0 +1,79 @@
+"""Find the rules that a repository breaks, for `verify` and `channels`."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+
+from release.assurance.qualification.evidence import RESULTS, qualifiers, weigh
+from release.repository import Repository, State, supplements
+from release.repository.channel_log import read_published
+from release.repository.supplements import DECISIONS
+from release.rules.checks import Results
+from release.rules.exposure import live_offers
+from release.rules.model import ChannelState, PublishedState
+from release.rules.violations import Violation, find_violations
+from release.signing.sigstore import Verifier
+from services.lib.release.version import Version
+from services.lib.trust import Session, TrustError
+from services.lib.trust.layout import VULNERABILITIES, custom_fields, previous_channel
+
+
+def violations_in_session(
+    session: Session, names: Sequence[str], signers: Verifier
+) -> list[Violation]:
+    """Judge some channels as a client sees them. Raises TrustError."""
+    now = session.freshness.signed or session.timestamp.expires
+    state = read_published(session, now, names)
+    before = {previous_channel(name) for name in names}.intersection(session.channel_names())
+    with suppress(TrustError):  # Only the days need them, and they were not asked for.
+        others = read_published(session, now, sorted(before.difference(names)))
+        state = replace(state, channels={**state.channels, **others.channels})
+
+    def bundles(version: Version) -> Iterator[tuple[str, bytes]]:
+        with suppress(TrustError):  # The report about the release names that error.
+            yield from RESULTS.fetch(version, session.unsigned)
+
+    found = list(find_violations(state, _results(state, bundles, signers), now))
+    for name in names:
+        lists = session.supplement(name, VULNERABILITIES).values()
+        found += _foreign_advisories(state.channels[name], (file.custom for file in lists))
+    return [violation for violation in found if violation.channel in names]
+
+
+def violations_in_directory(
+    repository: Repository, state: State, now: datetime.datetime
+) -> list[Violation]:
+    """Judge all channels of the publisher's repository."""
+    published = state.for_rules(now)
+    results = _results(
+        published, partial(RESULTS.read, repository.store), qualifiers(repository.keys)
+    )
+    found = list(find_violations(published, results, now))
+    for name, channel in published.channels.items():
+        lists = supplements.listed(state, name, VULNERABILITIES).values()
+        found += _foreign_advisories(channel, (file.custom for file in lists))
+    return found
+
+
+def _results(
+    state: PublishedState,
+    bundles: Callable[[Version], Iterable[tuple[str, bytes]]],
+    signers: Verifier,
+) -> dict[Version, Results]:
+    return {
+        offer.version: weigh(offer.manifest.sha256, bundles(offer.version), signers).results
+        for channel in state.channels.values()
+        for offer in live_offers(channel)
+    }
+
+
+def _foreign_advisories(channel: ChannelState, lists: Iterable[object]) -> Iterator[Violation]:
+    live = {str(offer.version) for offer in live_offers(channel)}
+    revisions = (f.get(DECISIONS, 0) for f in map(custom_fields, lists) if f.get("version") in live)
+    if any(revision < channel.decisions.revision for revision in revisions):
+        problem = "a release on offer has advisories that do not rest on the published decisions"
+        yield Violation(channel.name, problem, f"./strake advise {channel.name}")

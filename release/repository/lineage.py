@@ -1,0 +1,114 @@
+"""Tell one repository from another, and a current copy from an old one.
+
+A repository cannot know that it was restored from a backup. So each host remembers what it has
+published, a release's tag names the state that first had it, and copies are marked.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+
+from release.errors import RefusedError
+from release.repository.state import State
+from release.repository.store import Store
+from services.lib import files
+from services.lib.errors import StrakeError
+from tools.workspace import cache_dir
+
+IDENTITY = "x-strake-repository"
+"""The snapshot's field with the random ID that a new repository gets. Older ones have none."""
+RESTORED = "x-strake-restored"
+"""The snapshot's field with the timestamp versions before and after the last restore."""
+COPY = ".copy"
+"""The file that marks a mirror or a backup, in which nobody may publish."""
+
+_TRAILER = re.compile(r"^Repository: (\w+) (\d+)$", re.MULTILINE)
+
+
+@dataclass(frozen=True, slots=True)
+class Sighting:
+    """Evidence that a repository has reached a timestamp version.
+
+    Attributes:
+        withdrawn: the reason of each withdrawal, by channel and version.
+    """
+
+    identity: str
+    version: int
+    witness: str = "this host"
+    withdrawn: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+
+    @classmethod
+    def of(cls, store: Store, state: State) -> Sighting:
+        """Describe a published state. Without an ID, the first root tells repositories apart."""
+        identity = state.snapshot.signed.unrecognized_fields.get(IDENTITY)
+        identity = identity or hashlib.sha256(store.read("1.root.json") or b"").hexdigest()[:16]
+        withdrawn = {
+            channel.name: {str(entry.version): entry.why for entry in channel.withdrawn}
+            for channel in filter(None, map(state.channel, state.channel_names()))
+        }
+        return cls(identity, state.timestamp.signed.version, withdrawn=withdrawn)
+
+    @classmethod
+    def in_tag(cls, name: str, message: str) -> Sighting | None:
+        """Return what `trailer` has written into a tag's message, if it has."""
+        match = _TRAILER.search(message)
+        return cls(match[1], int(match[2]), f"the tag {name}") if match else None
+
+    def trailer(self) -> str:
+        """Return the line for a tag's message."""
+        return f"Repository: {self.identity} {self.version}"
+
+
+def remember(store: Store, state: State) -> None:
+    """Note on this host what has been published. The note is only a cache, and may fail."""
+    with suppress(OSError, StrakeError):
+        _memory(store).parent.mkdir(parents=True, exist_ok=True)
+        files.write(_memory(store), json.dumps(asdict(Sighting.of(store, state))).encode())
+
+
+def remembered(store: Store) -> list[Sighting]:
+    """Return what this host last published in this place, if anything."""
+    with suppress(OSError, ValueError, TypeError, StrakeError):
+        return [Sighting(**json.loads(_memory(store).read_bytes()))]
+    return []
+
+
+def later_sightings(store: Store, state: State, sightings: Iterable[Sighting]) -> list[Sighting]:
+    """Return the evidence that this repository has been further than `state`."""
+    own = Sighting.of(store, state)
+    return [
+        seen for seen in sightings if seen.identity == own.identity and seen.version > own.version
+    ]
+
+
+def require_current(store: Store, state: State, sightings: Iterable[Sighting]) -> None:
+    """Raise RefusedError if machines may have seen a later state, and would refuse a change."""
+    if not store.is_bucket and (store.directory / COPY).exists():
+        problem = f"{store.directory} is a copy of a repository"
+    elif later := later_sightings(store, state, sightings):
+        problem = (
+            f"{store.directory} is out of date: it has timestamp {state.timestamp.signed.version}, "
+            f"but {later[0].witness} has seen {later[0].version}"
+        )
+    else:
+        return
+    hint = "publish in the current repository; to go on from this one, restore it"
+    raise RefusedError(problem, hint, command="./strake repository restore")
+
+
+def lowest_version(state: State) -> int:
+    """Return the first version number that no state from before the last restore has used."""
+    return int(state.snapshot.signed.unrecognized_fields.get(RESTORED, (0, 1))[1])
+
+
+def _memory(store: Store) -> Path:
+    name = hashlib.sha256(os.fsencode(str(store.directory.resolve()))).hexdigest()[:32]
+    return cache_dir() / "published" / name

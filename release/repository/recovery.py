@@ -1,0 +1,156 @@
+"""Get a lost or outdated repository back, in a way that its machines accept.
+
+The copy that machines read has all that they have seen, so publishing simply goes on from it. A
+backup may lack roles that they know, and TUF clients refuse a snapshot that drops a role. They
+forget their snapshot only when its key is replaced (TUF specification, section 5.3.11).
+"""
+
+from __future__ import annotations
+
+import datetime
+import tempfile
+from pathlib import Path
+
+from release.errors import RefusedError, RepositoryError
+from release.repository import settings
+from release.repository.bucket import contents
+from release.repository.bucket.contents import Progress
+from release.repository.bucket.headers import digest_in
+from release.repository.edit import Edit
+from release.repository.lineage import COPY, later_sightings
+from release.repository.mirror import (
+    PACKAGE_ARCHIVE,
+    TIMESTAMP_PATH,
+    copy_repository,
+    require_successor,
+)
+from release.repository.move import restore
+from release.repository.old_collectors import stop_old_collectors
+from release.repository.publish import Repository
+from release.repository.shell_directory import ShellDirectory
+from release.repository.state import published_roots
+from release.rules.model import PublishedState
+from release.rules.requests import PauseChannels, RenewChannels, WithdrawRelease
+
+_RESTORING = ".restoring"
+"""Holds the version of the newest root at the start of a restore. Machines may have seen it."""
+_ONLINE = ("snapshot", "timestamp")
+_UNLISTED = (PACKAGE_ARCHIVE, "sources/", "qualifications/", "reproductions/", settings.FILE)
+_VERSIONS_SKIPPED = 1_000_000
+
+
+def take_copy(repository: Repository, origin: ShellDirectory, progress: Progress) -> None:
+    """Bring a directory up to a copy, or take only what it lacks if the copy is older.
+
+    Raises:
+        RepositoryError: the copy is damaged or not ours, or each has changes that the other lacks.
+    """
+    store, here = repository.store, ShellDirectory(str(repository.store.directory.resolve()))
+    if store.is_bucket:
+        raise RepositoryError(
+            "a copy can be restored only into a directory", "then move that to the bucket"
+        )
+    store.directory.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=store.directory.parent, prefix=".restore-") as scratch:
+        if origin.host:
+            origin.download(Path(scratch), progress)
+        other = Repository(Path(scratch if origin.host else origin.path), repository.keys)
+        if (theirs := other.state()) is None:
+            raise RepositoryError(f"no repository in {origin}", "check the path")
+        ours = repository.state()
+        if ours is None or ours.timestamp.signed.version < theirs.timestamp.signed.version:
+            copy_repository(other.store, theirs, here, whole=True, progress=progress)
+        else:
+            require_successor(store, ours, origin, [TIMESTAMP_PATH])
+            restore(repository, other.store.directory)
+        for name in other.store.sizes(other.store.directory):
+            path = store.directory / name
+            if name.startswith(_UNLISTED) and not path.exists():
+                store.make_directory(path.parent)
+                contents.download(other.store.directory / name, path, digest_in(path.name))
+                store.set_permissions(path)
+
+
+def go_on_from_served(repository: Repository, now: datetime.datetime) -> None:
+    """Allow publishing after `take_copy` of the copy that machines read."""
+    store = repository.store
+    with store.transaction() as transaction:
+        state = repository.state()
+        if state and (later := later_sightings(store, state, repository.publisher.sightings())):
+            edit = Edit(store, repository.keys, transaction, now)
+            _skip_lost_changes(repository, edit, now)
+            repository.publish(edit)
+            repository.notes.append(
+                f"warning: {later[0].witness} knows of later changes, which are lost; "
+                "if any machine"
+                " can have seen them, run `repository restore` again without --served"
+            )
+    _resume(repository)
+
+
+def _resume(repository: Repository) -> None:
+    """Allow publishing in a repository that has all that machines have seen."""
+    if state := repository.state():
+        stop_old_collectors(repository.store, state)
+    for name in (COPY, _RESTORING):
+        (repository.store.directory / name).unlink(missing_ok=True)
+
+
+def move_past_lost_state(
+    repository: Repository, now: datetime.datetime, *, pause: bool
+) -> PublishedState:
+    """Publish a state that machines accept whatever they have seen. Return the one before it.
+
+    Withdrawals that this host remembers are repeated. Others are unknown, hence `pause`.
+
+    Raises:
+        RefusedError: the snapshot and timestamp keys must be replaced first.
+    """
+    store = repository.store
+    _require_new_online_keys(repository)
+    with store.transaction() as transaction:
+        edit = Edit(store, repository.keys, transaction, now)
+        _skip_lost_changes(repository, edit, now)
+        before = edit.published
+        names = tuple(name for name, channel in before.channels.items() if channel.offers)
+        repository.approved = repository.change(
+            edit, PauseChannels(names) if pause else RenewChannels(names), now
+        )
+        repository.publish(edit)
+    _resume(repository)
+    return before
+
+
+def _require_new_online_keys(repository: Repository) -> None:
+    store, roots = repository.store, [root.signed for root in repository.keys.complete_roots()]
+    marker = store.directory / _RESTORING
+    if not marker.is_file():
+        store.replace(marker, str(len(roots)).encode())
+    seen = roots[: max(int(marker.read_bytes()), published_roots(store))]
+    old = {key for root in seen for role in _ONLINE for key in root.roles[role].keyids}
+    if any(key in old for role in _ONLINE for key in roots[-1].roles[role].keyids):
+        names = {entry.name for role in _ONLINE for entry in repository.keys.keyring.keys_for(role)}
+        raise RefusedError(
+            f"machines may have seen a later state than that in {store.directory}, and "
+            "would refuse it",
+            "if the copy that they read still exists, pass it as --served; otherwise replace the "
+            "online key, sign with the root keys, commit, and run this command again",
+            command="./strake keys rotate "
+            + " ".join(f"--replace {name}" for name in sorted(names)),
+        )
+
+
+def _skip_lost_changes(repository: Repository, edit: Edit, now: datetime.datetime) -> None:
+    sightings = later_sightings(repository.store, edit.state, repository.publisher.sightings())
+    known = max([edit.state.timestamp.signed.version, *(seen.version for seen in sightings)])
+    # Caches keep numbered files forever. Each restore has a new root, and so its own numbers.
+    edit.skip_versions(max(known + 1, edit.root.version * _VERSIONS_SKIPPED))
+    for seen in sightings:
+        for name, channel in edit.published.channels.items():
+            for offer in channel.offers:
+                if why := seen.withdrawn.get(name, {}).get(str(offer.version)):
+                    repository.change(
+                        edit,
+                        WithdrawRelease(offer.version, why, (name,), allow_stranding=True),
+                        now,
+                    )

@@ -1,0 +1,85 @@
+"""Replace the signatures that a revoked `artifacts` key has made on published releases.
+
+Nothing rests on the old signatures: the channel's key has signed the digest of each bundle.
+"""
+
+from __future__ import annotations
+
+import copy
+import datetime
+from collections.abc import Sequence
+
+from tuf.api.metadata import TargetFile
+
+from release.errors import RefusedError
+from release.repository import supplements
+from release.repository.documents import location
+from release.repository.edit import Edit
+from release.repository.errors import DamagedError
+from release.repository.publish import Repository, retried
+from release.repository.state import State
+from release.signing.keys.keyring import ARTIFACTS
+from release.signing.sigstore import SUFFIX, KeySigner, keys_by_hint, parse_bundle
+from release.signing.sigstore.bundle import Bundle, Envelope
+from services.lib.release.version import Version
+from services.lib.trust.file_names import MANIFEST
+from services.lib.trust.layout import release_role, target_path
+
+
+def require_trusted_signature(
+    repository: Repository, state: State, channel: str, version: Version
+) -> None:
+    """Raise RefusedError if a release's manifest was signed with a key that has been revoked."""
+    if _revoked_signer(repository, state, channel, version):
+        raise RefusedError(
+            f"{version} is signed with an artifacts key that is no longer trusted",
+            "sign the releases again",
+            command="./strake repository resign",
+        )
+
+
+@retried
+def resign(repository: Repository, channels: Sequence[str], now: datetime.datetime) -> list[str]:
+    """Sign again in some channels, or in all. Return the changed roles. Raises StrakeError."""
+    changed = []
+    with repository.store.transaction() as transaction:
+        edit = repository.edit(transaction, now)
+        for channel in map(edit.published.channel, channels or edit.state.channel_names()):
+            for offer in channel.offers:
+                if hint := _revoked_signer(repository, edit.state, channel.name, offer.version):
+                    _resign_release(repository, edit, channel.name, offer.version, hint)
+                    changed.append(release_role(channel.name, offer.version))
+        repository.publish(edit)
+    return changed
+
+
+def _resign_release(
+    repository: Repository, edit: Edit, channel: str, version: Version, hint: str
+) -> None:
+    signer = KeySigner(repository.keys.signers(ARTIFACTS)[0])
+    role = copy.deepcopy(edit.state.roles[release_role(channel, version)].signed)
+    for path, file in role.targets.items():
+        if not path.endswith(SUFFIX) or (old := _bundle(repository, file)).hint != hint:
+            continue
+        if isinstance(old.content, Envelope):
+            data = signer.sign_statement(old.content.payload)
+        else:
+            data = signer.sign_digest(old.content.sha256.hex())
+        role.targets[path] = TargetFile.from_data(path, data, ["sha256"])
+        edit.transaction.put(location(role.targets[path]), data)
+    edit.set(release_role(channel, version), role)
+
+
+def _revoked_signer(
+    repository: Repository, state: State, channel: str, version: Version
+) -> str | None:
+    files = state.roles[release_role(channel, version)].signed.targets
+    file = files.get(target_path(channel, version, MANIFEST + SUFFIX))
+    hint = _bundle(repository, file).hint if file else None
+    return None if hint in keys_by_hint(repository.keys.public_keys(ARTIFACTS)) else hint
+
+
+def _bundle(repository: Repository, file: TargetFile) -> Bundle:
+    if (data := supplements.read(repository.store, file)) is None:
+        raise DamagedError(f"{file.path} does not match the signed metadata", "restore it")
+    return parse_bundle(data, file.path)

@@ -1,0 +1,135 @@
+"""A directory on this host or behind SSH, which is reached through `sh`, `tar` and coreutils.
+
+A web server needs neither Python nor rsync.
+"""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import re
+import shlex
+import shutil
+import subprocess
+import tarfile
+import tempfile
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from release.errors import RepositoryError
+from release.repository.bucket.contents import Progress
+from services.lib.files import link_or_copy
+from services.lib.text.controls import printable
+
+_REMOTE = re.compile(r"(?P<host>(?:[\w.-]+@)?(?:\w[\w.-]*|\[[0-9a-fA-F:]+\])):(?!//)(?P<path>.+)")
+_SSH_URL = re.compile(r"(?P<host>ssh://[^/]+)(?P<path>/.+)")
+
+
+@dataclass(frozen=True, slots=True)
+class ShellDirectory:
+    """A directory. `host` is a destination for `ssh`, or empty. Methods raise RepositoryError."""
+
+    path: str
+    host: str = ""
+
+    @classmethod
+    def parse(cls, text: str, base: Path) -> ShellDirectory:
+        """Read `[USER@]HOST:DIR`, `ssh://HOST[:PORT]/DIR`, or a path relative to `base`."""
+        match = _SSH_URL.fullmatch(text) or _REMOTE.fullmatch(text)
+        if match and not text.startswith("-"):
+            path = posixpath.join(".", match["path"].removeprefix("~/"))
+            return cls(path, match["host"] if "://" in text else re.sub(r"[][]", "", match["host"]))
+        if not text or "://" in text or text.endswith(":"):
+            raise RepositoryError(
+                f"{text!r} is neither a directory nor HOST:DIR",
+                "a bucket gets a repository with `repository move`",
+            )
+        return cls(str((base / text).resolve()))
+
+    def __str__(self) -> str:
+        separator = ":" if self.host and "://" not in self.host else ""
+        return f"{self.host}{separator}{self.path}"
+
+    def sizes(self) -> dict[str, int]:
+        """Return the size of each file by its relative path. A missing directory has none."""
+        find = "find . -name lost+found -prune -o -type f -exec wc -c {} +"
+        return {name: int(size) for size, name in _rows(self.run(find, if_exists=True))}
+
+    def digests(self, names: Collection[str]) -> dict[str, str]:
+        """Return the SHA-256 of some files."""
+        if not names:
+            return {}
+        listed = "\0".join(f"./{name}" for name in names)
+        return {name: digest for digest, name in _rows(self.run("xargs -0 sha256sum", listed))}
+
+    def read(self, name: str) -> bytes:
+        """Return the content of a file."""
+        return self.run(f"cat ./{shlex.quote(name)}")
+
+    def run(self, script: str, stdin: str = "", *, if_exists: bool = False) -> bytes:
+        """Run a script in the directory, and return its output."""
+        guard = f"[ -e {shlex.quote(self.path)} ] || exit 0" if if_exists else ":"
+        with self._started(guard, script) as process:
+            return process.communicate(os.fsencode(stdin))[0]
+
+    @contextmanager
+    def receiving(self) -> Iterator[tarfile.TarFile]:
+        """Yield an archive whose members are unpacked into the directory, which is created."""
+        with self._started(f"mkdir -p {shlex.quote(self.path)}", "tar -xof -") as process:
+            with tarfile.open(fileobj=process.stdin, mode="w|") as archive:
+                yield archive
+            process.communicate()
+
+    def download(self, target: Path, progress: Progress) -> None:
+        """Copy the regular files into an empty local directory."""
+        with self._started(":", "tar -cf - --exclude=./lost+found .") as process:
+            with tarfile.open(fileobj=process.stdout, mode="r|") as archive:
+                for member in archive:
+                    _unpack(archive, member, target)
+                    progress(member.size)
+            process.communicate()
+
+    @contextmanager
+    def _started(self, before: str, script: str) -> Iterator[subprocess.Popen[bytes]]:
+        argv = ["sh", "-ec", f"umask 022; {before}; cd {shlex.quote(self.path)}; {script}"]
+        if self.host:
+            argv = ["ssh", self.host, shlex.join(argv)]
+        pipe, failure = subprocess.PIPE, ""
+        with tempfile.TemporaryFile() as errors:
+            try:
+                with subprocess.Popen(argv, stdin=pipe, stdout=pipe, stderr=errors) as process:
+                    yield process
+                if process.returncode:
+                    failure = f"exit status {process.returncode}"
+            except (BrokenPipeError, tarfile.TarError) as error:
+                failure = str(error)
+            if failure:
+                errors.seek(0)
+                said = "; ".join(errors.read().decode(errors="replace").splitlines()[-2:])
+                raise RepositoryError(
+                    f"{self}: {printable(said or failure)}",
+                    "correct that, and run the command again",
+                )
+
+
+def _rows(output: bytes) -> list[tuple[str, str]]:
+    return re.findall(r"(?m)^ *(\w+) +\./(.+)$", os.fsdecode(output))
+
+
+def _unpack(archive: tarfile.TarFile, member: tarfile.TarInfo, target: Path) -> None:
+    """The other host is not trusted, so no symbolic link is made and no name leaves `target`."""
+    if not (member.isreg() or member.islnk()):
+        return
+    if any(
+        name.startswith("/") or ".." in name.split("/") for name in (member.name, member.linkname)
+    ):
+        raise tarfile.TarError(f"{member.name} is outside the directory")
+    path = target / member.name
+    path.parent.mkdir(parents=True, exist_ok=True)
+    if member.islnk():
+        link_or_copy(target / member.linkname, path)
+    elif content := archive.extractfile(member):
+        with path.open("xb") as file:
+            shutil.copyfileobj(content, file)

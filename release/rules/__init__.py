@@ -1,0 +1,23 @@
+"""The rules of a release repository. Nothing in this package does I/O.
+
+Every change of a channel is one call of `decide.decide`. docs/reference/channel-rules.md says what
+always holds, and `testkit_history` checks it on random histories.
+
+From top to bottom:
+
+    decide       the published state and a request give the new state, or a refusal
+    violations   the rules that a published state already breaks
+    fields       the encoding of a channel's state in its TUF roles
+    admission    whether a release is qualified, and how many machines get it
+    barriers     update barriers
+    pruning      the releases that must keep their images
+    routes       what machines do, by the update agent's own choice
+    exposure     the time for which a release was offered
+    requests     what a command asks for, and what it has found out
+    model        the published state
+    gates        a channel's requirements, and which of two sets is stricter
+    decisions    the published decisions about vulnerabilities
+    checks       how test results count
+    record       what a release had passed when it entered a channel
+    result       the in-toto statement about one run of a check
+"""

@@ -1,0 +1,246 @@
+"""Whether a release may enter a channel, and how many machines then get it."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+
+from release.errors import AlreadyPublishedError, NotQualifiedError, RefusedError
+from release.rules.checks import (
+    Results,
+    Waiver,
+    judge_check,
+    standing_failures,
+    upgraded_from,
+    with_waiver,
+)
+from release.rules.exposure import time_offered
+from release.rules.gates import stricter
+from release.rules.model import ChannelState, PublishedState
+from release.rules.record import Finding, Record, Status
+from release.rules.requests import AddRelease, Proposal, ReleaseFacts
+from release.signing.keys.policy import ALL, DAYS, EXEMPT, REBUILDERS, RESERVED
+from services.lib.release.version import STABLE, Version
+from services.lib.text.plural import counted
+from services.lib.trust.layout import CHANNELS, Offer, previous_channel
+
+_DAMAGED = "damaged results"
+
+
+def require_unpublished(state: PublishedState, name: str, offer: Offer) -> None:
+    """Raise AlreadyPublishedError unless a version can enter a channel with these files."""
+    version = offer.version
+    for channel in state.channels.values():
+        other = channel.listing.offer(version)
+        if other and channel.name == name:
+            raise AlreadyPublishedError(
+                f"{version} is already in {name}",
+                "cut a new version, or change this one's percentage",
+                command=f"./strake rollout {version} {name} 100",
+            )
+        if other and other.manifest != offer.manifest:
+            message = f"{version} is already in {channel.name} with different content"
+            raise AlreadyPublishedError(message, "cut a new version")
+        for withdrawal in channel.listing.withdrawn:
+            if withdrawal.version == version:
+                message = f"{version} was withdrawn from {channel.name}: {withdrawal.why}"
+                raise AlreadyPublishedError(message, "cut a new version")
+
+
+def require_same_line(channel: ChannelState, request: AddRelease) -> None:
+    """Raise RefusedError if a long-term line would move to another system unasked."""
+    version = request.offer.version
+    if channel.name in CHANNELS or not channel.versions:
+        return
+    current = channel.offers[0].version if channel.offers else channel.versions[-1]
+    is_meant = request.overrides.move_line and request.source in ("", STABLE)
+    if current.build == version.build or is_meant:
+        return
+    what = f"this tree is another line: it would be cut as {version}"
+    way = f"pass --version {version}"
+    if request.source:
+        what = f"{version} is another line"
+        way = "promote it from stable with --move-line"
+    raise RefusedError(
+        f"{channel.name} is at {current}, and {what}",
+        f"to move the channel on purpose, {way}; otherwise, run",
+        command=f"./strake hotfix {channel.name}",
+    )
+
+
+def require_variants(channel: ChannelState, offer: Offer, dropped: Collection[str]) -> None:
+    """Raise RefusedError if a release leaves an architecture or a flavor behind unasked."""
+    has = {files.variant.name for files in offer.all_files}
+    if kept := sorted(has.intersection(dropped)):
+        raise RefusedError(
+            f"{offer.version} has {kept[0]}, and a channel gets all of a release",
+            f"do not drop it, or remove {kept[0]} from brand.toml and cut again",
+        )
+    if (previous := upgraded_from(channel.listing, offer.version)) is None:
+        return
+    for variant in (files.variant for files in previous.all_files):
+        if variant.name not in has and variant.name not in dropped:
+            kind = "flavor" if variant.is_x86 else "architecture"
+            raise RefusedError(
+                f"{offer.version} lacks {variant}, which {previous.version} in {channel.name} has,"
+                f" so the {variant} machines on {channel.name} would get no more updates",
+                f'cut a release with {kind}s = ["{variant}"] in [add] of brand.toml, or pass'
+                f" --drop-{kind} {variant} if you mean to end it",
+            )
+
+
+def inherited_rollout(
+    state: PublishedState, name: str, version: Version, source: str = ""
+) -> tuple[int, str]:
+    """Return the percentage of a new release for which none was given, and where it comes from.
+
+    A hotfix contains the release that it fixes, so it goes to no larger share than that one.
+    """
+    limits = [(100, "")]
+    upstream = list(state.upstream_of(name))
+    for channel in state.channels.values():
+        offer = channel.listing.offer(version)
+        is_between = channel in upstream and source in (
+            c.name for c in state.upstream_of(channel.name)
+        )
+        if offer and (channel.name == source or (is_between and not offer.rollout)):
+            limits.append((offer.rollout, f"{version} in {channel.name}"))
+    for channel in (state.channel(name), *(() if source else upstream)):
+        if bases := [v for v in channel.versions if v.build == version.build and v < version]:
+            limits.append((channel.history_of(bases[-1]).rollout, f"{bases[-1]} in {channel.name}"))
+            break
+    return min(limits)
+
+
+def qualification(
+    state: PublishedState,
+    proposal: Proposal,
+    name: str,
+    version: Version,
+    facts: ReleaseFacts,
+    now: datetime.datetime,
+) -> Record:
+    """Judge a release by a channel's published rules, and by the checkout's if they ask more."""
+    if name in EXEMPT:
+        return Record(())
+    channel = state.channel(name)
+    proposed = proposal.gates.get(name)
+    gate = stricter(channel.gate, proposed)
+    current = upgraded_from(channel.listing, version)
+    previous = current.manifest.sha256 if current else ""
+    findings = []
+    for check in gate.checks:
+        own = proposed.check(check.name) if proposed else None
+        finding = judge_check(check, facts.results or {}, previous, now)
+        if own and not own.is_same_check(check) and finding.status is not Status.FAILED:
+            detail = "its command has changed: this checkout's is not the published one"
+            finding = Finding(check.name, Status.MISSING, detail)
+        elif own and facts.results is None:
+            finding = Finding(check.name, Status.PASSED, "if it passes during the cut")
+        findings.append(finding)
+    findings += (f for f in standing_failures(facts.results or {}) if not gate.check(f.name))
+    if gate.days:
+        findings.append(judge_days(state, name, version, gate.days, now))
+    if gate.rebuilders:
+        findings.append(_judge_rebuilders(gate.rebuilders, facts))
+    if facts.damaged:
+        findings.append(Finding(_DAMAGED, Status.MISSING, ", ".join(facts.damaged)))
+    return Record(tuple(findings), gate.policy)
+
+
+def new_failures(channel: ChannelState, version: Version, results: Results) -> list[Finding]:
+    """Return the failures of a published release that no retry or waiver has overcome."""
+    if channel.name in EXEMPT:
+        return []
+    record = channel.records.get(version, Record(()))
+    known = {digest for finding in record.findings for digest in finding.results}
+    known.update(channel.history_of(version).waived)
+    return [found for found in standing_failures(results) if not known.issuperset(found.results)]
+
+
+def judge_days(
+    state: PublishedState, name: str, version: Version, days: int, now: datetime.datetime
+) -> Finding:
+    """Return whether the channel before `name` has offered a release for long enough."""
+    before = state.channel(previous_channel(name))
+    wanted = f"it needs {counted(days, 'day')} in {before.name}"
+    if before.listing.offer(version) is None:
+        return Finding(DAYS, Status.MISSING, f"{wanted}, and is not there")
+    history = before.history_of(version)
+    offered = time_offered(history, state.outages, now)
+    if offered.days >= days:
+        return Finding(DAYS, Status.PASSED, f"{counted(offered.days, 'day')} in {before.name}")
+    if not history.offered_since:
+        detail = (
+            f"{wanted}, and was paused or superseded there after {counted(offered.days, 'day')}"
+        )
+        return Finding(DAYS, Status.MISSING, detail)
+    detail = f"{wanted}, until {now + datetime.timedelta(days=days) - offered:%Y-%m-%d %H:%M} UTC"
+    if offered < time_offered(history, (), now):
+        detail += "; the time in which the timestamp had expired does not count"
+    return Finding(DAYS, Status.MISSING, detail)
+
+
+def require_qualified(
+    judged: Record, name: str, version: Version, facts: ReleaseFacts, waiver: Waiver
+) -> Record:
+    """Return the record with its waivers. Raises RefusedError if anything still blocks."""
+    known = [finding.name for finding in judged.findings]
+    if waiver.names and not known:
+        message = f"{name} requires no qualification, so there is nothing to waive"
+        raise RefusedError(message, "leave out --waive")
+    if unknown := [waived for waived in waiver.names if waived not in (*known, ALL)]:
+        raise RefusedError(
+            f"{name} does not require {unknown[0]}, so it cannot be waived",
+            f"waive {ALL}, or some of: {', '.join(known)}",
+        )
+    if waiver.names and not waiver.reason:
+        raise RefusedError("a waiver needs a reason", "give one with --why")
+    record = replace(judged, findings=with_waiver(judged.findings, waiver))
+    if record.blocking:
+        raise _refusal(name, version, record.blocking, facts)
+    return record
+
+
+def _judge_rebuilders(wanted: int, facts: ReleaseFacts) -> Finding:
+    if facts.disputed:
+        detail = f"a rebuilder got other digests for {counted(facts.disputed, 'file')}"
+        return Finding(REBUILDERS, Status.FAILED, detail)
+    status = Status.PASSED if facts.rebuilders >= wanted else Status.MISSING
+    return Finding(REBUILDERS, status, f"reproduced by {facts.rebuilders}, {wanted} required")
+
+
+def _refusal(
+    name: str, version: Version, blocking: Sequence[Finding], facts: ReleaseFacts
+) -> NotQualifiedError:
+    names = [finding.name for finding in blocking]
+    checks = [finding for finding in blocking if finding.name not in RESERVED]
+    qualify = f"./strake qualify {version} --for {name}"
+    if names == [_DAMAGED]:
+        return NotQualifiedError(
+            f"a test result is damaged, and may have been a failure: {blocking[0].detail}",
+            "pass --waive all --why REASON, or restore it on the host that ran the check",
+            command=qualify,
+        )
+    if facts.results is None and not checks:
+        what = f"time in {previous_channel(name)}" if DAYS in names else "rebuilders"
+        return NotQualifiedError(
+            f"{name} requires {what}, which a direct cut cannot have",
+            f"cut into alpha and promote, or pass --waive {','.join(names)} --why REASON",
+        )
+    lines = [f"{finding.name}: {finding.describe()}" for finding in blocking]
+    lines += [f"not counted: {text}" for text in facts.ignored]
+    message = "\n  ".join([f"{version} is not qualified for {name}:", *lines])
+    urgent = "an urgent fix can go out with --waive NAME --why REASON; otherwise,"
+    if facts.results is None:
+        hint = f"{urgent} update this checkout, which does not have the published checks"
+        return NotQualifiedError(message, hint, command="./strake rules")
+    if any(finding.status is Status.FAILED for finding in checks):
+        return NotQualifiedError(message, f"{urgent} run", command=f"{qualify} --retry")
+    if checks:
+        return NotQualifiedError(message, f"{urgent} run", command=qualify)
+    if REBUILDERS in names:
+        hint = f"{urgent} the holder of a key with the role rebuilders runs"
+        return NotQualifiedError(message, hint, command=f"./strake reproduce {version} --key URI")
+    return NotQualifiedError(message, f"{urgent} wait while it is offered")

@@ -1,0 +1,110 @@
+"""Update barriers. They belong to the channel, and each offer names the highest that applies.
+
+Machines install a barrier whatever its own percentage is. So a release that needs a barrier can be
+offered only while that barrier goes to all machines.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from release.errors import RefusedError
+from release.rules.model import Barrier, ChannelState
+from services.lib.release.version import Version
+
+
+def barrier_for(channel: ChannelState, version: Version) -> Version | None:
+    """Return the release that a machine must have reached before it installs `version`."""
+    applying = (barrier for barrier in channel.barriers if barrier.needed_from <= version)
+    return max((barrier.version for barrier in applying), default=None)
+
+
+def with_offered_barriers(channel: ChannelState) -> ChannelState:
+    """Add the barriers that older tools have written only into an offer."""
+    for offer in reversed(channel.offers):
+        if offer.barrier:
+            channel = _recorded(channel, Barrier(offer.barrier, offer.version))
+    return channel
+
+
+def with_barrier(channel: ChannelState, version: Version, wanted: Version | None) -> ChannelState:
+    """Give a release and all later ones their barriers. `wanted` adds one. Raises RefusedError."""
+    if wanted:
+        known = barrier_for(channel, version)
+        if known and wanted < known:
+            raise RefusedError(
+                f"{version} needs the barrier {known} in {channel.name}, and {wanted} is older",
+                "leave out --barrier, or first remove that barrier",
+                command=removal_command(channel, known),
+            )
+        channel.require_images(wanted, "a barrier")
+        channel = _recorded(channel, Barrier(wanted, version))
+    later = (offer for offer in channel.offers if offer.version >= version)
+    return channel.with_offers(
+        replace(offer, barrier=barrier_for(channel, offer.version)) for offer in later
+    )
+
+
+def with_inherited_barriers(
+    channel: ChannelState, upstream: Iterable[ChannelState], version: Version
+) -> ChannelState:
+    """Add what a new release needs in earlier channels.
+
+    If this channel has skipped such a barrier, its next release stands in for it.
+    """
+    needed = {
+        barrier.version
+        for other in upstream
+        for barrier in other.barriers
+        if barrier.needed_from <= version and barrier.version not in channel.lifted
+    }
+    if not needed:
+        return channel
+    highest = max(needed)
+    known = barrier_for(channel, version)
+    if known and known >= highest:
+        return channel
+    whole = (offer.version for offer in channel.offers if offer.version not in channel.pruned)
+    nearest = min((other for other in whole if highest <= other < version), default=highest)
+    return channel if nearest in channel.lifted else _recorded(channel, Barrier(nearest, version))
+
+
+def without_barrier(channel: ChannelState, version: Version) -> ChannelState:
+    """Remove a barrier from the channel and its offers."""
+    left = tuple(barrier for barrier in channel.barriers if barrier.version != version)
+    channel = replace(channel, barriers=left, lifted=channel.lifted | {version})
+    freed = (offer for offer in channel.offers if offer.barrier == version)
+    return channel.with_offers(
+        replace(offer, barrier=barrier_for(channel, offer.version)) for offer in freed
+    )
+
+
+def overruled_rollouts(channel: ChannelState) -> set[tuple[Version, Version]]:
+    """Return each offered release with a barrier on its path that does not go to all machines."""
+    oldest = min(channel.versions, default=None)
+    rollouts = {offer.version: offer.rollout for offer in channel.offers}
+    limited: dict[Version | None, set[Version]] = {}
+    for offer in reversed(channel.offers):
+        on_path = limited[offer.version] = set(limited.get(offer.barrier, ()))
+        if offer.barrier and offer.barrier != oldest and rollouts.get(offer.barrier, 100) < 100:
+            on_path.add(offer.barrier)
+    return {
+        (offer.version, barrier)
+        for offer in channel.offers
+        if offer.rollout
+        for barrier in limited[offer.version]
+    }
+
+
+def removal_command(channel: ChannelState, barrier: Version) -> str:
+    """Return the command that removes a barrier."""
+    return f"./strake rules {channel.name} --remove-barrier {barrier} --why REASON"
+
+
+def _recorded(channel: ChannelState, barrier: Barrier) -> ChannelState:
+    known = barrier_for(channel, barrier.needed_from)
+    if known and known >= barrier.version:
+        return channel
+    barriers = tuple(sorted({*channel.barriers, barrier}))
+    return replace(channel, barriers=barriers, lifted=channel.lifted - {barrier.version})

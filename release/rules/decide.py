@@ -1,0 +1,363 @@
+"""The one function through which every change of a channel goes."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+
+from release.errors import RefusedError, RepositoryError
+from release.manifest import Policy
+from release.rules import admission, barriers
+from release.rules.checks import upgraded_from
+from release.rules.exposure import advanced
+from release.rules.gates import GateRules, loosenings, stricter
+from release.rules.model import ChannelState, PublishedState
+from release.rules.pruning import kept_releases
+from release.rules.record import Record
+from release.rules.requests import (
+    AddRelease,
+    ChangeRequest,
+    ChangeRules,
+    PauseChannels,
+    Proposal,
+    PruneReleases,
+    RecordDecisions,
+    RenewChannels,
+    SetRollout,
+    WithdrawRelease,
+)
+from release.rules.routes import named_versions, stranded_versions
+from release.rules.violations import caught_up, describe_stranding
+from services.lib.release.version import Version
+from services.lib.text.controls import replace_unprintable
+from services.lib.trust.layout import Withdrawal
+
+
+@dataclass(frozen=True, slots=True)
+class ApprovedChange:
+    """The result of a request.
+
+    Attributes:
+        channels: the channels that the request was about.
+        changed: the channels to sign. They include those whose rules the checkout has tightened.
+        record: what admits the release, if the request adds one to a channel with a gate.
+        notes: what the user should know, including everything that was not asked for.
+    """
+
+    state: PublishedState
+    channels: tuple[str, ...]
+    changed: tuple[str, ...]
+    record: Record | None
+    notes: tuple[str, ...]
+
+
+def decide(
+    published: PublishedState, proposal: Proposal, request: ChangeRequest, now: datetime.datetime
+) -> ApprovedChange:
+    """Return the state after a request from a checkout with the rules in `proposal`.
+
+    Raises:
+        ReleaseError: the request is invalid, or would break a rule.
+    """
+    before = caught_up(published, now)
+    draft = _Draft(before, proposal, now.replace(microsecond=0))
+    draft.tighten()
+    match request:
+        case AddRelease():
+            channels = [draft.add(request)]
+        case SetRollout():
+            channels = [draft.set_rollout(request)]
+        case WithdrawRelease():
+            channels = draft.withdraw(request)
+        case PruneReleases():
+            channels = list(draft.prune(request))
+        case ChangeRules():
+            channels = [draft.change_rules(name, request) for name in request.channels]
+        case RecordDecisions():
+            channels = list(draft.record_decisions(request))
+        case PauseChannels():
+            channels = [_paused(c, c.versions) for c in map(draft.state.channel, request.channels)]
+        case RenewChannels():
+            channels = [draft.state.channel(name) for name in request.channels]
+    for channel in channels:
+        old = before.channels[channel.name]
+        if channel.listing != old.listing:
+            _require_rollouts_obeyed(old, channel)
+            channel = draft.with_paths_kept(old, channel, request)
+        draft.put(advanced(channel, now))
+    names = tuple(channel.name for channel in channels)
+    draft.warn_of_weaker_rules(published.channels if isinstance(request, RenewChannels) else names)
+    return ApprovedChange(draft.state, names, tuple(draft.changed), draft.record, (*draft.notes,))
+
+
+@dataclass(slots=True)
+class _Draft:
+    """The state while one request is decided."""
+
+    state: PublishedState
+    proposal: Proposal
+    now: datetime.datetime
+    changed: dict[str, None] = field(default_factory=dict)
+    record: Record | None = None
+    notes: list[str] = field(default_factory=list)
+
+    def put(self, channel: ChannelState) -> None:
+        self.state = replace(self.state, channels={**self.state.channels, channel.name: channel})
+        self.changed[channel.name] = None
+
+    def tighten(self) -> None:
+        """Take over what the checkout requires beyond the published rules."""
+        for name, gate in tightened_gates(self.state, self.proposal.gates).items():
+            channel = self.state.channels[name]
+            unpublished = f"note: this checkout's rules for {name} are not published, because"
+            if self.proposal.obstacle:
+                self.notes.append(f"{unpublished} it {self.proposal.obstacle}")
+            elif name in self.proposal.unsignable:
+                self.notes.append(f"{unpublished} that needs the key of {name}")
+            else:
+                what = "stricter rules" if channel.gate else "its rules"
+                self.notes.append(f"{name} takes {what} from this checkout: {gate.summary()}")
+                self.put(replace(channel, gate=gate))
+
+    def warn_of_weaker_rules(self, names: Iterable[str]) -> None:
+        for name in names:
+            if weaker := self._loosenings(name):
+                self.notes.append(
+                    f"warning: the published rules of {name} apply, and not this checkout's "
+                    f"({weaker}); pull, or publish them with `rules {name} --loosen --why REASON`"
+                )
+
+    def add(self, request: AddRelease) -> ChannelState:
+        name, version = request.channel, request.offer.version
+        channel = self.state.channel(name)
+        request.policy.check(version)
+        admission.require_unpublished(self.state, name, request.offer)
+        upstream = list(self.state.upstream_of(name))
+        if request.source:
+            upstream = [self.state.channel(request.source), *upstream]
+            upstream[0].require_images(version, "promoted")
+        channel.require_images(request.policy.barrier, "a barrier")
+        admission.require_same_line(channel, request)
+        admission.require_variants(channel, request.offer, request.overrides.dropped)
+        self._require_no_loss(version, request)
+        judged = admission.qualification(
+            self.state, self.proposal, name, version, request.facts, self.now
+        )
+        record = admission.require_qualified(
+            judged, name, version, request.facts, request.overrides.waiver
+        )
+        if record.findings:
+            self.record = record
+            channel = replace(channel, records={**channel.records, version: record})
+        offer = replace(request.offer, since=self.now, rollout=self._first_rollout(request))
+        channel = barriers.with_inherited_barriers(channel.with_offers([offer]), upstream, version)
+        return barriers.with_barrier(channel, version, request.policy.barrier)
+
+    def set_rollout(self, request: SetRollout) -> ChannelState:
+        channel, version = self.state.channel(request.channel), request.version
+        offer = channel.require(version)
+        request.policy.check(version)
+        percent = offer.rollout if request.policy.rollout is None else request.policy.rollout
+        is_limit = percent == 0 or percent < offer.rollout
+        if not is_limit:
+            channel.require_images(version, "offered")
+            self._require_no_loss(version, request)
+            channel = self._requalified(channel, request)
+        channel = channel.with_offers([replace(offer, rollout=percent)])
+        if request.policy.barrier or not is_limit:
+            channel = barriers.with_barrier(channel, version, request.policy.barrier)
+        behind = {
+            later for later, needed in barriers.overruled_rollouts(channel) if needed == version
+        }
+        if behind and not percent:
+            self.notes.append(
+                f"note: this also pauses {named_versions(behind)}, because machines would install "
+                f"the barrier {version} on the way there"
+            )
+            return _paused(channel, behind)
+        return channel
+
+    def withdraw(self, request: WithdrawRelease) -> list[ChannelState]:
+        version = request.version
+        withdrawal = Withdrawal(version, _reason(request.why, "a withdrawal"), self.now)
+        changed = []
+        for channel in map(
+            self.state.channel, dict.fromkeys(request.channels or self.state.channels)
+        ):
+            if channel.listing.offer(version):
+                offers = tuple(offer for offer in channel.offers if offer.version != version)
+                withdrawn = (*channel.listing.withdrawn, withdrawal)
+                listing = replace(channel.listing, offers=offers, withdrawn=withdrawn)
+                changed.append(replace(channel, listing=listing))
+        if not changed:
+            message = f"no channel contains {version}"
+            raise RepositoryError(message, "list the releases", command="./strake channels")
+        return changed
+
+    def prune(self, request: PruneReleases) -> Iterator[ChannelState]:
+        kept = kept_releases(self.state, self.proposal, request.keep, self.now.date())
+        for channel in map(self.state.channel, request.channels):
+            if due := {offer.version for offer in channel.offers} - kept.keys() - channel.pruned:
+                yield replace(_paused(channel, due), pruned=channel.pruned | due)
+
+    def change_rules(self, name: str, request: ChangeRules) -> ChannelState:
+        channel = self.state.channel(name)
+        for version in request.remove_barriers:
+            holders = self.state.channels.values()
+            if not any(b.version == version for holder in holders for b in holder.barriers):
+                message = f"{version} is not a barrier"
+                raise RepositoryError(message, "list the barriers", command="./strake rules")
+            why = _reason(request.why, "removing a barrier")
+            channel = barriers.without_barrier(channel, version)
+            channel = channel.with_exemption(f"removed the barrier {version}", why, self.now)
+        if request.remove_barriers and not request.loosen:
+            return channel
+        if self.proposal.obstacle:
+            raise RefusedError(
+                f"this checkout cannot publish rules, because it {self.proposal.obstacle}",
+                "commit the rules on your main branch, pull, and run the command there",
+            )
+        if not (weaker := self._loosenings(name)):
+            return channel
+        if not request.loosen:
+            raise RefusedError(
+                f"this checkout would loosen the rules of {name}: {weaker}",
+                "pull; if you do mean it, say why",
+                command=f"./strake rules {name} --loosen --why REASON",
+            )
+        why = _reason(request.why, "loosening a rule")
+        self.notes.append(f"{name} takes looser rules from this checkout: {weaker}")
+        return replace(channel, gate=self.proposal.gates[name]).with_exemption(
+            weaker, why, self.now
+        )
+
+    def record_decisions(self, request: RecordDecisions) -> Iterator[ChannelState]:
+        published = self.state.decisions
+        decisions = published.followed_by(request.decisions)
+        if decisions != published and request.obstacle:
+            raise RefusedError(
+                f"this checkout {request.obstacle}, and its decisions about vulnerabilities are "
+                "not known to be the published ones",
+                "pull on your main branch, and run the command there",
+            )
+        undone = "; ".join(published.undone_by(request.decisions, request.seen))
+        if undone and not request.why:
+            raise RefusedError(
+                f"this checkout's audit.toml would {undone}",
+                "pull; if you do mean it, pass --why REASON, which is published",
+            )
+        for channel in map(self.state.channel, request.channels):
+            if undone:
+                channel = channel.with_exemption(undone, _reason(request.why, "that"), self.now)
+            if channel.decisions != decisions:
+                yield replace(channel, decisions=decisions)
+
+    def with_paths_kept(
+        self, old: ChannelState, new: ChannelState, request: ChangeRequest
+    ) -> ChannelState:
+        """Refuse a change that strands machines, unless it is a pause or was meant to."""
+        is_pause = isinstance(request, SetRollout) and request.policy == Policy(rollout=0)
+        stranded = stranded_versions(new)
+        new = replace(new, abandoned=new.abandoned & stranded)
+        if not stranded:
+            return new
+        lost = stranded - stranded_versions(old)
+        problem, command = describe_stranding(new, lost or stranded)
+        if lost and isinstance(request, WithdrawRelease):
+            if not request.allow_stranding:
+                raise RefusedError(
+                    f"without {request.version} in {new.name}, {problem}",
+                    "pass --allow-stranding to withdraw it anyway, or pause it until "
+                    "it is replaced",
+                    command=f"./strake rollout {request.version} {new.name} 0",
+                )
+            new = new.with_exemption(problem, _reason(request.why, "a withdrawal"), self.now)
+            new = replace(new, abandoned=new.abandoned | lost)
+        elif lost and not is_pause:
+            hint = "promote the barrier first, or name a later release with --barrier"
+            if command:
+                hint += "; if machines no longer need it, remove it"
+            raise RefusedError(f"after this change, {problem}", hint, command=command)
+        self.notes.append(f"warning: in {new.name}, {problem}")
+        return new
+
+    def _loosenings(self, name: str) -> str:
+        published, proposed = self.state.channels[name].gate, self.proposal.gates.get(name)
+        return ", ".join(loosenings(published, proposed)) if published and proposed else ""
+
+    def _first_rollout(self, request: AddRelease) -> int:
+        name, version = request.channel, request.offer.version
+        previous = upgraded_from(self.state.channels[name].listing, version)
+        if previous and previous.rollout < 100:
+            self.notes.append(
+                f"note: {name} offers {previous.version} to {previous.rollout} %, so many of its "
+                "machines run another release"
+            )
+        if request.policy.rollout is not None:
+            return request.policy.rollout
+        percent, origin = admission.inherited_rollout(self.state, name, version, request.source)
+        if percent < 100:
+            self.notes.append(
+                f"note: {version} goes to {percent} % of {name}, like {origin}; change that with "
+                f"`rollout {version} {name} PERCENT`"
+            )
+        return percent
+
+    def _require_no_loss(self, version: Version, request: AddRelease | SetRollout) -> None:
+        for loss in request.facts.losses:
+            if not request.overrides.regressions:
+                raise RefusedError(f"{version} would take away {loss.description}", loss.hint)
+            self.notes.append(f"warning: {version} takes away {loss.description}")
+
+    def _requalified(self, channel: ChannelState, request: SetRollout) -> ChannelState:
+        """Judge what has failed since a release entered, or all if it got round the gate."""
+        name, version, facts = channel.name, request.version, request.facts
+        history = channel.history_of(version)
+        judged = Record(tuple(admission.new_failures(channel, version, facts.results or {})))
+        if history.bypassed:
+            judged = admission.qualification(
+                self.state, self.proposal, name, version, facts, self.now
+            )
+        record = admission.require_qualified(judged, name, version, facts, request.overrides.waiver)
+        waived = list(history.waived)
+        for finding in record.findings:
+            if finding.waiver:
+                waived += finding.results
+                what = f"waived {finding.name} for {version}"
+                channel = channel.with_exemption(what, finding.waiver, self.now)
+        return channel.with_history(version, replace(history, bypassed=(), waived=tuple(waived)))
+
+
+def tightened_gates(state: PublishedState, gates: Mapping[str, GateRules]) -> dict[str, GateRules]:
+    """Return the combined rules of each channel for which `gates` ask more than is published."""
+    return {
+        name: gate
+        for name, channel in state.channels.items()
+        if (gate := stricter(channel.gate, gates.get(name))) != (channel.gate or GateRules())
+    }
+
+
+def _require_rollouts_obeyed(old: ChannelState, new: ChannelState) -> None:
+    known = barriers.overruled_rollouts(old)
+    for version, barrier in sorted(barriers.overruled_rollouts(new)):
+        is_new = (version, barrier) not in known
+        if is_new or new.require(version).rollout > old.require(version).rollout:
+            raise RefusedError(
+                f"machines would install the barrier {barrier} on their way to {version}, "
+                f"beyond its rollout of {new.require(barrier).rollout} % in {new.name}",
+                f"keep {version} at 0 %, or offer the barrier to all machines",
+                command=f"./strake rollout {barrier} {new.name} 100",
+            )
+
+
+def _paused(channel: ChannelState, versions: Collection[Version]) -> ChannelState:
+    return channel.with_offers(
+        replace(o, rollout=0) for o in channel.offers if o.version in versions
+    )
+
+
+def _reason(text: str, what: str) -> str:
+    if reason := " ".join(replace_unprintable(text).split()):
+        return reason
+    raise RepositoryError(f"{what} needs a reason", "give one with --why")

@@ -1,0 +1,79 @@
+"""The time for which a channel has offered a release to its machines.
+
+It does not run while the release is paused, while a newer one goes to all machines, or while the
+metadata has expired.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from release.rules.model import ChannelState, OfferHistory, Span
+from services.lib.trust.layout import Offer
+
+
+def live_offers(channel: ChannelState) -> Iterator[Offer]:
+    """Yield the releases that some machines take as their newest, newest first."""
+    for offer in channel.offers:
+        if offer.rollout:
+            yield offer
+        if offer.rollout == 100:
+            return
+
+
+def reconciled(channel: ChannelState, now: datetime.datetime) -> ChannelState:
+    """Bring the history up to date with an expiry, and with what older tools have changed."""
+    history = dict(channel.history or {})
+    end = int(min(now, channel.listing.expires).timestamp())
+    has_ended = channel.listing.expires < now
+    for offer in channel.offers:
+        entered = int(offer.since.timestamp())
+        past = history.get(offer.version) or OfferHistory(offer.rollout, offered_since=entered)
+        if past.offered_since and not offer.rollout:  # Nobody knows when it was paused.
+            past = replace(past, offered_since=0)
+        history[offer.version] = _closed(past, end) if has_ended else past
+        if offer.rollout == 100:
+            end = min(end, entered)
+            has_ended = True
+    return advanced(replace(channel, history=history), now)
+
+
+def advanced(channel: ChannelState, now: datetime.datetime) -> ChannelState:
+    """Start and end the periods of the releases, after a change at `now`."""
+    moment = int(now.timestamp())
+    live = {offer.version for offer in live_offers(channel)}
+    history = {
+        withdrawal.version: OfferHistory(channel.history_of(withdrawal.version).rollout)
+        for withdrawal in channel.listing.withdrawn
+    }
+    for offer in channel.offers:
+        past = channel.history_of(offer.version)
+        if past.rollout != offer.rollout and offer.version not in channel.pruned:
+            past = replace(past, rollout=offer.rollout)
+        if offer.version in live:
+            history[offer.version] = replace(past, offered_since=past.offered_since or moment)
+        else:
+            history[offer.version] = _closed(past, moment)
+    return replace(channel, history=history)
+
+
+def time_offered(
+    history: OfferHistory, outages: Sequence[Span], until: datetime.datetime
+) -> datetime.timedelta:
+    """Return for how long machines could get a release, up to some time."""
+    limit = int(until.timestamp())
+    seconds = 0
+    for start, stop in _closed(history, limit).spans:
+        end = min(stop, limit)
+        lost = sum(max(0, min(end, last) - max(start, first)) for first, last in outages)
+        seconds += max(0, end - start - lost)
+    return datetime.timedelta(seconds=seconds)
+
+
+def _closed(history: OfferHistory, end: int) -> OfferHistory:
+    if not history.offered_since:
+        return history
+    span = ((history.offered_since, end),) if end > history.offered_since else ()
+    return replace(history, spans=history.spans + span, offered_since=0)

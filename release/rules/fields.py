@@ -1,0 +1,155 @@
+"""The encoding of a channel's state in its TUF roles.
+
+Machines ignore these fields, and older tools keep them. docs/reference/channel-rules.md has the
+format.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Callable, Mapping
+from dataclasses import asdict, replace
+from typing import Any
+
+from tuf.api.metadata import Snapshot, Targets, Timestamp
+
+from release.rules.checks import Requirement
+from release.rules.decisions import PublishedDecisions
+from release.rules.gates import GateRules
+from release.rules.model import Barrier, ChannelState, Exemption, OfferHistory, Span
+from release.rules.record import recorded
+from services.lib.release.version import VersionError, parse_version
+from services.lib.trust.errors import MetadataError
+from services.lib.trust.layout import Channel, archive_role, release_role
+
+RULES = "x-strake-rules"
+"""The field of a channel's role with its requirements and barriers."""
+LEDGER = "x-strake-ledger"
+"""The field with what a channel remembers. It grows, so it moves to the archive role."""
+PRUNED = "x-strake-pruned"
+"""The field of a release role that lists the names of the files that retention has removed."""
+OUTAGES = "x-strake-outages"
+"""The field of the snapshot with the last periods in which the timestamp had expired."""
+
+_FORMAT = 1
+_MAX_OUTAGES = 20
+
+
+def read_channel(listing: Channel, role: Callable[[str], Targets | None]) -> ChannelState:
+    """Return a channel's state, given its verified roles by name. Raises MetadataError."""
+    found: dict[str, Any] = {}
+    for part in filter(None, map(role, (archive_role(listing.name), listing.name))):
+        found |= part.unrecognized_fields
+    pruned, records = set(), {}
+    for offer in listing.offers:
+        release = role(release_role(listing.name, offer.version))
+        if release and release.unrecognized_fields.get(PRUNED):
+            pruned.add(offer.version)
+        elif record := recorded(release):
+            records[offer.version] = record
+    channel = ChannelState(listing, pruned=frozenset(pruned), records=records)
+    try:
+        return with_fields(channel, found) if RULES in found else channel
+    except (LookupError, TypeError, ValueError, AttributeError, VersionError) as error:
+        message = f"the rules of {listing.name} cannot be read: {error!r}"
+        raise MetadataError(message, "newer tools may have written them; pull") from error
+
+
+def read_outages(
+    snapshot: Snapshot, timestamp: Timestamp, now: datetime.datetime
+) -> tuple[Span, ...]:
+    """Return the recent periods without a valid timestamp, including one that still lasts."""
+    spans = [(int(start), int(end)) for start, end in snapshot.unrecognized_fields.get(OUTAGES, ())]
+    expired = int(min(snapshot.expires, timestamp.expires).timestamp())
+    if timestamp.version and expired < int(now.timestamp()):
+        spans.append((expired, int(now.timestamp())))
+    return tuple(spans[-_MAX_OUTAGES:])
+
+
+def channel_fields(channel: ChannelState) -> dict[str, Any]:
+    """Return the fields `RULES` and `LEDGER`."""
+    gate = channel.gate
+    rules = {
+        "format": _FORMAT,
+        "gate": gate
+        and {
+            "policy": gate.policy,
+            "checks": [_without_empty(asdict(check)) for check in gate.checks],
+            "days": gate.days,
+            "rebuilders": gate.rebuilders,
+            "support_end": gate.support_end and gate.support_end.isoformat(),
+        },
+        "barriers": [
+            {"version": str(barrier.version), "needed_from": str(barrier.needed_from)}
+            for barrier in channel.barriers
+        ],
+    }
+    ledger = {
+        "releases": {str(v): _history_fields(past) for v, past in (channel.history or {}).items()},
+        "lifted": sorted(map(str, channel.lifted)),
+        "abandoned": sorted(map(str, channel.abandoned)),
+        "exemptions": [asdict(exemption) for exemption in channel.exemptions],
+        "decisions": dict(channel.decisions.current),
+        "decisions_revision": channel.decisions.revision,
+        "retracted": sorted(channel.decisions.retracted),
+    }
+    return {RULES: rules, LEDGER: _without_empty(ledger)}
+
+
+def with_fields(channel: ChannelState, found: Mapping[str, Any]) -> ChannelState:
+    """Return a channel with what `channel_fields` has encoded."""
+    rules, ledger = found[RULES], found.get(LEDGER, {})
+    if rules["format"] != _FORMAT:
+        raise ValueError(f"format {rules['format']}")
+    history = {parse_version(v): _history(past) for v, past in ledger.get("releases", {}).items()}
+    return replace(
+        channel,
+        gate=_gate(rules["gate"]) if rules["gate"] else None,
+        barriers=tuple(
+            Barrier(parse_version(barrier["version"]), parse_version(barrier["needed_from"]))
+            for barrier in rules["barriers"]
+        ),
+        history=history if LEDGER in found else None,
+        lifted=frozenset(map(parse_version, ledger.get("lifted", ()))),
+        abandoned=frozenset(map(parse_version, ledger.get("abandoned", ()))),
+        exemptions=tuple(Exemption(**entry) for entry in ledger.get("exemptions", ())),
+        decisions=PublishedDecisions(
+            int(ledger.get("decisions_revision", 0)),
+            dict(ledger.get("decisions", {})),
+            frozenset(ledger.get("retracted", ())),
+        ),
+    )
+
+
+def _gate(found: Mapping[str, Any]) -> GateRules:
+    return GateRules(
+        str(found["policy"]),
+        tuple(Requirement(**check) for check in found["checks"]),
+        int(found["days"]),
+        int(found["rebuilders"]),
+        datetime.date.fromisoformat(found["support_end"]) if found["support_end"] else None,
+    )
+
+
+def _history_fields(history: OfferHistory) -> dict[str, object]:
+    optional = {
+        "spans": [list(span) for span in history.spans],
+        "offered_since": history.offered_since,
+        "bypassed": list(history.bypassed),
+        "waived": list(history.waived),
+    }
+    return {"rollout": history.rollout, **_without_empty(optional)}
+
+
+def _history(found: Mapping[str, Any]) -> OfferHistory:
+    return OfferHistory(
+        int(found["rollout"]),
+        tuple((int(start), int(end)) for start, end in found.get("spans", ())),
+        int(found.get("offered_since", 0)),
+        tuple(found.get("bypassed", ())),
+        tuple(found.get("waived", ())),
+    )
+
+
+def _without_empty(found: Mapping[str, object]) -> dict[str, object]:
+    return {name: value for name, value in found.items() if value}

@@ -1,0 +1,50 @@
+"""The releases that must keep their images, in every channel that has them."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterator
+
+from release.rules.gates import stricter
+from release.rules.model import ChannelState, PublishedState
+from release.rules.requests import Proposal
+from services.lib.release.version import Version
+from services.lib.trust.layout import CHANNELS
+
+
+def kept_releases(
+    state: PublishedState, proposal: Proposal, keep: int, today: datetime.date
+) -> dict[Version, str]:
+    """Return the reason for each release that stays whole. It is empty for the newest `keep`."""
+    channels = state.channels.values()
+    kept = {offer.version: "" for channel in channels for offer in channel.offers[:keep]}
+    for channel in channels:
+        for version, reason in _needed(state, channel):
+            kept.setdefault(version, reason)
+        end = stricter(channel.gate, proposal.gates.get(channel.name)).support_end
+        if channel.name not in CHANNELS and not (channel.gate and end and end <= today):
+            for offer in channel.offers:
+                kept.setdefault(offer.version, f"{channel.name} is still supported")
+    return kept
+
+
+def _needed(state: PublishedState, channel: ChannelState) -> Iterator[tuple[Version, str]]:
+    if not channel.offers:
+        return
+    for barrier in channel.barriers:
+        yield barrier.version, f"an update barrier of {channel.name}"
+    last = max(channel.offers, key=lambda offer: (offer.since, offer.version))
+    yield last.version, f"the last to enter {channel.name}"
+    served: set[str] = set()
+    for offer in channel.offers:
+        names = {files.variant.name for files in offer.all_files}
+        if not names <= served:
+            yield offer.version, f"no newer release goes to all machines of {channel.name}"
+        if offer.rollout == 100:
+            served |= names
+    later = CHANNELS[CHANNELS.index(channel.name) + 1 :] if channel.name in CHANNELS else ()
+    if later and state.channel(later[0]).offers:
+        passed = max(offer.version for name in later for offer in state.channel(name).offers[:1])
+        for offer in channel.offers:
+            if offer.version > passed:
+                yield offer.version, f"may still be promoted to {later[0]}"

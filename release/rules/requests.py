@@ -1,0 +1,161 @@
+"""What a command asks of the rules, and what it has found out for them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from release.manifest import Policy
+from release.rules.checks import Results, Waiver
+from release.rules.gates import GateRules
+from services.lib.release.version import Version
+from services.lib.trust.layout import Offer
+
+
+@dataclass(frozen=True, slots=True)
+class Proposal:
+    """The rules in the checkout that runs a command. They can only add to the published ones.
+
+    Attributes:
+        gates: by channel. The checkout says nothing about a channel that is missing.
+        obstacle: why the checkout cannot speak for the team, such as `is on a hotfix branch`.
+        unsignable: the channels whose rules cannot be published now, for lack of their keys.
+    """
+
+    gates: Mapping[str, GateRules] = field(default_factory=dict)
+    obstacle: str = ""
+    unsignable: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
+class Loss:
+    """Fixes that machines would lose by an update, and what to do about it."""
+
+    description: str
+    hint: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseFacts:
+    """What is known about a release.
+
+    Attributes:
+        results: the trusted test results, or None before a cut has run its checks.
+        ignored: why each other result does not count.
+        damaged: the paths of the results that have changed or vanished.
+        rebuilders: how many independent rebuilders have reproduced every artifact.
+        disputed: the number of files for which a trusted rebuild gave another digest.
+    """
+
+    results: Results | None = field(default_factory=dict)
+    ignored: tuple[str, ...] = ()
+    damaged: tuple[str, ...] = ()
+    rebuilders: int = 0
+    disputed: int = 0
+    losses: tuple[Loss, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Overrides:
+    """What the user has explicitly accepted. `dropped` names architectures and flavors."""
+
+    waiver: Waiver = field(default_factory=Waiver)
+    regressions: bool = False
+    dropped: tuple[str, ...] = ()
+    move_line: bool = False
+
+
+NO_OVERRIDES = Overrides()
+
+
+@dataclass(frozen=True, slots=True)
+class AddRelease:
+    """A cut, or a promotion from `source`. Of `offer`, only the version and the files count."""
+
+    channel: str
+    offer: Offer
+    policy: Policy = field(default_factory=Policy)
+    source: str = ""
+    facts: ReleaseFacts = field(default_factory=ReleaseFacts)
+    overrides: Overrides = NO_OVERRIDES
+
+
+@dataclass(frozen=True, slots=True)
+class SetRollout:
+    """A change of a release's percentage or barrier."""
+
+    channel: str
+    version: Version
+    policy: Policy
+    facts: ReleaseFacts = field(default_factory=ReleaseFacts)
+    overrides: Overrides = NO_OVERRIDES
+
+
+@dataclass(frozen=True, slots=True)
+class WithdrawRelease:
+    """A withdrawal from some channels, or from all."""
+
+    version: Version
+    why: str
+    channels: tuple[str, ...] = ()
+    allow_stranding: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class PruneReleases:
+    """The retention setting, applied to some channels."""
+
+    keep: int
+    channels: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeRules:
+    """The publication of the checkout's rules, or the removal of barriers."""
+
+    channels: tuple[str, ...]
+    loosen: bool = False
+    remove_barriers: tuple[Version, ...] = ()
+    why: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class RecordDecisions:
+    """The decisions behind new advisories, by digest.
+
+    Attributes:
+        seen: the digests of the decisions in the checkout's git history.
+        obstacle: why the checkout cannot change what is published.
+    """
+
+    channels: tuple[str, ...]
+    decisions: Mapping[str, str]
+    seen: frozenset[str] = frozenset()
+    obstacle: str = ""
+    why: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class PauseChannels:
+    """A pause of every release in some channels."""
+
+    channels: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class RenewChannels:
+    """New signatures for some channels, without a change of their releases."""
+
+    channels: tuple[str, ...] = ()
+
+
+ChangeRequest = (
+    AddRelease
+    | SetRollout
+    | WithdrawRelease
+    | PruneReleases
+    | ChangeRules
+    | RecordDecisions
+    | PauseChannels
+    | RenewChannels
+)

@@ -1,0 +1,134 @@
+"""What a channel's machines install, computed with the update agent's own choice of release."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+from itertools import groupby
+
+from release.rules.exposure import live_offers
+from release.rules.model import ChannelState
+from services.lib.release import variants
+from services.lib.release.variants import Variant
+from services.lib.release.version import Version
+from services.lib.trust.layout import Offer
+from services.update.install.architecture import choose_built
+from services.update.install.choice import ReleaseCriteria
+
+_MAX_NAMED = 8
+
+
+@dataclass(frozen=True, slots=True)
+class UpdateRoute:
+    """The updates of a share of the machines that run one of some consecutive releases.
+
+    Attributes:
+        steps: the releases that they install, in order.
+        is_stranded: they do not reach the release that is meant for them.
+        variant: the flavor or architecture, if its machines differ from the default one's.
+    """
+
+    starts: tuple[Version, ...]
+    steps: tuple[Version, ...]
+    percent: float
+    is_stranded: bool = False
+    variant: str = ""
+
+    def __str__(self) -> str:
+        start = " … ".join(map(str, sorted({self.starts[0], self.starts[-1]})))
+        text = " → ".join([start, *map(str, self.steps)])
+        if self.is_stranded:
+            text += ": STRANDED"
+        elif not self.steps:
+            text += ": no update"
+        return f"{text}, for {self.percent:g} %" + (f" of {self.variant}" if self.variant else "")
+
+    def as_json(self) -> dict[str, object]:
+        """Return the route as `--json` prints it."""
+        return {
+            "from": [str(version) for version in self.starts],
+            "steps": [str(version) for version in self.steps],
+            "percent": self.percent,
+            "stranded": self.is_stranded,
+            "variant": self.variant or None,
+        }
+
+
+def update_routes(channel: ChannelState) -> list[UpdateRoute]:
+    """Return the routes from every release that the channel has carried."""
+    found = list(_routes(channel, variants.DEFAULT))
+    usual = {(start, route.steps, route.percent) for route in found for start in route.starts}
+    for variant in _variants(channel)[1:]:
+        found += (
+            replace(route, variant=variant.name)
+            for route in _routes(channel, variant)
+            if any((start, route.steps, route.percent) not in usual for start in route.starts)
+        )
+    return found
+
+
+def stranded_versions(channel: ChannelState) -> set[Version]:
+    """Return the versions whose machines cannot reach the current release, or one on offer."""
+    return {
+        start
+        for goal in (*channel.offers[:1], *live_offers(channel))
+        for files in goal.all_files
+        for start, steps in _paths(channel, goal, files.variant).items()
+        if goal.version not in steps
+    }
+
+
+def named_versions(versions: Iterable[Version]) -> str:
+    """List versions for a message. A long list is abridged in the middle."""
+    names = [str(version) for version in sorted(versions)]
+    if len(names) > _MAX_NAMED:
+        names[3:-3] = [f"{len(names) - 6} more"]
+    return ", ".join(names)
+
+
+def _variants(channel: ChannelState) -> list[Variant]:
+    return [files.variant for offer in channel.offers[:1] for files in offer.all_files]
+
+
+def _starts(channel: ChannelState, variant: Variant) -> list[Version]:
+    if variant == variants.DEFAULT:
+        return channel.versions
+    return [offer.version for offer in reversed(channel.offers) if offer.of_variant(variant)]
+
+
+def _routes(channel: ChannelState, variant: Variant) -> Iterator[UpdateRoute]:
+    """Each release draws its machines anew, from those that no newer release has drawn."""
+    starts = _starts(channel, variant)
+    left = dict.fromkeys(starts, 100.0)
+    remaining = 100.0
+    for goal in channel.offers:
+        share = round(remaining * goal.rollout / 100, 1)
+        if not share or not goal.of_variant(variant):
+            continue
+        remaining = round(remaining - share, 1)
+        paths = _paths(channel, goal, variant)
+        left |= dict.fromkeys(paths, remaining)
+        for steps, group in groupby(paths, paths.__getitem__):
+            yield UpdateRoute(tuple(group), steps, share, goal.version not in steps)
+    for share, group in groupby(starts, left.__getitem__):
+        if share:
+            yield UpdateRoute(tuple(group), (), share)
+
+
+def _paths(
+    channel: ChannelState, goal: Offer, variant: Variant
+) -> dict[Version, tuple[Version, ...]]:
+    """Return what machines in a release's rollout install, for each older version, oldest first."""
+    barriers = {offer.barrier for offer in channel.offers}
+    older = (o for o in channel.offers if o.version in barriers and o.version < goal.version)
+    view = replace(channel.listing, offers=(replace(goal, rollout=100), *older), withdrawn=())
+    paths: dict[Version, tuple[Version, ...]] = {}
+    for start in reversed(_starts(channel, variant)):
+        if start >= goal.version:
+            continue
+        step = choose_built(view, ReleaseCriteria(start, wariness=0), variant.architecture).offer
+        if step and step.version not in channel.pruned and step.of_variant(variant):
+            paths[start] = (step.version, *paths.get(step.version, ()))
+        else:
+            paths[start] = ()
+    return dict(reversed(paths.items()))

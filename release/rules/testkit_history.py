@@ -1,0 +1,428 @@
+"""Five years of a team's releases, as random requests to `decide`.
+
+Two engineers and a CI job work in clones that diverge. The model keeps its own account of what was
+asked for and of what machines can get, and checks the rules against that after every step.
+"""
+
+from __future__ import annotations
+
+import datetime
+import json
+import random
+from collections import Counter
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+
+from release.errors import ReleaseError
+from release.manifest import Policy
+from release.rules import requests
+from release.rules.checks import Requirement, Waiver
+from release.rules.decide import decide
+from release.rules.fields import channel_fields, with_fields
+from release.rules.gates import GateRules
+from release.rules.model import ChannelState, PublishedState
+from release.rules.requests import Loss, Overrides, Proposal, ReleaseFacts
+from release.rules.result import Outcome, Result
+from release.rules.routes import update_routes
+from release.rules.violations import find_violations
+from services.lib.release.version import Version
+from services.lib.trust.layout import Blob, Channel, Offer
+from services.update.install.choice import ReleaseCriteria, choose
+
+_START = datetime.datetime(2027, 1, 1, tzinfo=datetime.UTC)
+_DAY = datetime.timedelta(days=1)
+_BEFORE = {"beta": "alpha", "stable": "beta", "lts": "stable"}
+_CHANNELS = ("alpha", *_BEFORE)
+_CHECKS = (Requirement("boot"), Requirement("till"), Requirement("audit", max_age_days=2))
+_WEIGHTS = {
+    "cut": 6, "hotfix": 3, "qualify": 3, "promote": 10, "rollout": 6, "withdraw": 2, "prune": 1,
+    "edit_rules": 2, "pull": 2, "publish_rules": 2, "remove_barrier": 1, "advise": 2,
+    "revoke_key": 1, "back_up": 1, "restore": 1, "wait": 8,
+}  # fmt: skip
+_RULES = (
+    "a stale clone obeys", "rules tighten", "rules loosen", "a barrier is carried", "days are met",
+    "a hotfix inherits", "a failure blocks", "a pass expires", "a path is kept", "a pause spreads",
+    "stranding is accepted", "a machine passes a barrier", "a decision stays retracted",
+    "a fix is kept", "a line stays",
+)  # fmt: skip
+_REFUSALS = {
+    ": failed": "a failure blocks",
+    "counts for": "a pass expires",
+    "have no path": "a path is kept",
+    "retracted": "a decision stays retracted",
+    "would take away": "a fix is kept",
+    "another line": "a line stays",
+}
+
+
+@dataclass(frozen=True)
+class _Account:
+    """The repository, and what the team knows that it has asked for. A backup has both."""
+
+    state: PublishedState
+    barriers: frozenset[tuple[str, Version, Version]] = frozenset()
+    days: Counter[tuple[str, Version]] = field(default_factory=Counter)
+    damaged: frozenset[str] = frozenset()
+    decisions: frozenset[str] = frozenset()
+    retracted: frozenset[str] = frozenset()
+
+
+def search(seed: int, histories: int, steps: int = 50) -> Counter[str]:
+    """Run histories, and count each operation that took effect and each rule that applied."""
+    counts = Counter(dict.fromkeys((*_WEIGHTS, *_RULES), 0))
+    for number in range(histories):
+        team = _Team(random.Random(f"{seed} {number}"), counts)
+        for name in team.dice.choices(list(_WEIGHTS), list(_WEIGHTS.values()), k=steps):
+            try:
+                with suppress(_NoEffect):
+                    getattr(team, name)()
+                    counts[name] += 1
+            except AssertionError as error:
+                error.add_note(f"seed {seed}, history {number}, during {name}")
+                raise
+    return counts
+
+
+class _NoEffect(Exception):
+    """The request was refused, or there was nothing to ask for."""
+
+
+class _Team:
+    def __init__(self, dice: random.Random, counts: Counter[str]) -> None:
+        self.dice, self.counts = dice, counts
+        self.now = self.backed_up = _START
+        never = _START + 36500 * _DAY
+        channels = {name: ChannelState(Channel(name, never)) for name in _CHANNELS}
+        self.account = self.backup = _Account(PublishedState(channels))
+        self.origin = GateRules("short", _CHECKS[:1])
+        self.clones = {"first": self.origin, "second": self.origin}
+        self.results: dict[Version, dict[str, Result]] = {}
+        self.machines: dict[tuple[str, float], Version] = {}
+
+    def cut(self) -> None:
+        self.now += _DAY
+        self._count_days(1)
+        self._add("alpha", Version((self.now - _START).days, 0, 0))
+
+    def hotfix(self) -> None:
+        name = self.dice.choice(("stable", "lts"))
+        base = self._pick(self.dice.choice((name, "stable")))
+        self._add(name, Version(base.build, 2, len(self.results)))
+
+    def promote(self) -> None:
+        name = self.dice.choice(("beta", "beta", "stable", "stable", "lts"))
+        source = self.dice.choice((_BEFORE[name], "alpha"))
+        self._add(name, self._pick(source), source)
+
+    def qualify(self, version: Version | None = None) -> None:
+        results = self.results.setdefault(version or self._pick("alpha"), {})
+        for check in _CHECKS:
+            outcome = Outcome.FAILED if self._chance(0.05) else Outcome.PASSED
+            failed = (
+                k for k, r in results.items() if (r.check, r.outcome) == (check.name, "failed")
+            )
+            retries = tuple(failed) if self._chance(0.5) else ()
+            results[str(self.dice.random())] = Result(
+                check.name, outcome, "", self.now, retries=retries
+            )
+
+    def rollout(self) -> None:
+        name, version = self._pick_any()
+        percent = self.dice.choice((0, 0, 10, 100, 100))
+        barrier = self._pick(name) if percent and self._chance(0.2) else None
+        before = self._channel(name)
+        facts = ReleaseFacts(self.results[version])
+        try:
+            self._ask(requests.SetRollout(name, version, Policy(barrier, percent), facts), version)
+        except _NoEffect:
+            assert percent, "pausing always works"
+            raise
+        self._note_barrier(name, barrier, version)
+        if not percent:
+            assert not _reach(self._channel(name))[version], "nobody gets a paused release"
+            self.counts["a pause spreads"] += (
+                len({*before.offers} - {*self._channel(name).offers}) > 1
+            )
+
+    def withdraw(self) -> None:
+        name, version = self._pick_any()
+        allow = self._chance(0.4)
+        request = requests.WithdrawRelease(version, "broken", (name,), allow)
+        try:
+            self._ask(request)
+        except _NoEffect:
+            assert not allow, "the override always works"
+            raise
+
+    def prune(self) -> None:
+        before = self.account.state
+        self._ask(requests.PruneReleases(self.dice.randint(1, 2), _CHANNELS))
+        assert not self._channel("lts").pruned, "a supported line stays whole"
+        for name, channel in before.channels.items():
+            assert _reach(channel) == _reach(self._channel(name)), "machines notice no pruning"
+        if all(old.pruned == self._channel(name).pruned for name, old in before.channels.items()):
+            raise _NoEffect
+
+    def edit_rules(self) -> None:
+        checks = tuple(check for check in _CHECKS if self._chance(0.7))
+        rules = GateRules("short", checks, self.dice.choice((0, 0, 3)), self.dice.choice((0, 0, 1)))
+        self.clones[self.dice.choice(list(self.clones))] = rules
+        if self._chance(0.7):
+            self.origin = rules
+
+    def pull(self) -> None:
+        self.clones[self.dice.choice(list(self.clones))] = self.origin
+
+    def publish_rules(self) -> None:
+        self._ask(
+            requests.ChangeRules(
+                tuple(_BEFORE), self._chance(0.5), (), self.dice.choice(("", "why"))
+            )
+        )
+
+    def remove_barrier(self) -> None:
+        if not self.account.barriers:
+            raise _NoEffect
+        name, barrier, _ = self.dice.choice(sorted(self.account.barriers))
+        before = self.account
+        left = frozenset(entry for entry in before.barriers if entry[:2] != (name, barrier))
+        self.account = replace(before, barriers=left)
+        try:
+            self._ask(requests.ChangeRules((name,), False, (barrier,), "why"))
+        except _NoEffect:
+            self.account = before
+            raise
+
+    def advise(self) -> None:
+        own = frozenset(name for name in "ab" if self._chance(0.5))
+        seen = frozenset(self.dice.choice(("", "ab", "ab")))
+        channels = (self.dice.choice(_CHANNELS),)
+        self._ask(requests.RecordDecisions(channels, {name: name for name in own}, seen))
+        dropped = self.account.decisions - own
+        assert dropped <= seen and not own & self.account.retracted, "no decision is undone"
+        self.account = replace(
+            self.account, decisions=own, retracted=self.account.retracted | dropped
+        )
+
+    def revoke_key(self) -> None:
+        """Every channel is signed again, and the old qualifier's results no longer count."""
+        self.results = {version: {} for version in self.results}
+        self._ask(requests.RenewChannels(_CHANNELS))
+
+    def back_up(self) -> None:
+        self.backup = self.account
+        self.backed_up = self.now
+
+    def restore(self) -> None:
+        lost = int(self.backed_up.timestamp()), int(self.now.timestamp())
+        state = replace(self.backup.state, outages=(*self.backup.state.outages, lost))
+        self.account = replace(self.backup, state=state)
+        self._ask(requests.PauseChannels(_CHANNELS))
+        assert not any(map(_reach, self.account.state.channels.values())), "nothing comes back"
+
+    def wait(self) -> None:
+        """Time passes, and some machines, which may have been off for months, update."""
+        days = self.dice.choice((1, 2, 4, 180, 1000))
+        self.now += days * _DAY
+        self._count_days(days)
+        for name, channel in self.account.state.channels.items():
+            place = self.dice.choice((0.05, 1.0))
+            if channel.offers:
+                running = self.machines.setdefault((name, place), channel.offers[0].version)
+                steps = _walk(channel, running, place)
+                self._check_steps(channel, running, steps)
+                self.machines[name, place] = max((running, *steps))
+                if running in channel.versions and place == 1 and _reach(channel):
+                    routes = update_routes(channel)
+                    assert any(
+                        running in r.starts and r.steps == steps for r in routes
+                    ), "the effect"
+
+    def _count_days(self, days: int) -> None:
+        offered: Counter[tuple[str, Version]] = Counter()
+        for name, channel in self.account.state.channels.items():
+            newest_for_all = next((o.version for o in channel.offers if o.rollout == 100), None)
+            for offer in channel.offers:
+                if offer.rollout and offer.version >= (newest_for_all or offer.version):
+                    offered[name, offer.version] = days
+        self.account = replace(self.account, days=self.account.days + offered)
+
+    def _add(self, name: str, version: Version, source: str = "") -> None:
+        if not source or self._chance(0.6):
+            self.qualify(version)
+        before, blob = self._channel(name), Blob("file", str(version), 1)
+        barrier = self._pick(name) if before.offers and self._chance(0.35) else None
+        policy = Policy(barrier, self.dice.choice((None, None, None, 100, 10, 0)))
+        losses = (Loss("a fix"),) if self._chance(0.05) else ()
+        facts = ReleaseFacts(
+            self.results[version], rebuilders=self.dice.randint(0, 3), losses=losses
+        )
+        waiver = Waiver(("all",), "urgent") if name != "alpha" and self._chance(0.3) else Waiver()
+        offer = Offer(version, blob, blob, blob, self.now)
+        request = requests.AddRelease(name, offer, policy, source, facts, Overrides(waiver))
+        own = self._ask(request, version, on_hotfix_branch=version.branch > 0 and not source)
+        self._note_barrier(name, barrier, version)
+        added = self._channel(name).require(version)
+        assert not losses, "no fix is taken away"
+        self.counts["a barrier is carried"] += bool(added.barrier and not barrier)
+        base = max((other for other in before.versions if other < version), default=version)
+        fixed = before.listing.offer(base) if base not in before.pruned else None
+        if fixed and base.build == version.build and policy.rollout is None:
+            assert added.rollout <= fixed.rollout, "a hotfix reaches no more machines"
+            self.counts["a hotfix inherits"] += fixed.rollout < 100
+        if name == "lts":
+            assert all(other.build == version.build for other in before.versions), "a line stays"
+        if name != "alpha" and not waiver.names:
+            self.counts["a stale clone obeys"] += _asks_more(before.gate, own)
+            for gate in filter(None, (before.gate, own)):
+                self._check_gate(gate, request)
+
+    def _check_gate(self, gate: GateRules, request: requests.AddRelease) -> None:
+        results = self.results[request.offer.version]
+        passes = [result for result in results.values() if result.outcome is Outcome.PASSED]
+        for digest, result in results.items():
+            assert result in passes or any(digest in p.retries for p in passes), "a failure blocks"
+        for check in gate.checks:
+            ages = [(self.now - p.finished).days for p in passes if p.check == check.name]
+            assert ages and (check.name != "audit" or min(ages) <= 2), "each check has passed"
+        assert request.facts.rebuilders >= gate.rebuilders, "it was rebuilt"
+        days = self.account.days[_BEFORE[request.channel], request.offer.version]
+        assert days >= gate.days, "time counts only while machines were offered it"
+        self.counts["days are met"] += bool(gate.days)
+
+    def _ask(
+        self,
+        request: requests.ChangeRequest,
+        subject: Version | None = None,
+        on_hotfix_branch: bool = False,
+    ) -> GateRules:
+        """Send a request from some clone, check what always holds, and return the clone's rules."""
+        own = self.dice.choice([*self.clones.values(), self.origin])
+        obstacle = (
+            "is behind" if on_hotfix_branch or (own != self.origin and self._chance(0.7)) else ""
+        )
+        absent_keys = frozenset(name for name in _BEFORE if self._chance(0.2))
+        before = self.account.state
+        try:
+            change = decide(
+                before,
+                Proposal(dict.fromkeys(_BEFORE, own), obstacle, absent_keys),
+                request,
+                self.now,
+            )
+        except ReleaseError as error:
+            self.counts.update(rule for text, rule in _REFUSALS.items() if text in error.message)
+            raise _NoEffect from error
+        signed = {name: _stored(change.state.channels[name]) for name in change.changed}
+        self.account = replace(
+            self.account, state=replace(before, channels={**before.channels, **signed})
+        )
+        for name, new in signed.items():
+            old = before.channels[name]
+            assert not obstacle or old.gate == new.gate, "a stale clone publishes no rules"
+            self.counts["rules tighten"] += _asks_more(new.gate, old.gate)
+            if _asks_more(old.gate, new.gate):
+                assert isinstance(request, requests.ChangeRules) and request.loosen, "no loosening"
+                assert new.exemptions[-1].why == request.why != "", "the reason is published"
+                self.counts["rules loosen"] += 1
+            if old.listing != new.listing:
+                self._check_machines(old, new, request, subject)
+        for violation in find_violations(self.account.state, {}, self.now):
+            assert violation.channel in self.account.damaged, violation
+        return own
+
+    def _check_machines(
+        self,
+        old: ChannelState,
+        new: ChannelState,
+        request: requests.ChangeRequest,
+        subject: Version | None,
+    ) -> None:
+        for version, percent in _reach(new).items():
+            allowed = (new if version == subject else old).require(version).rollout
+            assert percent <= allowed, "no release reaches more machines as a side effect"
+        if _stuck(new) - _stuck(old):
+            assert (
+                isinstance(request, requests.WithdrawRelease) and request.allow_stranding
+            ), "a path"
+        if isinstance(request, requests.WithdrawRelease) and new.exemptions != old.exemptions:
+            self.counts["stranding is accepted"] += 1
+            self.account = replace(self.account, damaged=self.account.damaged | {new.name})
+        for running in new.versions:
+            self._check_steps(new, running, _walk(new, running, 0.05))
+
+    def _check_steps(
+        self, channel: ChannelState, running: Version, steps: tuple[Version, ...]
+    ) -> None:
+        for step in steps:
+            for name, barrier, needed_from in self.account.barriers:
+                if name == channel.name and step >= needed_from:
+                    assert running >= barrier, "no machine skips a barrier"
+            running = step
+        self.counts["a machine passes a barrier"] += len(steps) > 1
+
+    def _note_barrier(self, name: str, barrier: Version | None, version: Version) -> None:
+        if barrier:
+            self.account = replace(
+                self.account, barriers=self.account.barriers | {(name, barrier, version)}
+            )
+
+    def _channel(self, name: str) -> ChannelState:
+        return self.account.state.channels[name]
+
+    def _pick(self, name: str) -> Version:
+        if not (offers := self._channel(name).offers):
+            raise _NoEffect
+        return self.dice.choice(offers[:1] if self._chance(0.5) else offers).version
+
+    def _pick_any(self) -> tuple[str, Version]:
+        """Return a channel and one of its releases, which is often a barrier."""
+        barriers = [entry[:2] for entry in sorted(self.account.barriers)]
+        offered = [(name, v) for name, v in barriers if self._channel(name).listing.offer(v)]
+        if offered and self._chance(0.4):
+            return self.dice.choice(offered)
+        name = self.dice.choice(_CHANNELS)
+        return name, self._pick(name)
+
+    def _chance(self, probability: float) -> bool:
+        return self.dice.random() < probability
+
+
+def _stored(channel: ChannelState) -> ChannelState:
+    bare = ChannelState(channel.listing, pruned=channel.pruned, records=channel.records)
+    return with_fields(bare, json.loads(json.dumps(channel_fields(channel))))
+
+
+def _asks_more(one: GateRules | None, other: GateRules | None) -> bool:
+    one, other = one or GateRules(), other or GateRules()
+    return (
+        bool({*one.checks} - {*other.checks})
+        or one.days > other.days
+        or one.rebuilders > other.rebuilders
+    )
+
+
+def _walk(channel: ChannelState, running: Version, place: float) -> tuple[Version, ...]:
+    offer = choose(channel.listing, ReleaseCriteria(running, wariness=place)).offer
+    if offer is None or offer.version in channel.pruned:
+        return ()
+    return (offer.version, *_walk(channel, offer.version, place))
+
+
+def _reach(channel: ChannelState) -> Counter[Version]:
+    """Return the last percentile of machines that install each release."""
+    found: Counter[Version] = Counter()
+    for percent in (10, 100):
+        for running in channel.versions:
+            for version in _walk(channel, running, percent / 100):
+                found[version] = percent
+    return found
+
+
+def _stuck(channel: ChannelState) -> set[Version]:
+    """Return the versions that do not get to the newest release once it goes to all machines."""
+    if not channel.offers:
+        return set()
+    newest = channel.offers[0].version
+    complete = channel.with_offers([replace(channel.offers[0], rollout=100)])
+    return {v for v in channel.versions if v < newest and newest not in _walk(complete, v, 1)}

@@ -1,0 +1,112 @@
+"""The rules that a published state already breaks, as after a change by older tools."""
+
+from __future__ import annotations
+
+import datetime
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+
+from release.rules.admission import judge_days, new_failures
+from release.rules.barriers import (
+    barrier_for,
+    overruled_rollouts,
+    removal_command,
+    with_offered_barriers,
+)
+from release.rules.checks import Results, upgraded_from
+from release.rules.exposure import live_offers, reconciled
+from release.rules.gates import GateRules
+from release.rules.model import ChannelState, PublishedState
+from release.rules.record import Record
+from release.rules.routes import named_versions, stranded_versions
+from release.signing.keys.policy import DAYS, REBUILDERS
+from services.lib.release.version import Version
+from services.lib.trust.layout import CHANNELS, Offer, previous_channel
+
+
+@dataclass(frozen=True, slots=True)
+class Violation:
+    """A broken rule. `accepted` means that someone has overridden it with a published reason."""
+
+    channel: str
+    problem: str
+    command: str = ""
+    accepted: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.problem}; to repair it: {self.command}" if self.command else self.problem
+
+
+def caught_up(state: PublishedState, now: datetime.datetime) -> PublishedState:
+    """Return the state with a record of everything that older tools have done to it."""
+    channels = {
+        name: reconciled(with_offered_barriers(channel), now)
+        for name, channel in state.channels.items()
+    }
+    known = replace(state, channels=dict(channels))
+    for name, channel in state.channels.items():
+        for offer in channel.offers:
+            if channel.history is not None and offer.version not in channel.history:
+                bypassed = tuple(_bypassed(known, known.channels[name], offer))
+                history = replace(channels[name].history_of(offer.version), bypassed=bypassed)
+                channels[name] = channels[name].with_history(offer.version, history)
+    return replace(state, channels=channels)
+
+
+def find_violations(
+    state: PublishedState, results: Mapping[Version, Results], now: datetime.datetime
+) -> Iterator[Violation]:
+    """Yield what affects machines now. `results` has the test results of the releases on offer."""
+    for name, channel in caught_up(state, now).channels.items():
+        stranded = stranded_versions(channel)
+        for accepted in (False, True):
+            if versions := [v for v in stranded if (v in channel.abandoned) is accepted]:
+                yield Violation(name, *describe_stranding(channel, versions), accepted)
+        for version, barrier in sorted(overruled_rollouts(channel)):
+            problem = f"{version} gives its barrier {barrier} to machines outside that rollout"
+            yield Violation(name, problem, f"./strake rollout {barrier} {name} 100")
+        for offer in live_offers(channel):
+            version = offer.version
+            again = f"./strake rollout {version} {name} {offer.rollout}"
+            if (needed := barrier_for(channel, version)) != offer.barrier:
+                yield Violation(name, f"{version} lacks the barrier {needed}", again)
+            if bypassed := ", ".join(channel.history_of(version).bypassed):
+                yield Violation(name, f"older tools published {version} despite {bypassed}", again)
+            for failure in new_failures(channel, version, results.get(version, {})):
+                problem = f"{version} is offered although its check {failure.name} has failed"
+                yield Violation(name, problem, f"./strake qualify {version} --for {name} --retry")
+
+
+def describe_stranding(channel: ChannelState, versions: Iterable[Version]) -> tuple[str, str]:
+    """Return why some machines cannot update, and the command that would free them, if any."""
+    current = channel.offers[0].version
+    problem = f"machines on {named_versions(versions)} have no path to {current}"
+    if current in channel.pruned:
+        return f"{problem}: retention has removed its images", ""
+    whole = {offer.version for offer in channel.offers} - channel.pruned
+    for offer in channel.offers:
+        if offer.barrier and (offer.barrier not in whole or offer.barrier == offer.version):
+            cause = f"they cannot get the barrier {offer.barrier} from {channel.name}"
+            return f"{problem}: {cause}", removal_command(channel, offer.barrier)
+    return f"{problem}: a barrier lacks their flavor or architecture", ""
+
+
+def _bypassed(state: PublishedState, channel: ChannelState, offer: Offer) -> Iterator[str]:
+    gate = channel.gate or GateRules()
+    findings = {f.name: f for f in channel.records.get(offer.version, Record(())).findings}
+    waived = {name for name, finding in findings.items() if finding.waiver}
+    yield from (f"the missing check {c.name}" for c in gate.checks if c.name not in findings)
+    before = state.channels.get(previous_channel(channel.name))
+    needs_days = gate.days and DAYS not in waived and before
+    if needs_days and judge_days(state, channel.name, offer.version, gate.days, offer.since).blocks:
+        yield f"days = {gate.days}"
+    count = re.search(r"\d+", findings[REBUILDERS].detail) if REBUILDERS in findings else None
+    if REBUILDERS not in waived and (int(count[0]) if count else 0) < gate.rebuilders:
+        yield f"rebuilders = {gate.rebuilders}"
+    if previous := upgraded_from(channel.listing, offer.version):
+        is_hotfix = previous.version.build == offer.version.build
+        if is_hotfix and channel.history_of(previous.version).rollout < offer.rollout:
+            yield f"the limit of {previous.rollout} % on {previous.version}"
+        if not is_hotfix and channel.name not in CHANNELS:
+            yield f"the line being at {previous.version}"

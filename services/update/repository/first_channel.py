@@ -1,0 +1,57 @@
+"""Choose the channel of a newly installed machine whose owner has set none.
+
+A promotion changes no byte, so the image still names the channel that it was cut for. The machine
+takes the most stable channel that has ever carried its version. The signed snapshot says which
+have: each release has a role in each of its channels, and TUF never lets a snapshot drop a role.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection
+
+from services.lib.errors import StrakeError
+from services.lib.release.version import BRANCHES, Version
+from services.update.errors import UpdateError
+from services.update.settings.model import UPDATE_CONF
+
+_HINT = f"if that does not go away, set GROUP in {UPDATE_CONF}"
+
+
+def choose_channel(
+    default: str, running: Version, roles_at: Callable[[str], Collection[str]]
+) -> str:
+    """Return the channel to follow.
+
+    Args:
+        default: the image's channel. No less stable one is chosen.
+        roles_at: returns the file names in the verified snapshot at a channel's server.
+
+    Raises:
+        StrakeError: the metadata does not decide it yet.
+    """
+    candidates = BRANCHES[BRANCHES.index(default) :][::-1]
+    unreachable: dict[str, StrakeError] = {}
+    for server in candidates:
+        try:
+            roles = roles_at(server)
+        except StrakeError as error:
+            unreachable[server] = error
+            continue
+        for name in candidates:
+            if f"{name}-{running}.json" in roles and candidates.index(name) <= candidates.index(
+                server
+            ):
+                return name
+            if name in unreachable and _has_releases(name, roles):  # This server may lag behind.
+                message = f"{running} may be a release of {name}: {unreachable[name].message}"
+                raise UpdateError(message, _HINT)
+        if not any(_has_releases(name, roles) for name in candidates[:-1]):
+            return default
+    if unreachable:
+        raise unreachable.popitem()[1]
+    raise UpdateError(f"no channel has ever carried {running}, so none is chosen", _HINT)
+
+
+def _has_releases(channel: str, roles: Collection[str]) -> bool:
+    return any(re.match(rf"{channel}-\d", role) for role in roles)

@@ -1,0 +1,84 @@
+"""Compare the checks that a checkout defines with those that a repository requires."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from release.assurance.audit import settings as audit_settings
+from release.rules.gates import GateRules
+from release.signing.keys import Keyring
+from release.signing.keys.policy import EXEMPT, QualificationPolicy
+from release.source_tree.git import WorkTree
+from services.lib import files
+from tests.runner import plan
+from tests.runner.errors import QualifyError
+from tests.runner.plan import Job
+from tests.runner.table import Check, Tier
+from tools.brand import Brand
+
+AUDIT = "audit"
+
+
+def checkout_gates(keyring: Keyring, brand: Brand) -> dict[str, GateRules]:
+    """Return the rules that a checkout has for each channel with a gate. Raises StrakeError."""
+    gates = {}
+    for name in (name for name in keyring.channels if name not in EXEMPT):
+        gate = GateRules(support_end=brand.support_end(name) if name in brand.lines else None)
+        if policy := keyring.qualification:
+            jobs = (_with_inputs(job, brand) for job in plan.required(policy, name))
+            rules = policy.rules(name)
+            checks = tuple(job.requirement for job in jobs)
+            gate = GateRules(policy.checks, checks, rules.days, rules.rebuilders, gate.support_end)
+        gates[name] = gate
+    return gates
+
+
+def jobs_for(
+    names: Iterable[str], policy: QualificationPolicy, brand: Brand, gate: GateRules
+) -> tuple[Job, ...]:
+    """Return checks by name, as a channel's rules define them. Raises QualifyError."""
+    jobs = []
+    for name in dict.fromkeys(names):
+        required = gate.check(name)
+        try:
+            job = _with_inputs(plan.named(policy, [name])[0], brand)
+        except QualifyError:
+            if required is None:
+                raise
+            job = Job(Check(name, Tier.BETA, "A check of the published rules."), is_foreign=True)
+        if required and not required.is_same_check(job.requirement):
+            job = replace(job, is_foreign=True)
+        jobs.append(replace(job, published=required))
+    return tuple(jobs)
+
+
+def require_committed(root: Path, brand: Brand, jobs: Sequence[Job]) -> None:
+    """Raise QualifyError if results would be signed for checks that no commit has."""
+    tree, own = WorkTree(root), brand.directory
+    if not tree.resolve("HEAD"):
+        return
+    named = {own / name for job in jobs if job.own for name in job.own.programs(own)}
+    named.add(own / audit_settings.FILE)
+    for name in tree.uncommitted():
+        path = root / name
+        is_harmless = name.endswith(".md") or path.is_relative_to(own / "trust")
+        if path in named or (not is_harmless and tree.has_path("HEAD", Path(name))):
+            raise QualifyError(
+                f"{name} has uncommitted changes, which could change what a check does",
+                "commit or undo them; a signed result names the commit of its check",
+            )
+
+
+def _with_inputs(job: Job, brand: Brand) -> Job:
+    own, parts = brand.directory, []
+    if job.own:
+        parts = [files.sha256(own / name) for name in job.own.programs(own)]
+    elif job.name == AUDIT:
+        threshold = audit_settings.load(own).threshold
+        parts = [threshold.fail_on, threshold.severity]
+    return (
+        replace(job, inputs=hashlib.sha256(" ".join(parts).encode()).hexdigest()) if parts else job
+    )
