@@ -52,7 +52,7 @@ def failing_checks(system: System) -> dict[str, str]:
     if outcome.failure and not (failing and outcome.failure.startswith("exited")):
         failing[""] = f"the health checks {outcome.failure}"
     if system.run(_SSHD).failure:
-        failing["/sshd"] = "sshd rejects its configuration"
+        failing["25-sshd"] = "sshd rejects its configuration"
     return failing
 
 
