@@ -1,8 +1,8 @@
 """`strakectl support-bundle`: an archive of the facts that somebody needs to help with a machine.
 
 Secrets stay out in two ways. Only what is listed here is collected: no config, no unit file, no
-environment, no command line, and no output of containers or of the owner's own services. The result
-then goes through `secrets.redact`.
+environment, no command line, and no output of containers or of the owner's own services. What
+systemd quotes of those is cut off. The result then goes through `secrets.redact`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import os
 import re
 import sys
 import tarfile
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import BinaryIO
 
@@ -52,6 +52,8 @@ _LOGGING_UNITS = re.compile(
     r"|etcd|fleet|flanneld|ssh|dbus(-broker)?)\.service"
 )
 """Whole names, because the owner's `update-dns` and an nspawn container may log secrets."""
+_VERDICTS = ("healthy: /", "UNHEALTHY: /", "skipped: /")
+"""The other lines of strake-health.service may be the output of the owner's checks."""
 _FIELDS = "MESSAGE,MESSAGE_ID,SYSLOG_IDENTIFIER,UNIT,JOB_RESULT,_PID,_TRANSPORT,_SYSTEMD_UNIT"
 _MATCHES = (
     *("_TRANSPORT=kernel", "+", "_PID=1", "+", "_SYSTEMD_SLICE=system.slice"),
@@ -76,17 +78,31 @@ def journal_lines(entries: Iterable[str]) -> Iterator[str]:
             )
         except (ValueError, KeyError):
             continue
-        message = entry.get("MESSAGE")
-        if entry.get("_PID") == "1":
-            # A transient unit's description is its command line.
-            if "UNIT" in entry and not str(message).startswith(f"{entry['UNIT']}: "):
-                message = f"{entry['UNIT']}: {entry.get('JOB_RESULT', 'job started')}"
-        elif entry.get("_TRANSPORT") != "kernel" and not _LOGGING_UNITS.fullmatch(
-            str(entry.get("_SYSTEMD_UNIT"))
-        ):
-            continue
-        if isinstance(message, str):
+        if message := _message(entry):
             yield f"{time:%Y-%m-%dT%H:%M:%SZ} {entry.get('SYSLOG_IDENTIFIER', '-')}: {message}\n"
+
+
+def _message(entry: Mapping[str, object]) -> str:
+    """Return what the bundle may have of a journal entry, which can be nothing."""
+    message = entry.get("MESSAGE")
+    unit = str(entry.get("_SYSTEMD_UNIT"))
+    if not isinstance(message, str):
+        return ""
+    if entry.get("_TRANSPORT") == "kernel":
+        # Generators, and systemd before the journal runs, write to the kernel's log.
+        is_systemd = re.search("systemd|generator|^\\(", str(entry.get("SYSLOG_IDENTIFIER")))
+        return secrets.without_quotations(message) if is_systemd else message
+    if entry.get("_PID") == "1":
+        is_about_line = re.match(r"/[^\s:]+:\d+: ", message)
+        # A transient unit's description is its command line.
+        if "UNIT" in entry and not message.startswith(f"{entry['UNIT']}: ") and not is_about_line:
+            return f"{entry['UNIT']}: {entry.get('JOB_RESULT', 'job started')}"
+        return secrets.without_quotations(message)
+    if not _LOGGING_UNITS.fullmatch(unit):
+        return ""
+    if unit == "strake-health.service" and not message.startswith(_VERDICTS):
+        return ""
+    return secrets.without_quotations(message) if unit.startswith("systemd-") else message
 
 
 def write(output: BinaryIO, name: str, parts: Iterable[tuple[str, str]], known: list[str]) -> None:

@@ -64,3 +64,54 @@ def test_only_the_systems_own_messages_are_taken():
     lines = [json.dumps({"__REALTIME_TIMESTAMP": "0", **entry}) for entry in entries]
     found = [line.split(": ", 1)[1] for line in bundle.journal_lines([*lines, "No journal"])]
     assert found == ["I/O error\n", "checking\n", "db.service: Failed\n", "run-1.service: done\n"]
+
+
+SYSTEMD = {"_PID": "1", "UNIT": "a.service"}
+KERNEL = {"_TRANSPORT": "kernel"}
+
+
+def bundled(source, message):
+    entry = json.dumps({"__REALTIME_TIMESTAMP": "0", "MESSAGE": message, **source})
+    return secrets.redact("".join(bundle.journal_lines([entry])))
+
+
+@pytest.mark.parametrize(
+    ("source", "message"),
+    [
+        (SYSTEMD, "a.service: Ignoring invalid environment assignment 'export A=it's hush': /a"),
+        (SYSTEMD, "a.service: Ignoring invalid environment assignment 'A B=c\nhush': /a"),
+        (SYSTEMD, "a.service: Ignoring invalid environment assignment 'A B=http://hush:12 a': /a"),
+        (SYSTEMD, "a.service: Invalid environment variable name evaluates to nothing: hush"),
+        (SYSTEMD, "/etc/systemd/system/a.service:3: Invalid syntax, ignoring: hush"),
+        (SYSTEMD, "/usr/bin/a hush was skipped"),
+        ({"_PID": "1"}, "/etc/systemd/system.conf:3: Unknown key hush"),
+        ({"_SYSTEMD_UNIT": "systemd-udevd.service"}, "sda: Process 'a hush' failed"),
+        ({"_SYSTEMD_UNIT": "systemd-networkd.service"}, "/etc/a.netdev:4: Bad key hush"),
+        ({"_SYSTEMD_UNIT": "strake-health.service"}, "+ mysql -phush"),
+        ({"_SYSTEMD_UNIT": "ssh.service"}, "Invalid user hush from 192.0.2.1 port 4"),
+        (KERNEL | {"SYSLOG_IDENTIFIER": "quadlet-generator"}, 'file contains line 3: "hush"'),
+        (KERNEL, "Command line: ro ignition.config.url=data:;base64,hush"),
+        (KERNEL, 'Kernel command line: a="b hush" "c=d hush" ds=nocloud;s=http://a/hush/'),
+        (KERNEL, 'Unknown kernel command line parameters "a=hush", will be passed to user space.'),
+    ],
+)
+def test_what_a_message_quotes_is_left_out(source, message):
+    assert "hush" not in bundled(source, message)
+
+
+@pytest.mark.parametrize(
+    ("source", "message"),
+    [
+        (SYSTEMD, "a.service: Main process exited, code=exited, status=1/FAILURE"),
+        (SYSTEMD, "a.service: Failed with result 'exit-code'."),
+        (SYSTEMD, "a.service: Failed to load environment files: No such file or directory"),
+        (KERNEL, "Command line: console=ttyS0,115200n8 quiet net.ifnames=0"),
+    ],
+)
+def test_the_cause_of_a_failure_stays(source, message):
+    assert message in bundled(source, message)
+
+
+def test_the_values_of_the_running_kernels_arguments_are_hidden():
+    text = "==> /proc/cmdline <==\nro join=hush\n\nID=a\n"
+    assert secrets.redact(text) == text.replace("hush", "***")

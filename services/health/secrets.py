@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -15,6 +17,10 @@ _WORDS = r"(?:pass(?:word|wd|phrase)?|pwd|secret|token|credentials?|(?:api|acces
 _VALUE = r"""(?:"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|\S+)"""
 _PATTERNS = (
     r"(?s)()-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*-----|\Z)",
+    r"(\bdata:)[\w/+;=.-]{0,100},[^\s\"']+",
+    r"(\bsystemd\.(?:set[_-]credential(?:[_-]binary)?|setenv)=)[^\s\"]+",
+    r"(\b[A-Z_\d]{0,60}(?:KEY|PASS|SECRET|TOKEN|WEBHOOK)[A-Z_\d]{0,60}=)(?:[^\"\\\n]|\\.)+",
+    r"(\b[Ii]nvalid user ).*?(?= (?:from )?\S+ port \d)",
     r"(discovery[^\s]{0,200}/)[0-9a-f]{32}",
     r"(?i)(\b(?:bearer|basic) )[\w.~+/=-]{8,}",
     rf"(?i)({_WORDS}(?:[_-]\w{{1,40}})?(?:=|\"?: ))(?!null\b|true\b|false\b){_VALUE}",
@@ -25,6 +31,20 @@ _PATTERNS = (
     r"()\beyJ[\w-]{8,}\.[\w-]{8,}\.[\w-]*",
 )
 """The first group of each stays. The last ones are password hashes, recovery keys and JWTs."""
+_COMMAND_LINE = r"(?i)(command line(?::| parameters) \"?|/proc/cmdline <==\n)(.*)"
+_ARGUMENT = r"""([\w.-]+)=(?:"[^"]*"|\S)+|"[^"]*\""""
+_PLAIN_ARGUMENTS = (
+    r"console|dm[-_]mod\.\w+|init|lockdown|loglevel|lsm|mitigations|panic|root\w*"
+    r"|strake\.(?:flavor|version)|systemd\.(?:log_level|mask|show_status|unit)"
+)
+"""The kernel arguments whose values stay, besides switches and small numbers."""
+_LOCATION = r"((?:\S+: )?/[^\s:]+:\d+):? "
+_OWN_WORDS = (
+    r"Failed with result '[a-z-]+'\."
+    r"|[\w ]+ exited, code=\w+,? status=[\w/]+"
+    r"|DHCPv6 address [\w:/]+ [\w (),]+"
+)
+"""Messages of systemd that look as if they quoted something, and do not."""
 _STORED = ("state/recovery-key", "etc/luks/*", "etc/cryptsetup-keys.d/*", "etc/credstore/*")
 _MIN_LENGTH, _MAX_BYTES = 6, 4096
 
@@ -47,9 +67,39 @@ def redact(text: str, known: Iterable[str] = ()) -> str:
         if len(secret) >= _MIN_LENGTH:
             text = text.replace(secret, HIDDEN)
     text = redaction.redact(text)
+    text = re.sub(_COMMAND_LINE, _hide_arguments, text)
     for pattern in _PATTERNS:
         text = re.sub(pattern, _hide, text)
     return text
+
+
+def without_quotations(message: str) -> str:
+    """Cut a message of systemd where it may begin to quote a setting or a command.
+
+    No pattern recognizes every secret in a malformed line. The unit or the place in a file stays,
+    and so does the description of an error number at the end.
+    """
+    if location := re.match(_LOCATION, message):
+        return f"{location[1]}: {HIDDEN}"
+    subject = re.match(r"\S+: ", message)
+    start = subject.end() if subject else 0
+    quotation = re.search(r"""(?<!\w)'|["`=\n]|: """, message[start:])
+    if not quotation or re.fullmatch(_OWN_WORDS, message[start:]):
+        return message
+    kept = message[: start + quotation.start()]
+    head, _, ending = message.rpartition(": ")
+    if ending not in map(os.strerror, errno.errorcode):
+        return f"{kept.rstrip()} {HIDDEN}"
+    return message if head == kept else f"{kept.rstrip()} {HIDDEN}: {ending}"
+
+
+def _hide_arguments(line: re.Match[str]) -> str:
+    def hide(argument: re.Match[str]) -> str:
+        if re.fullmatch(rf"(?:{_PLAIN_ARGUMENTS})=.*|[\w.-]+=(?:-?\d\d?|on|off)", argument[0]):
+            return argument[0]
+        return f"{argument[1]}={HIDDEN}" if argument[1] else HIDDEN
+
+    return line[1] + re.sub(_ARGUMENT, hide, line[2])
 
 
 def _hide(match: re.Match[str]) -> str:
