@@ -9,8 +9,10 @@ The layers, from top to bottom:
     metrics, bundle        `strakectl metrics`, with its socket; `strakectl support-bundle`
     licences               `strakectl licences`
     report                 the list, and its formats
-    user_units             the check of users' own units, with its socket
-    storage, system, certificates   the checks
+    privileged             the socket of the checks that need root
+    user_units, containers, network, sshd   those checks
+    clock, shares          the checks of the date and of network file systems
+    storage, system, certificates   the checks of disks, units and certificates
     kernel_modules         the check of a vendor's kernel modules
     secrets                removes secrets from text
     startup                what the commands put off loading

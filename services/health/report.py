@@ -7,7 +7,16 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from services.health import certificates, kernel_modules, storage, system, user_units
+from services.health import (
+    certificates,
+    clock,
+    kernel_modules,
+    network,
+    privileged,
+    shares,
+    storage,
+    system,
+)
 from services.lib.errors import StrakeError
 from services.lib.machine import problems
 from services.lib.machine.problems import Problem
@@ -40,21 +49,23 @@ def _find(of_updates: Callable[[], Iterable[Problem]], root: Path) -> Iterator[P
         "the free space": lambda: storage.space(root),
         "the disks": lambda: storage.volumes(root),
         "the units": lambda: system.units(root),
-        "users' units": lambda: user_units.failing(root),
+        "/usr/local": lambda: storage.hidden_local_files(root),
+        "the network interfaces": lambda: network.failed_interfaces(root),
+        "the clock": lambda: clock.implausible(root, now),
         "the kernel modules": lambda: kernel_modules.missing(root),
         "updates": of_updates,
         "the services": lambda: problems.posted(now.timestamp(), posts),
         "the certificates": lambda: certificates.expiring(root, now),
         "the TPM's bindings": lambda: system.tpm_change(root),
         "the notices": lambda: system.notices(root),
+        "what only root can see": lambda: privileged.ask(root),
+        "the network shares": lambda: shares.unreachable(root),
     }
     for name, check in checks.items():
         try:
             yield from check()
         except (StrakeError, OSError, ValueError) as error:
-            hint = getattr(error, "hint", "") or "see: journalctl -b -p warning"
-            message = f"{name} cannot be checked: {error}"
-            yield Problem("check-failed", message, hint, subject=name)
+            yield system.check_failed(name, error)
 
 
 def _ranked(found: Iterable[Problem]) -> list[Problem]:

@@ -19,6 +19,7 @@ _OF_THE_LIBRARY = (
     "omaha",
     "runtime.locks",
     "systemd.machine_id",
+    "systemd.unit_file",
     "text.toml",
 )
 _OF_PYTHON = (

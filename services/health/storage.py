@@ -15,6 +15,9 @@ from services.lib.text.sizes import mebibytes
 
 _LOCAL = frozenset({"btrfs", "exfat", "ext2", "ext3", "ext4", "vfat", "xfs"})
 """A network file system is not asked, because that would hang a login while its server is down."""
+_IN_MEMORY = ("/run", "/tmp", "/dev/shm")
+_RELOAD_BYTES = 16 << 20
+"""systemd refuses to reload unless this much of /run is free."""
 _ESP = "/boot"
 _ON_DEMAND = (_ESP, "/oem")
 _ESP_HEADER = "/run/strake/esp-header"
@@ -30,7 +33,7 @@ _CLEAN_UP = (
 def file_systems(root: Path) -> Iterator[tuple[mounts.Mounted, os.statvfs_result]]:
     """Yield each writable local file system that is always mounted once, with its usage."""
     seen: set[str] = set()
-    local = (each for each in mounts.mounted(root) if each.type in _LOCAL)
+    local = (mount for mount in _host_mounts(root) if mount.type in _LOCAL)
     for mount in sorted(local, key=_prominence):
         if mount.is_read_only or mount.device in seen or mount.path in _ON_DEMAND:
             continue
@@ -52,6 +55,20 @@ def space(root: Path) -> Iterator[Problem]:
             yield Problem("disk-errors", message, hint, "critical", mount.path)
     if (esp := _esp_usage(root)) and (problem := judge(_ESP, esp)):
         yield problem
+    in_memory = {mount.path for mount in _host_mounts(root) if mount.type == "tmpfs"}
+    for path in _IN_MEMORY:
+        if path in in_memory and (problem := judge(path, os.statvfs(f"{root}{path}"))):
+            yield problem
+
+
+def hidden_local_files(root: Path) -> Iterator[Problem]:
+    """Yield a problem if an extension has replaced the link /usr/local, and so hides files."""
+    if (root / "usr/local").is_symlink() or not (root / "usr/.systemd-sysext").exists():
+        return
+    if any(names for _, _, names in os.walk(root / "var/local")):
+        message = "an extension has files in /usr/local, so it is read-only and yours are hidden"
+        hint = "your files are in /var/local: move programs to /opt/bin, or remove the extension"
+        yield Problem("files-hidden", message, hint, "critical", "/usr/local")
 
 
 def fat32_usage(header: bytes) -> os.statvfs_result | None:
@@ -81,7 +98,10 @@ def judge(path: str, usage: os.statvfs_result) -> Problem | None:
         hint = _CLEAN_UP
     elif path == _ESP:
         hint = "updates need its space, so remove the files that you added: sudo du -ah /boot"
+    elif path in _IN_MEMORY:
+        hint = f"it is in memory, so delete files or reboot: sudo du -xh -d2 {path}"
     for is_full, is_short, detail in (
+        (True, path == "/run" and free < _RELOAD_BYTES, f"{bytes_left}, so systemd cannot reload"),
         (True, free < min(size // 50, _FULL_BYTES), bytes_left),
         (True, free_files < min(files // 50, _FULL_FILES), files_left),
         (False, free < min(size // 10, _LOW_BYTES), bytes_left),
@@ -125,6 +145,12 @@ def volumes(root: Path) -> Iterator[Problem]:
             hint += "remove its line from " if mount.origin == mounts.FSTAB else "disable "
             hint += mount.origin
         yield Problem("not-mounted", message, hint, "critical", mount.target)
+
+
+def _host_mounts(root: Path) -> list[mounts.Mounted]:
+    """Return the mounts of PID 1. In the sandbox of the metrics, all of them look read-only."""
+    lines = _text(root, "/proc/1/mountinfo").split("\n")
+    return [mounts.Mounted(line) for line in lines if line] or mounts.mounted(root)
 
 
 def _esp_usage(root: Path) -> os.statvfs_result | None:

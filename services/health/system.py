@@ -23,7 +23,7 @@ NOTICES: dict[str, tuple[str, Severity, str]] = {
     "58-cluster": ("cluster-join", "critical", "see: journalctl -u fleet-join -u fleet-setup"),
     "60-units": (
         "units-not-started",
-        "warning",
+        "critical",
         "start them, and then clear this report: sudo systemctl restart strake-units",
     ),
     "61-etc": ("etc-merge", "warning", "see: sudo strakectl etc diff"),
@@ -43,22 +43,41 @@ LOOP_PROPERTIES = (
     "NRestarts",
     "ActiveExitTimestampMonotonic",
 )
-_MIN_RESTARTS, _STABLE_S = 3, 60
+MIN_RESTARTS = 3
+STABLE_S = 60
 _PER_CLIENT = ("sshd@", "strake-metrics@", "strake-user-units@", "user@", "user-runtime-dir@")
 """These have always just started when somebody logs in or asks, and are never restarted."""
 _HEALTH_CHECK = r"([0-9a-f]{12})[0-9a-f]{52}(?:-[0-9a-f]+)?\.service"
 """The units in which podman runs health checks. Their names begin with the container's ID."""
 _MAX_NOTICE_CHARACTERS = 4000
+_BETWEEN_ENTRIES = r"(?<=[^\s.:;,])\n(?=[A-Z][a-z])"
 
 
 def units(root: Path) -> Iterator[Problem]:
     """Yield the failed and the looping units. Raises ProgramError if systemd does not answer."""
-    if (root / "run/systemd/system").exists():
-        yield from failing(
-            systemctl.run(*LIST_UNITS, timeout=TIMEOUT_S).text,
-            lambda names: systemctl.show(names, LOOP_PROPERTIES, TIMEOUT_S),
-            set(_started_long_ago(root)),
-        )
+    if not (root / "run/systemd/system").exists():
+        return
+    found = failing(
+        systemctl.run(*LIST_UNITS, timeout=TIMEOUT_S).text,
+        lambda names: systemctl.show(names, LOOP_PROPERTIES, TIMEOUT_S),
+        set(_started_long_ago(root)),
+    )
+    # strake-units.service fails to draw attention to its notice, which is listed itself.
+    has_notice = (root / "run/motd.d/60-units").exists()
+    for problem in found:
+        if not (has_notice and problem.subject == "strake-units.service"):
+            yield problem
+
+
+def check_failed(name: str, error: Exception) -> Problem:
+    """Return the problem that `name` could not be checked."""
+    hint = getattr(error, "hint", "") or "see: journalctl -b -p warning"
+    return Problem("check-failed", f"{name} cannot be checked: {error}", hint, subject=name)
+
+
+def build_time(root: Path) -> float:
+    """Return the Unix time that the build gave to all files of the image."""
+    return (root / "usr/lib/os-release").stat().st_mtime
 
 
 def failing(
@@ -95,13 +114,13 @@ def is_looping(values: Mapping[str, str], now: float) -> bool:
 
     The result is the same in each phase of the loop, because an alert needs a steady condition.
     """
-    if int(values.get("NRestarts") or 0) < _MIN_RESTARTS:
+    if int(values.get("NRestarts") or 0) < MIN_RESTARTS:
         return False
     if values["ActiveState"] == "activating":
         # A service may exit successfully on purpose, to be run again after a pause.
         return not values["SubState"].startswith("auto-restart") or values["Result"] != "success"
     stopped = int(values["ActiveExitTimestampMonotonic"]) / 1e6
-    return values["ActiveState"] in ("active", "deactivating") and now - stopped < _STABLE_S
+    return values["ActiveState"] in ("active", "deactivating") and now - stopped < STABLE_S
 
 
 def _failure(unit: str, user: str) -> Problem:
@@ -127,7 +146,7 @@ def _started_long_ago(root: Path) -> Iterator[str]:
         for entry in entries:
             kind, _, name = entry.name.partition(":")
             with suppress(OSError):
-                if kind == "invocation" and time.time() - os.lstat(entry).st_mtime > _STABLE_S:
+                if kind == "invocation" and time.time() - os.lstat(entry).st_mtime > STABLE_S:
                     yield name
 
 
@@ -148,8 +167,8 @@ def notices(root: Path) -> Iterator[Problem]:
     for name, (kind, severity, hint) in NOTICES.items():
         try:
             with open(f"{root}/run/motd.d/{name}", encoding="utf-8", errors="replace") as file:
-                text = " ".join(file.read(_MAX_NOTICE_CHARACTERS).split())
+                content = file.read(_MAX_NOTICE_CHARACTERS)
         except OSError:
             continue
-        if text:
+        if text := " ".join(re.sub(_BETWEEN_ENTRIES, "; ", content).split()):
             yield Problem(kind, text.removesuffix("."), hint, severity, name)

@@ -1,16 +1,9 @@
-"""The units of users who linger, such as rootless containers that start at boot.
-
-Only root and the user can reach a user's service manager, but everybody must get the same list of
-problems. So strake-user-units.socket runs this module as root for each request. On a machine where
-nobody lingers, no request is made.
-"""
+"""The units of users who linger, such as rootless containers that start at boot."""
 
 from __future__ import annotations
 
-import json
 import os
 import pwd
-import socket
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -19,22 +12,10 @@ from services.lib import proc
 from services.lib.machine.problems import Problem
 from services.lib.systemd import systemctl
 
-SOCKET = "run/strake/user-units.sock"
-_HINT = "see: systemctl status strake-user-units.socket"
 
-
-def failing(root: Path) -> list[Problem]:
-    """Ask the socket for the problems. Raises ProgramError if there is no whole answer."""
-    if not _lingering(root) or not (root / "run/systemd/system").exists():
-        return []
-    try:
-        with socket.socket(socket.AF_UNIX) as connection:
-            connection.settimeout(2 * system.TIMEOUT_S)
-            connection.connect(str(root / SOCKET))
-            with connection.makefile("rb") as answer:
-                return [Problem(*fields) for fields in json.load(answer)]
-    except (OSError, ValueError) as error:
-        raise proc.ProgramError(f"/{SOCKET} does not answer: {error}", _HINT) from error
+def is_needed(root: Path) -> bool:
+    """Return whether any user lingers."""
+    return bool(_lingering(root))
 
 
 def collect(root: Path) -> Iterator[Problem]:
@@ -73,7 +54,3 @@ def _lingering(root: Path) -> list[str]:
         return sorted(os.listdir(root / "var/lib/systemd/linger"))
     except FileNotFoundError:
         return []
-
-
-if __name__ == "__main__":
-    print(json.dumps(list(collect(Path("/")))))

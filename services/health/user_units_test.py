@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from services.health import report, user_units
+from services.health import privileged, report, user_units
 from services.lib import proc
 
 CONTAINER = "f2db" * 16
@@ -40,7 +40,7 @@ def root(tmp_path, monkeypatch):
 
     monkeypatch.setattr(proc, "run", run)
     monkeypatch.setattr(pwd, "getpwnam", getpwnam)
-    monkeypatch.setattr(user_units, "SOCKET", "s")
+    monkeypatch.setattr(privileged, "SOCKET", "s")
     return tmp_path
 
 
@@ -77,9 +77,12 @@ def test_the_list_has_the_answer_of_the_socket_or_says_that_it_lacks_it(root, is
     if is_whole:
         assert listed == found
     else:
-        assert [(each.kind, each.subject) for each in listed] == [("check-failed", "users' units")]
+        assert [(each.kind, each.subject) for each in listed] == [
+            ("check-failed", "users' units"),
+            ("check-failed", "the containers"),
+        ]
 
 
 def test_no_request_is_made_if_nobody_lingers(tmp_path):
     (tmp_path / "run/systemd/system").mkdir(parents=True)
-    assert user_units.failing(tmp_path) == []
+    assert privileged.ask(tmp_path) == []

@@ -1,0 +1,109 @@
+"""The checks of what breaks without a failed unit. tests/machine has them on a real system."""
+
+import datetime
+import os
+from types import SimpleNamespace
+
+import pytest
+
+from services.health import clock, containers, network, report, shares, sshd, storage, system
+
+BUILT = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
+
+
+def write(root, path, text=""):
+    (root / path).parent.mkdir(parents=True, exist_ok=True)
+    (root / path).write_text(text)
+    os.utime(root / path, (BUILT.timestamp(), BUILT.timestamp()))
+
+
+@pytest.mark.parametrize(
+    ("history", "now", "is_looping"),
+    [
+        ("died:1 restart " * 3, 10, True),
+        ("died:1 restart " * 3 + "died:1", 10, True),
+        ("died:1 restart " * 2, 10, False),
+        ("died:1 restart " * 3, 70, False),
+        ("died:1 restart " * 3 + "remove", 10, False),
+        ("died:0 restart " * 5, 10, False),
+        ("died:1 " * 5, 10, False),
+    ],
+)
+def test_a_container_in_a_crash_loop(history, now, is_looping):
+    events = [
+        {"PODMAN_EVENT": name, "PODMAN_EXIT_CODE": code, "__REALTIME_TIMESTAMP": "0"}
+        for name, _, code in (word.partition(":") for word in history.split())
+    ]
+    assert any(containers.looping(events, now)) == is_looping
+
+
+@pytest.mark.parametrize(
+    ("days", "release", "is_synchronized", "is_wrong"),
+    [
+        (0, "", False, False),
+        (700, "", False, False),
+        (-3, "", True, True),
+        (7300, "", False, True),
+        (7300, "", True, False),
+        (700, 'SUPPORT_END="2031-01-01"', False, True),
+    ],
+)
+def test_the_clock(tmp_path, days, release, is_synchronized, is_wrong):
+    write(tmp_path, "usr/lib/os-release", release)
+    if is_synchronized:
+        write(tmp_path, "run/systemd/timesync/synchronized")
+    assert any(clock.implausible(tmp_path, BUILT + datetime.timedelta(days))) == is_wrong
+
+
+@pytest.mark.parametrize(
+    ("program", "timeout_s", "paths"),
+    [
+        ("exec sleep 600", 0, ["/var/nas"]),
+        ("echo Stale file handle >&2", 60, ["/var/nas"]),
+        ("echo Permission denied >&2", 60, []),
+    ],
+)
+def test_a_share_that_hangs_does_not_hang_the_list(
+    tmp_path, monkeypatch, program, timeout_s, paths
+):
+    write(tmp_path, "proc/self/mountinfo", "1 0 0:9 / /var/nas rw - nfs4 nas:/x rw\n")
+    write(tmp_path, "stat", f"#!/bin/sh\n{program}\n")
+    (tmp_path / "stat").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
+    monkeypatch.setattr(shares, "TIMEOUT_S", timeout_s)
+    assert [problem.subject for problem in shares.unreachable(tmp_path)] == paths
+
+
+def test_run_is_full_once_systemd_refuses_to_reload(tmp_path, monkeypatch):
+    lines = (f"1 0 0:9 / {path} rw - tmpfs tmpfs rw\n" for path in ("/run", "/tmp"))
+    write(tmp_path, "proc/self/mountinfo", "".join(lines))
+    usage = os.statvfs_result((0, 1 << 20, 100, 15, 15, 0, 0, 0, 0, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _: usage)
+    assert [(found.kind, found.subject) for found in storage.space(tmp_path)] == [
+        ("disk-full", "/run")
+    ]
+
+
+def test_only_a_device_that_is_meant_for_this_machine_is_missed(tmp_path):
+    for name, more in {"wg0": "", "there": "", "other": "[Match]\nHost=b\n", "masked": ""}.items():
+        write(tmp_path, f"run/systemd/network/{name}.netdev", f"[NetDev]\nName={name}\n{more}")
+    write(tmp_path, "etc/systemd/network/masked.netdev")
+    write(tmp_path, "sys/class/net/there")
+    assert [problem.subject for problem in network.collect(tmp_path)] == ["wg0"]
+
+
+def test_sshd_is_asked_only_about_changed_settings(tmp_path):
+    for path in ("usr/lib/os-release", "etc/ssh/sshd_config", "etc/ssh/sshd_config.d/gear.conf"):
+        write(tmp_path, path)
+    assert not sshd.is_needed(tmp_path)
+    (tmp_path / "etc/ssh/sshd_config.d/own.conf").touch()
+    assert sshd.is_needed(tmp_path)
+
+
+def test_units_that_did_not_start_are_one_problem(tmp_path, monkeypatch):
+    write(tmp_path, "run/systemd/system/x")
+    write(tmp_path, "run/motd.d/60-units", "Not started: a failed\nNot started: b failed\n")
+    listing = SimpleNamespace(text="strake-units.service loaded failed failed A\n")
+    monkeypatch.setattr(system.systemctl, "run", lambda *_, **__: listing)
+    (problem,) = report.collect(list, tmp_path)
+    assert problem.message == "Not started: a failed; Not started: b failed"

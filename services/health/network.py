@@ -1,0 +1,71 @@
+"""The owner's network settings that systemd-networkd has left out, with only a line in its log."""
+
+from __future__ import annotations
+
+import pwd
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from services.lib.machine.problems import Problem
+from services.lib.systemd import unit_file
+
+_USER = "systemd-network"
+_HINT = "see why: sudo networkctl reload; journalctl -b -u systemd-networkd"
+
+
+def is_needed(root: Path) -> bool:
+    """Return whether networkd has started, and has a virtual device or a private file to load."""
+    return (root / "run/systemd/netif/state").exists() and any(
+        path.suffix == ".netdev" or not path.stat().st_mode & 0o004 for path in _files(root)
+    )
+
+
+def collect(root: Path) -> Iterator[Problem]:
+    """Yield the files that networkd may not read, and the devices that it has not created."""
+    for path in _files(root):
+        shown = f"/{path.relative_to(root)}"
+        if not _is_readable(path):
+            hint = f"give it the mode 0640 and the group {_USER}, and run: sudo networkctl reload"
+            yield Problem(
+                "network", f"systemd-networkd may not read {shown}", hint, "critical", shown
+            )
+            continue
+        parts = (path, *sorted(path.with_name(f"{path.name}.d").glob("*.conf")))
+        settings = unit_file.settings("\n".join(part.read_text(errors="replace") for part in parts))
+        name = settings.get("NetDev", {}).get("Name")
+        if name and not settings.get("Match") and not (root / "sys/class/net" / name).exists():
+            message = f"the network interface {name} of {shown} does not exist"
+            yield Problem("network", message, _HINT, "critical", name)
+
+
+def failed_interfaces(root: Path) -> Iterator[Problem]:
+    """Yield the interfaces whose configuration networkd has given up. This needs no rights."""
+    for path in root.glob("run/systemd/netif/links/[0-9]*"):
+        with suppress(FileNotFoundError):
+            if b"ADMIN_STATE=failed" in path.read_bytes():
+                message = f"the network interface with the index {path.name} could not be set up"
+                hint = f"see why: networkctl status {path.name}"
+                yield Problem("network", message, hint, "critical", path.name)
+
+
+def _files(root: Path) -> list[Path]:
+    """Return the files in effect. One in /etc replaces or masks its namesake in /run."""
+    by_name = {
+        path.name: path for top in ("run", "etc") for path in root.glob(f"{top}/systemd/network/*")
+    }
+    return sorted(
+        path
+        for path in by_name.values()
+        if path.suffix in (".netdev", ".network") and path.is_file()
+    )
+
+
+def _is_readable(path: Path) -> bool:
+    status = path.stat()
+    if status.st_mode & 0o004:
+        return True
+    user = pwd.getpwnam(_USER)
+    if status.st_uid == user.pw_uid:
+        return bool(status.st_mode & 0o400)
+    return status.st_gid == user.pw_gid and bool(status.st_mode & 0o040)

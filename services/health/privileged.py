@@ -1,0 +1,59 @@
+"""The checks that need root.
+
+Everybody must get the same list of problems, so strake-user-units.socket runs this module as root
+for each request. Each check has a cheap test that needs no rights, `is_needed`. If none holds, no
+request is made. Every user can read the response, so it quotes no file.
+"""
+
+from __future__ import annotations
+
+import json
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+from services.health import containers, network, sshd, system, user_units
+from services.lib import proc
+from services.lib.errors import StrakeError
+from services.lib.machine.problems import Problem
+
+SOCKET = "run/strake/user-units.sock"
+_HINT = "see: systemctl status strake-user-units.socket"
+_CHECKS = {
+    "users' units": user_units,
+    "the containers": containers,
+    "the network": network,
+    "the settings of sshd": sshd,
+}
+
+
+def ask(root: Path) -> list[Problem]:
+    """Ask the socket for the problems. Without a whole response, name what is not checked."""
+    if not (root / "run/systemd/system").exists() or not (needed := _needed(root)):
+        return []
+    try:
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(3 * system.TIMEOUT_S)
+            connection.connect(str(root / SOCKET))
+            with connection.makefile("rb") as response:
+                return [Problem(*fields) for fields in json.load(response)]
+    except (OSError, ValueError) as error:
+        failure = proc.ProgramError(f"/{SOCKET} does not answer: {error}", _HINT)
+        return [system.check_failed(name, failure) for name in needed]
+
+
+def collect(root: Path) -> Iterator[Problem]:
+    """Run the checks. One that fails hides no other."""
+    for name in _needed(root):
+        try:
+            yield from _CHECKS[name].collect(root)
+        except (StrakeError, OSError, ValueError) as error:
+            yield system.check_failed(name, error)
+
+
+def _needed(root: Path) -> list[str]:
+    return [name for name, check in _CHECKS.items() if check.is_needed(root)]
+
+
+if __name__ == "__main__":
+    print(json.dumps(list(collect(Path("/")))))
