@@ -103,6 +103,7 @@ async def list_vulnerabilities(
     async with access.db.read() as conn:
         fleet = await _fleet(access, conn, query, query.machine_id)
         rows = await _counted(conn, fleet, "state", "reason")
+        forgotten = [] if query.machine_id else await _forgotten(access, conn, query)
     builds = _builds(rows)
     found = await asyncio.to_thread(_listed, advisories, builds)
     if text := (query.search or "").strip().lower():
@@ -114,6 +115,7 @@ async def list_vulnerabilities(
         notes=[
             *_notes(advisories, builds, access.now),
             *_absent(rows),
+            *forgotten,
             *(() if query.machine_id else _uncounted(request, access)),
         ],
     )
@@ -143,6 +145,7 @@ async def get_exposure(
                 f"the advisories do not mention {name}",
                 f"it became known after {moment(as_of)}, or concerns no package of the releases",
             )
+        forgotten = await _forgotten(access, conn, query, question)
         counts, reasons = await asyncio.to_thread(_tally, question, rows, offers)
         free = [" ".join(b) for b in builds if question.exposure(b)[0] is Exposure.FREE]
         exposed = sa.select(fleet).where((fleet.c.version + " " + fleet.c.variant).not_in(free))
@@ -159,6 +162,7 @@ async def get_exposure(
         notes=[
             *_notes(advisories, builds, access.now),
             *_absent(rows),
+            *forgotten,
             *_uncounted(request, access),
             *_relapses(question, rows, offers),
         ],
@@ -334,6 +338,23 @@ def _absent(rows: Sequence[sa.Row[Any]]) -> list[str]:
         more = ", and perhaps more that are not counted" if lost >= strays.MAX_KEPT else ""
         notes.append(f"machines that name an unknown group, and get no updates: {lost}{more}")
     return notes
+
+
+async def _forgotten(
+    access: Access, conn: AsyncConnection, query: ExposureQuery, question: Question | None = None
+) -> list[str]:
+    """Say how many machines retention has deleted, unless they were free of the vulnerability."""
+    kept = schema.strays.select().filter_by(app_id=model.OS_APP_ID, problem=strays.FORGOTTEN)
+    total = await conn.scalar(sa.select(sa.func.count()).select_from(kept.subquery())) or 0
+    mine = kept.where(access.visible(schema.strays, None, query.group_id), ~strays.IS_REGISTERED)
+    count = sum(
+        row.machines
+        for row in await _counted(conn, mine.subquery())
+        if question is None or question.exposure(_build(row))[0] is not Exposure.FREE
+    )
+    more = " or more" if total >= strays.MAX_KEPT else ""
+    text = "machines that may be exposed, but were deleted after --forget-after and are not counted"
+    return [f"{text}: {count}{more}"] if count or more else []
 
 
 def _uncounted(request: Request, access: Access) -> list[str]:

@@ -91,11 +91,15 @@ def test_the_server_says_which_machines_lack_a_fix_and_why(tmp_path, capsys):
         assert main([*control, "list", "--search", "RUNC", "--json"]) == 0
         assert [each["id"] for each in json.loads(capsys.readouterr().out)["items"]] == [DOCKER]
 
+        api.offer(OS_APP_ID, "alhpa", "off")
         api.offer(OS_APP_ID, "alhpa", "typo", board="x86_64-default")
         api.offer(OS_APP_ID, "alhpa", "current", version="1.0.0")
         api.offer(OS_APP_ID, "alpha", "arm", version="2.0.0", board="arm64-usr")
         with contextlib.closing(sqlite3.connect(tmp_path / "data/server.db", 60)) as db, db:
             db.execute("UPDATE machines SET state = 'gone' WHERE id = 'paused'")
+            db.execute("UPDATE strays SET problem = 'forgotten' WHERE machine_id = 'off'")
+        for route in ("vulnerabilities", f"vulnerabilities/{FIXED}"):
+            assert "are not counted: 1" in " ".join(api("GET", route)["notes"])
         found = exposed(FIXED)
         assert [found[name] for name in ("paused", "typo", "current", "arm")] == [
             ("affected", "gone"),

@@ -15,10 +15,10 @@ from services.update_server.checks.transaction import (
 from services.update_server.model import BUSY, State
 from services.update_server.model.settings import MAX_PERIOD
 from services.update_server.policy import lifecycle
-from services.update_server.store import audit, machines, participants, samples, schema
+from services.update_server.store import audit, machines, participants, samples, schema, strays
 from services.update_server.store.catalog import Catalogs
 from services.update_server.store.database import Database
-from services.update_server.store.schema import events, grants, groups, strays, tallies
+from services.update_server.store.schema import events, grants, groups, tallies
 
 _AT_REST = [state for state in State if state is not State.GONE and state not in BUSY]
 _CHUNK = 500
@@ -73,7 +73,7 @@ async def _age_out(db: Database, retention: Retention, now: float) -> None:
         pass
     async with db.write() as conn:
         await samples.thin(conn, now)
-        await conn.execute(strays.delete().where(strays.c.last_seen < old))
+        await strays.age_out(conn, old)
         # A group's last total before the longest period is the base of all later ones.
         later = grants.alias()
         superseded = sa.exists().where(
@@ -143,9 +143,15 @@ async def _delete_audit(db: Database, retention: Retention, now: float) -> bool:
 
 
 async def _forget(db: Database, group: tuple[str, str], since: float) -> bool:
+    # A stage that waits for a machine that updated and vanished must not go on by itself.
+    latest, machine = schema.rollouts.c, schema.machines.c
+    current = sa.select(groups.c.rollout_id).filter_by(app_id=group[0], id=group[1])
+    staged = sa.select(latest.version).where(latest.id.in_(current), latest.percent < 100)
+    is_awaited = machine.version.in_(staged) & (machine.target == machine.version)
     async with db.write() as conn:
-        found = await machines.lock_unseen(conn, group, [State.GONE], since, _CHUNK)
+        found = await machines.lock_unseen(conn, group, [State.GONE], since, _CHUNK, ~is_awaited)
         if found:
+            await strays.note_forgotten(conn, group[0], found)
             await machines.delete(conn, group[0], found)
     return len(found) == _CHUNK
 

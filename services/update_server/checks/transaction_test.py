@@ -322,6 +322,7 @@ async def test_machines_age_out_of_the_figures_and_then_out_of_the_database(site
     await site.send("b", NEW)
     await sweep(site.db, retention, site.now, started)
     assert await site.column(schema.machines, "id") == ["b"]
+    assert await site.column(schema.strays, "machine_id") == ["a"]
     assert await site.column(schema.events, "id") == []
     assert await site.column(schema.samples, "time") == []
     assert await site.column(schema.tallies, "machines") == [1]
@@ -511,7 +512,7 @@ async def test_one_machine_cannot_fill_the_database(site):
     assert await site.column(schema.audit, "action") == ["rollout.created", "rollout.stopped"]
     await sweep(site.db, Retention(100, 100, audit=150), started + 2 * 86400, started)
     assert await site.column(schema.audit, "action") == ["rollout.stopped"]
-    assert await site.column(schema.strays, "machine_id") == []
+    assert set(await site.column(schema.strays, "problem")) == {strays.FORGOTTEN}
 
 
 @on_both
@@ -593,6 +594,8 @@ async def test_replicas_choose_one_pilot_for_an_empty_stage(site):
     for pilots in (0, 1, 1):
         assert Counter((await site.all(IDS[:20])).values())[NEW] == pilots
         await site.wait(20)
+    await site.do(orders.forget, site.app, (await site.rollout()).pilots["default"])
+    assert not (await site.rollout()).pilots
 
 
 def test_a_database_that_was_read_only_is_used_again_and_is_unhealthy_meanwhile(cluster):

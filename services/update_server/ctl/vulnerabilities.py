@@ -75,6 +75,8 @@ def _show(call: Call) -> None:
     found = _read(call, path("vulnerabilities", *call.arguments), **call.given((_GROUP,)))
     machines = table(_MACHINE_COLUMNS, found["items"])
     none = ["no machine lacks the fix" if found["free"] else "the server knows no machine to judge"]
+    if found["free"] and found["notes"]:
+        none = ["all counted machines have the fix, but see the notes"]
     call.report(found, *fields(_FIELDS, found), "", *(machines if found["total"] else none))
 
 

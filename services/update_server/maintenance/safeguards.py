@@ -26,7 +26,7 @@ from services.update_server.store.database import insert
 _MAX_CHANGES = 200
 _KEPT_ACTIONS = (
     *("token.revoked", "user.deleted", "user.logged-in", "webhook.deleted"),
-    *("group.paused", "rollout.paused", "rollout.cancelled", "lock.released", "lock.updated"),
+    *("group.paused", "rollout.cancelled", "lock.released", "lock.updated"),
 )
 _LOCK_TABLES = (schema.lock_groups, schema.lock_clients)
 
@@ -89,7 +89,9 @@ async def apply(
     if replaced:
         lines += await _keep_revocations(conn, replaced)
         lines += await _keep_halts(conn, replaced, now)
-        lines += _undone([entry for entry in replaced.changes if entry.time > backed_up])
+        current = {group.rollout_id for group in await _groups(conn)}
+        later = [entry for entry in replaced.changes if entry.time > backed_up]
+        lines += _undone([entry for entry in later if not _pauses(entry, current)])
     # A new database, or an older copy, does not know what happened after the backup.
     is_related = replaced and own_tokens & (replaced.tokens | replaced.revoked)
     if replaced and is_related and replaced.last_entry >= backed_up:
@@ -99,6 +101,10 @@ async def apply(
         lines.append(
             "no database shows what happened after the backup: repeat any later stop, pause,"
             " downgrade, change of a plan or policy, and deletion of a webhook"
+        )
+        lines += _listed(
+            "older machines can get these proven versions; withdraw any that has turned out bad",
+            (f"{', '.join(g.proven)} in {_name(g)}" for g in await _groups(conn) if g.proven),
         )
         lines += await _doubtful_locks(conn)
         lines += await _doubtful_tokens(conn, set(), now)
@@ -128,7 +134,7 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
     channels: set[str] = set(
         await conn.scalars(sa.select(schema.channels.c.name).filter_by(app_id=OS_APP_ID))
     )
-    kept = []
+    kept, paused = [], []
     for later in replaced.groups:
         key = later.app_id, later.id
         is_paused = key in replaced.paused_rollouts
@@ -142,6 +148,8 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
             await groups.save(conn, old, group)
             if rollout:
                 await rollouts.write(conn, rollout)
+                if rules.is_paused(rollout):
+                    paused.append(f"{rollout.version} in {_name(group)}")
         elif key == (OS_APP_ID, later.channel) and OS_APP_ID in apps and later.id not in channels:
             # The server would create the group of this new channel again, without its rules.
             paused_at = now if is_paused else later.paused_at
@@ -151,7 +159,14 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
             continue
         new = later.halts.keys() - (old.halts if old else ())
         kept += [f"{version} in {_name(later)}" for version in sorted(new)]
-    return _listed("these versions stay halted", kept)
+    return [
+        *_listed("these versions stay halted", kept),
+        *_listed("these rollouts are paused, and their successors start so", paused),
+    ]
+
+
+def _pauses(entry: sa.Row[Any], rollout_ids: set[int | None]) -> bool:
+    return entry.action == "rollout.paused" and entry.details.get("rollout") in rollout_ids
 
 
 def _undone(changes: Sequence[sa.Row[Any]]) -> list[str]:

@@ -125,16 +125,19 @@ class Proof:
     """The variants for which an earlier rollout has proven its version.
 
     Attributes:
-        cleared: as in `Rollout`. None is all variants.
-        failed: the variants that had only failures.
+        cleared: the variants on which it has worked, and `failed` those with only failures.
+        pilots: for other variants, the machine that has to run it for `soak` seconds first.
     """
 
-    cleared: tuple[str, ...] | None = None
+    cleared: tuple[str, ...] = ()
     failed: tuple[str, ...] = ()
+    pilots: dict[str, str] = field(default_factory=dict)
+    soak: float = 0.0
 
-    def covers(self, variant: str) -> bool:
-        """Return whether the version is proven for a variant."""
-        return variant not in self.failed and (self.cleared is None or variant in self.cleared)
+    def allows(self, variant: str, machine_id: str) -> bool:
+        """Return whether a machine may have the version, perhaps as its variant's pilot."""
+        is_pilot = self.pilots.get(variant, machine_id) == machine_id
+        return variant in self.cleared or (is_pilot and variant not in self.failed)
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,7 +29,8 @@ class Evidence:
     Attributes:
         members: the machines that took the update or still have to.
         updated: those that took it, and run it. Of them, `confirmed` were heard from again after
-            the soak, and `overdue` were not, and have missed a check.
+            the soak, and are not `overdue`, which have missed a check.
+        queued: the members that wait for one of the group's limits.
         stuck: the members that time will not update, most of them for `stuck_reason`. Of them,
             `lost` have left or are gone.
     """
@@ -38,6 +39,7 @@ class Evidence:
     updated: int = 0
     confirmed: int = 0
     overdue: int = 0
+    queued: int = 0
     lost: int = 0
     stuck: int = 0
     stuck_reason: str = ""
@@ -90,7 +92,7 @@ class Rollout:
         vacancies: the variants that need the version, and have no machine in the share.
         pilots: for some variants, the ID of the machine that tries the version first.
         cleared: the variants on whose evidence it has widened. None is no restriction: it has not
-            widened yet, or an operator has forced it to.
+            widened yet, or an operator has waived the evidence.
     """
 
     id: int

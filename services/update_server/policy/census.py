@@ -21,7 +21,7 @@ from services.update_server.model import (
     version_key,
 )
 from services.update_server.policy import architecture, rollouts
-from services.update_server.policy.decision import DEFAULT_INTERVAL, GroupState, needs
+from services.update_server.policy.decision import DEFAULT_INTERVAL, QUEUED, GroupState, needs
 
 _EXEMPT = (Reason.OEM, Reason.PINNED, Reason.ARCHITECTURE)
 _LOST = "lost"
@@ -43,6 +43,7 @@ class Census:
     Attributes:
         populated: whether the group has any machine at all.
         reasons: the machines that need the version, by their reason to wait. Only at 100 %.
+        versions: all machines that are not gone, by version. Only at 100 %.
         waiting: the variants of the group's machines that need the version. Only below 100 %.
         has_new_update: whether a machine has updated since the stage started.
     """
@@ -54,6 +55,7 @@ class Census:
     stuck: int = 0
     stuck_reason: str = ""
     reasons: Mapping[str, int] = field(default_factory=dict)
+    versions: Mapping[str, int] = field(default_factory=dict)
     evidence: dict[str, Evidence] = field(default_factory=dict)
     waiting: frozenset[str] = frozenset()
     unmatched: tuple[str, ...] = ()
@@ -116,7 +118,10 @@ def contact_times(rollout: Rollout, policy: Policy, now: float) -> ContactTimes:
     if ramp := rollout.plan.ramp:
         return ContactTimes(overdue_before, ramp.frame, overdue_before)
     soak = rollouts.current_stage(rollout).soak
-    return ContactTimes(rollout.soaked_at if soak else 0.0, soak, overdue_before)
+    if soak and rollout.soaked_at is None:
+        return ContactTimes(None, soak, overdue_before)
+    soaked_at = rollout.soaked_at if soak else None
+    return ContactTimes(max(soaked_at or 0, overdue_before), soak, overdue_before)
 
 
 def of_group(rollout: Rollout, counts: Iterable[Count], failures: Iterable[Count] = ()) -> Census:
@@ -125,13 +130,13 @@ def of_group(rollout: Rollout, counts: Iterable[Count], failures: Iterable[Count
     `failures` are the participants that have failed. Those that left have the state `gone`.
     """
     members = updated = failed = 0
-    populated = False
+    versions: Counter[str] = Counter()
     stuck: Counter[str] = Counter()
     reasons: Counter[str] = Counter()
     for count in counts:
         if count.state == State.GONE:
             continue
-        populated = True
+        versions[count.version] += count.machines
         if needs(rollout, count.version):
             reasons[count.reason] += count.machines
         if _has_version(rollout, count):
@@ -151,7 +156,16 @@ def of_group(rollout: Rollout, counts: Iterable[Count], failures: Iterable[Count
             members += count.machines
             failed += count.machines
             stuck[_LOST] += count.machines
-    return Census(members, updated, failed, populated, stuck.total(), _commonest(stuck), reasons)
+    return Census(
+        members,
+        updated,
+        failed,
+        bool(versions),
+        stuck.total(),
+        _commonest(stuck),
+        reasons,
+        versions,
+    )
 
 
 def of_stage(
@@ -162,6 +176,7 @@ def of_stage(
     updated: defaultdict[str, list[Cohort]] = defaultdict(list)
     # The other members of each variant, by the reason for which they are stuck, or by "".
     others: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    queued: Counter[str] = Counter()
     waiting = set()
     for cohort in cohorts:
         variant = architecture.counted_as(cohort.variant)
@@ -174,10 +189,13 @@ def of_stage(
                 updated[variant].append(cohort)
         elif must_move and cohort.in_share:
             others[variant][_stuck_for(cohort)] += cohort.machines
-        elif cohort.member and fits and not _has_moved_on(rollout, cohort):
+            if cohort.reason in QUEUED and not cohort.overdue:
+                queued[variant] += cohort.machines
+        elif _was_member(rollout, cohort) and fits and not _has_moved_on(rollout, cohort):
             others[variant][_LOST] += cohort.machines
     evidence = {
-        name: _evidence(updated[name], others[name]) for name in sorted({*updated, *others})
+        name: _evidence(updated[name], others[name], queued[name])
+        for name in sorted({*updated, *others})
     }
     hopeless = [
         found
@@ -196,14 +214,15 @@ def of_stage(
     )
 
 
-def _evidence(updated: list[Cohort], others: Counter[str]) -> Evidence:
+def _evidence(updated: list[Cohort], others: Counter[str], queued: int) -> Evidence:
     total = sum(cohort.machines for cohort in updated)
     stuck = Counter({cause: machines for cause, machines in others.items() if cause})
     return Evidence(
         members=total + others.total(),
         updated=total,
         confirmed=sum(cohort.machines for cohort in updated if cohort.confirmed),
-        overdue=sum(c.machines for c in updated if c.overdue and not c.confirmed),
+        overdue=sum(cohort.machines for cohort in updated if cohort.overdue),
+        queued=queued,
         lost=stuck[_LOST],
         stuck=stuck.total(),
         stuck_reason=_commonest(stuck),
@@ -214,6 +233,12 @@ def _took_update(rollout: Rollout, cohort: Cohort) -> bool:
     # An update in an earlier rollout of the version counts, but says nothing about the way back.
     earlier = cohort.granted_here and not cohort.failure and not rollout.plan.downgrade
     return _has_version(rollout, cohort) and (cohort.succeeded or earlier)
+
+
+def _was_member(rollout: Rollout, cohort: Cohort) -> bool:
+    """Return whether the share waits for machines. If earlier updates count, so do their deaths."""
+    earlier = cohort.in_share and cohort.granted_here and not rollout.plan.downgrade
+    return cohort.member or (earlier and cohort.state == State.GONE)
 
 
 def _has_moved_on(rollout: Rollout, cohort: Cohort) -> bool:

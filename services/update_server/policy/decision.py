@@ -34,7 +34,7 @@ from services.update_server.policy.waits import Wait, moment
 DEFAULT_INTERVAL = 45 * 60
 """The time between the checks of a machine that is told nothing else."""
 _QUEUED_INTERVAL = 5 * 60
-_QUEUED = frozenset(
+QUEUED = frozenset(
     {
         Reason.MAX_CONCURRENT,
         Reason.MAX_PER_PERIOD,
@@ -43,7 +43,7 @@ _QUEUED = frozenset(
         Reason.REBOOT_HELD,
     }
 )
-_PACED = _QUEUED | {Reason.WINDOW}
+_PACED = QUEUED | {Reason.WINDOW}
 """The reasons of a machine that may have a version, but not yet."""
 _STAGED = frozenset({State.INSTALLED, State.DEFERRED, State.HELD})
 
@@ -102,8 +102,8 @@ def decide(state: GroupState, machine: MachineRecord, report: Report, now: float
         if will_retry or _may_have(state, machine, wanted, newest):
             return newest
     for version in fallbacks(state, machine.version):
-        proof = state.group.proven.get(version)
-        if proof and not proof.covers(architecture.counted_as(machine.variant)):
+        proof = state.group.proven.get(version) if above(version, machine.version) else None
+        if proof and not proof.allows(architecture.counted_as(machine.variant), machine.id):
             continue
         decision = _decide_version(state, machine, report, version, now)
         if _may_have(state, machine, version, decision):
@@ -207,7 +207,7 @@ def poll_interval(group: Group, machine: MachineRecord, decision: Decision, now:
     seconds: float = chosen or DEFAULT_INTERVAL
     if machine.state in BUSY:
         seconds = min(seconds, group.policy.silence_timeout / 3)
-    if decision.wait and decision.wait.reason in _QUEUED:
+    if decision.wait and decision.wait.reason in QUEUED:
         seconds = min(seconds, _QUEUED_INTERVAL)
     if decision.wait and decision.wait.until:
         # Machines come back within the first half minute, so that no window is too short for them.

@@ -125,10 +125,12 @@ def handle(
         record = state.participants.get((state.rollout.version, machine.id))
         if record:
             state.rollout = pilots.heard_from(state.rollout, machine, record)
+    state.group = pilots.follow_proven(state.group, machine)
     if report.check:
         change.decision = decide(state, machine, report, now)
         if not report.dry_run:
             _apply_decision(state, change, change.decision, report)
+            state.group = pilots.follow_proven(state.group, machine)
     if machine.state in BUSY:
         state.usage.busy[machine.zone] += 1
     if change.events:

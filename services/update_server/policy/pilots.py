@@ -8,7 +8,16 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from services.update_server.model import MachineRecord, Participant, Reason, Rollout
+from services.update_server.model import (
+    BUSY,
+    Group,
+    MachineRecord,
+    Participant,
+    Reason,
+    Rollout,
+    State,
+    same_version,
+)
 from services.update_server.policy import architecture, rollouts, shares
 from services.update_server.policy.waits import Wait
 
@@ -51,6 +60,31 @@ def heard_from(rollout: Rollout, machine: MachineRecord, record: Participant) ->
     if machine.last_seen < record.changed_at + soak(rollout):
         return rollout
     return replace(rollout, cleared=tuple(sorted({*rollout.cleared, variant})))
+
+
+def follow_proven(group: Group, machine: MachineRecord) -> Group:
+    """Do for a group's proven version what `enlist` and `heard_from` do for its rollout."""
+    proof, variant = group.proven.get(machine.granted_for), architecture.counted_as(machine.variant)
+    if proof is None or machine.granted_by != group.id or variant in proof.cleared:
+        return group
+    has_updated = same_version(machine.version, machine.granted_for)
+    if has_updated and machine.last_seen >= machine.changed_at + proof.soak:
+        proof = replace(proof, cleared=(*proof.cleared, variant))
+    elif variant not in proof.pilots and machine.state in BUSY | {State.HELD}:
+        proof = replace(proof, pilots=proof.pilots | {variant: machine.id})
+    else:
+        return group
+    return replace(group, proven=group.proven | {machine.granted_for: proof})
+
+
+def dismiss(group: Group, rollout: Rollout, machine_id: str) -> tuple[Group, Rollout]:
+    """Free the places of a pilot that an operator has deleted."""
+
+    def others(pilots: dict[str, str]) -> dict[str, str]:
+        return {variant: pilot for variant, pilot in pilots.items() if pilot != machine_id}
+
+    proven = {v: replace(proof, pilots=others(proof.pilots)) for v, proof in group.proven.items()}
+    return replace(group, proven=proven), replace(rollout, pilots=others(rollout.pilots))
 
 
 def soak(rollout: Rollout) -> float:

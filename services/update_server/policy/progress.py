@@ -8,11 +8,13 @@ from services.lib.cli.durations import format_age
 from services.lib.text.plural import counted
 from services.update_server.model import Evidence, Progress, Reason, Rollout, RolloutState
 from services.update_server.policy import limits, obstacles, pilots, rollouts
+from services.update_server.policy.catalog import above
 from services.update_server.policy.census import STUCK, Census
 from services.update_server.policy.decision import DEFAULT_INTERVAL, GroupState
 from services.update_server.policy.obstacles import Obstacle
 
 _RETRY = "publish a fixed release, or run `rollout reset --retry`"
+_NEW_PILOT = "if it does not return, `instance delete` lets another machine try"
 _LEFT_OUT = {
     Reason.ARCHITECTURE: "the release has no build for the architecture of {machines}",
     Reason.REPOSITORY: "the repository could not serve {machines} at the last check",
@@ -52,7 +54,10 @@ def _at_rest(state: GroupState, rollout: Rollout) -> Obstacle | None:
         case RolloutState.CANCELLED:
             halt = state.group.halts.get(rollout.version)
             cause = f": the group went back to {halt.back_to}" if halt and halt.back_to else ""
-            return Obstacle(f"cancelled{cause}", "publish a new release, or run `rollout start`")
+            return Obstacle(
+                f"cancelled{cause}",
+                f"publish a new release, or allow this one again with {_restart(rollout)}",
+            )
         case RolloutState.SUPERSEDED:
             return Obstacle("superseded by a newer rollout")
         case RolloutState.FINISHED:
@@ -101,7 +106,7 @@ def _blocked_share(rollout: Rollout, whole: Census) -> Obstacle | None:
             return _nobody_needs(rollout)
         return Obstacle(
             f"no canary can update to {rollout.version}, so none tests the update",
-            "run `rollout start --canaries` with other machines, or `rollout advance`",
+            f"run {_restart(rollout)} with other --canaries, or `rollout advance`",
         )
     cannot_pilot = {*_LEFT_OUT, *STUCK, Reason.PINNED, Reason.OEM, Reason.PERCENT}
     if rollout.vacancies and not rollout.evidence and whole.reasons.keys() <= cannot_pilot:
@@ -119,7 +124,7 @@ def _blocked_share(rollout: Rollout, whole: Census) -> Obstacle | None:
     if rollout.plan.ramp or not rollouts.has_succeeded(rollout):
         return next(_failing(rollout), None)
     if rollouts.is_last_stage(rollout):
-        hint = "run `rollout start` with --stages that end at 100"
+        hint = f"run {_restart(rollout)} with --stages that end at 100"
         return Obstacle(f"the plan ends at {rollout.percent:g}% of machines", hint)
     if rollouts.current_stage(rollout).confirm and rollouts.is_confirmed(rollout):
         text = f"{_name(rollout)} has succeeded, and waits for an operator to advance it"
@@ -140,6 +145,10 @@ def _activity(state: GroupState, rollout: Rollout, whole: Census, now: float) ->
     }
     if rollout.plan.ramp:
         text = f"the ramp has reached {rollout.percent:g}% of machines"
+        if any(found.queued for found in rollout.evidence.values()):
+            return Obstacle(
+                f"{text}, and waits for the group's limits", "see them with `group show`"
+            )
         if rollouts.is_confirmed(rollout):
             return Obstacle(text)
         noun = next(iter(unconfirmed), "machine")
@@ -175,7 +184,22 @@ def _warnings(state: GroupState, rollout: Rollout, whole: Census) -> Iterator[Ob
     yield from _held_back(rollout, whole)
     head = state.catalog.head(state.group.channel)
     if head != rollout.version and head in state.group.halts:
-        yield Obstacle(f"the channel's version {head} is halted", "`rollout start` allows it again")
+        yield Obstacle(f"the channel's version {head} is halted", "publish a fixed release")
+    for version, halt in state.group.halts.items():
+        is_ended = halt.back_to and not halt.recalled and not rollout.plan.downgrade
+        if is_ended and (machines := whole.versions.get(version)):
+            yield Obstacle(
+                f"this rollout has ended a downgrade with {counted(machines, 'machine')}"
+                f" on {version}",
+                f"to finish that, run `rollout start --version {halt.back_to} --downgrade`",
+            )
+    for version, proof in state.group.proven.items():
+        is_needed = any(above(version, running) for running in whole.versions)
+        for variant in sorted(proof.pilots.keys() - proof.cleared) if is_needed else ():
+            pilot = proof.pilots[variant]
+            yield Obstacle(
+                f"{variant} machines get {version} only after {pilot} has run it", _NEW_PILOT
+            )
 
 
 def _held_back(rollout: Rollout, whole: Census) -> Iterator[Obstacle]:
@@ -186,7 +210,7 @@ def _held_back(rollout: Rollout, whole: Census) -> Iterator[Obstacle]:
         yield Obstacle(
             f"no stage had {variant} machines, so they wait until {rollout.pilots[variant]} has run"
             f" {rollout.version} for {soak}",
-            "if it does not return, try another with `instance order`, or run `rollout advance`",
+            f"{_NEW_PILOT}; in the last stage, `rollout advance` ends the wait",
         )
     for reason, text in _LEFT_OUT.items():
         if machines := whole.reasons.get(reason):
@@ -203,7 +227,7 @@ def _failing(rollout: Rollout) -> Iterator[Obstacle]:
 def _unmatched(rollout: Rollout) -> Obstacle:
     return Obstacle(
         f"no machine of the group matches these canaries: {', '.join(rollout.unmatched)}",
-        "correct them with `rollout start --canaries`, or go on with `rollout advance`",
+        f"run {_restart(rollout)} with other --canaries, or go on with `rollout advance`",
     )
 
 
@@ -224,10 +248,16 @@ def _without_them(rollout: Rollout) -> str:
     """Return the hint for a rollout that waits for certain machines."""
     way_on = "`rollout advance` goes on without them"
     if rollouts.is_last_stage(rollout):
-        way_on = "`rollout start` counts from zero"
+        way_on = f"{_restart(rollout)} replaces the plan, and counts from zero"
     return (
         f"look at the machines with `instance list`, and `instance delete` retired ones; {way_on}"
     )
+
+
+def _restart(rollout: Rollout) -> str:
+    """Return the command that starts the same rollout again, whatever the channel has."""
+    downgrade = " --downgrade" if rollout.plan.downgrade else ""
+    return f"`rollout start --version {rollout.version}{downgrade}`"
 
 
 def _name(rollout: Rollout) -> str:

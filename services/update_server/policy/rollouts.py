@@ -208,7 +208,7 @@ def advance(rollout: Rollout, now: float, expected: int | None = None) -> Rollou
         evidence={},
         soaked_at=None,
         vacancies=(),
-        cleared=confirmed_variants(rollout) if done else None,
+        cleared=cleared_variants(rollout),
         skipped=rollout.skipped if done else (*rollout.skipped, rollout.stage),
     )
 
@@ -277,9 +277,15 @@ def is_confirmed(rollout: Rollout) -> bool:
     return confirmed and has_succeeded(rollout)
 
 
-def confirmed_variants(rollout: Rollout) -> tuple[str, ...]:
-    """Return `Rollout.cleared` for a rollout that widens on its evidence."""
-    return tuple(sorted({*(rollout.cleared or ()), *rollout.evidence}))
+def cleared_variants(rollout: Rollout) -> tuple[str, ...] | None:
+    """Return `Rollout.cleared` for a rollout that widens. Later variants need a pilot's soak."""
+    if rollout.cleared is not None:
+        return rollout.cleared
+    updated = {name for name, found in rollout.evidence.items() if found.updated}
+    # The last census may be older than the first success.
+    updated = updated or {name for name, tally in rollout.variants.items() if tally.succeeded}
+    # An operator who advances before any machine has updated does not want to wait for one.
+    return tuple(sorted(updated)) if updated or rollout.updated else None
 
 
 def untested_variants(rollout: Rollout) -> list[str]:

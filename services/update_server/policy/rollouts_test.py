@@ -163,7 +163,8 @@ def test_approval_needs_a_second_person_and_has_no_way_around():
 
 
 def test_an_automatic_rollout_inherits_the_stages_and_the_pause_but_no_downgrade():
-    world = World(replace(STAGED, downgrade=True))
+    world = World(STAGED)
+    world.start(NEW, Plan(downgrade=True))
     following = rollouts.follow(world.state.group, rollouts.pause(world.rollout, 1), NEWEST, 2)
     assert (following.plan, following.state) == (STAGED, RolloutState.PAUSED)
 

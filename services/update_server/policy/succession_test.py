@@ -1,8 +1,12 @@
 """Plans, pauses, ways back and proven versions outlast their rollouts."""
 
+from dataclasses import replace
+
 import pytest
 
+from services.update_server.errors import ConflictError
 from services.update_server.model import Plan, SlotFile, Stage
+from services.update_server.policy import rollouts, succession
 from services.update_server.policy.testkit import NEW, NEWEST, OLD, World
 
 FILE = SlotFile("root", 1, "AAAA")
@@ -83,3 +87,53 @@ def test_a_pinned_agent_is_listed_with_what_it_does(world):
     world.steer("cancel")
     assert world.check("a", **agent) == "cancelled"
     assert world.check("a", **agent, staged=NEWEST) == "pinned"
+
+
+@pytest.mark.parametrize("how", ["older", "restaged", "group paused", "paused before a restore"])
+def test_a_version_that_an_operator_held_is_no_fallback(how):
+    world = World()
+    world.update(["first"])
+    world.wait(10)
+    if how == "group paused":
+        world.state.group = replace(world.state.group, paused_at=world.now)
+    elif how == "paused before a restore":
+        backup = world.backup()
+        world.steer("pause")
+        world.sign(NEWEST)
+        world.start(NEWEST, CAREFUL)
+        world.restore(backup)
+    else:
+        world.start(OLD if how == "older" else NEW, CAREFUL)
+    world.sign(NEWEST)
+    world.start(NEWEST, CAREFUL)
+    world.state.group = replace(world.state.group, paused_at=None)
+    assert world.check("other") == "stage"
+
+
+def test_a_variant_that_never_took_the_proven_release_has_a_pilot(world):
+    assert [world.check(name, board="arm64-usr") for name in "ab"] == [NEW, "architecture"]
+    assert "only after a has run it" in world.progress().warnings[-1]
+    assert world.update(["a", "b"]) == ["a"]
+    assert world.check("b") == NEW
+
+
+def test_only_the_approval_lifts_a_halt(world):
+    world.steer("cancel")
+    world.set(require_approval=True)
+    world.start(NEWEST)
+    assert NEWEST in world.state.group.halts
+    approved = rollouts.approve(world.rollout, "second", world.now)
+    assert not succession.steered(world.state.group, world.rollout, approved).halts
+
+
+def test_a_way_back_ends_neither_by_accident_nor_silently_and_keeps_its_plan_to_itself():
+    world = World()
+    world.update(["a"])
+    world.start(OLD, replace(CAREFUL, downgrade=True, stop_above_percent=100, canaries=("x",)))
+    world.wait(10)
+    assert "--version 1.0.0 --downgrade" in world.progress().warnings[0]
+    with pytest.raises(ConflictError, match="is halted"):
+        succession.default_version(world.state.catalog, world.state.group, world.rollout)
+    publish(world)
+    assert world.rollout.plan == Plan()
+    assert "ended a downgrade with 1 machine on 2.0.0" in world.progress().warnings[0]

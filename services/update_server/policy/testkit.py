@@ -29,6 +29,7 @@ from services.update_server.model.files import ServedFiles
 from services.update_server.policy import (
     census,
     lifecycle,
+    pilots,
     progress,
     rollouts,
     shares,
@@ -101,8 +102,8 @@ class World:
         if state.rollout:
             state.group = succession.retire(state.group, state.rollout, self.now)
             state.earlier[state.rollout.version] = rollouts.supersede(state.rollout, self.now)
-        state.rollout = rollout
-        state.group = succession.adopt(state.catalog, state.group, rollout)
+        state.rollout = replace(rollout, id=(state.group.rollout_id or 0) + 1)
+        state.group = succession.adopt(state.catalog, state.group, state.rollout)
 
     def steer(self, action: str, *, retry: bool = True) -> None:
         old, options = self.rollout, {"retry": retry} if action == "reset" else {}
@@ -118,6 +119,7 @@ class World:
 
     def delete(self, machine: str) -> None:
         del self.machines[machine]
+        self.state.group, self.rollout = pilots.dismiss(self.state.group, self.rollout, machine)
         for key, record in self.state.participants.items():
             if record.machine_id == machine and (record.succeeded or not record.failure):
                 self.state.participants[key] = replace(record, member=False)

@@ -39,6 +39,7 @@ RULES = {
     "usable": "what is offered is not withdrawn, and has its files in the current repository",
     "downgrade": "no machine is downgraded unless an operator meant that",
     "proven": "a machine gets at least the newest proven release that fits it",
+    "held": "a version that was replaced while paused, staged or taken back is no fallback",
     "once": "each machine counts once",
     "hint": "a rollout that time will not move on says how to go on",
     "progress": "a stage of healthy machines passes, or says how to go on",
@@ -68,6 +69,7 @@ OPERATIONS = {
     "back_up": 1,
     "restore": 1,
     "finish": 2,
+    "take_back": 1,
 }
 """The methods of `History` with their weights. Each returns whether it took effect."""
 
@@ -116,6 +118,7 @@ class _Memory:
     paused: bool = False
     forced: bool = False
     finished: set[str] = field(default_factory=set)
+    held: set[str] = field(default_factory=set)
     early: set[str] = field(default_factory=set)
     failed: set[str] = field(default_factory=set)
     soaked: set[tuple[str, str]] = field(default_factory=set)
@@ -319,6 +322,13 @@ class History:
         self.doubtful.update(newer for newer in self.builds if newer > version)
         return True
 
+    def take_back(self) -> bool:
+        """Return to an older version, and leave the machines that have updated as they are."""
+        older = [v for v in self.builds.keys() - self.withdrawn if v < self.world.rollout.version]
+        if older:
+            self._start(max(older), None)
+        return bool(older)
+
     def steer(self) -> bool:
         action = self.random.choice(("pause", "resume", "resume", "cancel", "reset", "advance"))
         before = self.world.rollout
@@ -358,6 +368,7 @@ class History:
             return False
         backup, self.memory = self.backup
         self.backup = None
+        self.memory.finished.clear()
         self.world.restore(backup)
         self.open()
         self._follow()
@@ -403,7 +414,13 @@ class History:
         self.memory.paused = False
 
     def _replaced(self, rollout: Rollout) -> None:
-        if rollout.state == "finished":
+        restaged = rollout.percent < 100 and rollout.created_by != "server"
+        if restaged or rollout.state == "paused":
+            self.memory.held.add(rollout.version)
+        elif rollout.percent == 100:
+            self.memory.held.discard(rollout.version)
+        self.memory.held.update(v for v in self.builds if v > self.world.rollout.version)
+        if rollout.state == "finished" and not self.closed:
             self.memory.finished.add(rollout.version)
         else:
             self.memory.finished.discard(rollout.version)
@@ -479,6 +496,7 @@ class History:
         if version < host.version:
             self.expect("downgrade", version in self.ways_back)
         if goal != rollout.version:
+            self.expect("held", goal < host.version or goal not in self.memory.held)
             return
         self.expect("pause", not self.memory.paused)
         plan = rollout.plan
@@ -493,7 +511,7 @@ class History:
     def _judge_fallback(self, host: _Host, goal: str) -> None:
         if self.closed or self.moved or host.troubled:
             return
-        for version in self.memory.finished - self.withdrawn - self.doubtful:
+        for version in self.memory.finished - self.memory.held - self.withdrawn - self.doubtful:
             key = version, host.variant
             fits = key in self.memory.soaked and key not in self.missing
             between = host.version < version < self.world.rollout.version

@@ -38,7 +38,7 @@ def tick(
     )
     if rollout.state is not RolloutState.RUNNING or obstacles.suspension(state, rollout):
         # Machines may die meanwhile, so they have to be heard from again afterwards.
-        return replace(rollout, soaked_at=None, evidence={}, vacancies=())
+        return replace(rollout, soaked_at=None, vacancies=())
     if rollout.percent >= 100:
         return _finish(replace(rollout, evidence={}, vacancies=()), census, now)
     takes_pilots = rollout.percent > 0 or rollout.plan.downgrade
@@ -74,14 +74,15 @@ def _finish(rollout: Rollout, census: Census, now: float) -> Rollout:
 
 
 def _climb(rollout: Rollout, ramp: Ramp, passed: float) -> Rollout:
-    if not rollouts.is_confirmed(rollout):
+    is_limited = any(found.queued for found in rollout.evidence.values())
+    if is_limited or not rollouts.is_confirmed(rollout):
         return rollout
     elapsed = rollout.elapsed + passed
     return replace(
         rollout,
         elapsed=elapsed,
         percent=rollouts.ramp_percent(ramp, elapsed),
-        cleared=rollouts.confirmed_variants(rollout),
+        cleared=rollouts.cleared_variants(rollout),
     )
 
 

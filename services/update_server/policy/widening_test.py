@@ -137,3 +137,54 @@ def test_a_ramp_stands_still_when_its_updated_machines_fall_silent():
     world.wait(1000)
     assert world.rollout.percent <= 20
     assert "fell silent" in world.progress().status
+
+
+def test_a_restart_does_not_forget_the_canaries_that_died():
+    world = with_canaries("c*")
+    world.update(["c1", "c2"])
+    world.start(NEW)
+    world.now += 4000
+    world.update(["c1"])
+    world.age(gone=True)
+    soak(world, ["c1"])
+    assert "cannot succeed: 1 of 2" in world.progress().status
+
+
+def test_a_short_later_stage_does_not_shorten_a_pilots_soak():
+    world = with_canaries("c")
+    world.start(NEW, Plan((Stage(0, soak=60), Stage(99.9, soak=0), Stage(100)), canaries=("c",)))
+    world.update(["c"])
+    soak(world, ["c"])
+    world.check("a", **ARM)
+    world.update(["a"])
+    world.wait(10)
+    assert (world.rollout.percent, world.check("b", **ARM)) == (100, "unproven")
+
+
+def test_an_early_advance_keeps_the_pilots_and_a_deleted_pilot_is_replaced():
+    world = with_canaries("c")
+    world.update(["c"])
+    for action in ("pause", "advance", "resume"):
+        world.steer(action)
+        world.wait(10)
+    assert world.update(IDS) == IDS
+    assert [world.check(name, **ARM) for name in "ab"] == [NEW, "unproven"]
+    world.delete("a")
+    assert [world.check(name, **ARM) for name in "bd"] == [NEW, "unproven"]
+
+
+def test_a_ramp_waits_for_an_exhausted_limit():
+    world = World(Plan(ramp=Ramp(400, 100)), max_per_period=1)
+    for _ in range(6):
+        soak(world, IDS)
+    assert world.rollout.percent == 25
+    assert world.progress().status.endswith("waits for the group's limits")
+
+
+def test_evidence_expires_while_a_stage_waits_for_its_confirmation():
+    world = World(Plan((Stage(50, soak=60, confirm=True), Stage(100))))
+    world.update(IDS)
+    soak(world, IDS)
+    assert "has succeeded" in world.progress().status
+    world.wait(4000, step=4000)
+    assert "fell silent" in world.progress().status

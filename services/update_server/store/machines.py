@@ -78,7 +78,12 @@ async def lock(
 
 
 async def lock_unseen(
-    conn: AsyncConnection, group: tuple[str, str], states: Iterable[State], since: float, most: int
+    conn: AsyncConnection,
+    group: tuple[str, str],
+    states: Iterable[State],
+    since: float,
+    most: int,
+    *conditions: sa.ColumnElement[bool],
 ) -> list[MachineRecord]:
     """Lock up to `most` machines of a group that are in one of `states` and unseen since then."""
     query = _SELECT.where(
@@ -86,6 +91,7 @@ async def lock_unseen(
         machines.c.group_id == group[1],
         machines.c.state.in_(sorted(states)),
         machines.c.last_seen < since,
+        *conditions,
     )
     found = await conn.execute(query.limit(most).with_for_update(skip_locked=True))
     return list(map(_machine, found))

@@ -8,7 +8,7 @@ from dataclasses import replace
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
-from services.update_server.errors import ConflictError, InvalidError, NotFoundError
+from services.update_server.errors import ConflictError, NotFoundError
 from services.update_server.model import Group, Plan, Progress, Rollout, RolloutState
 from services.update_server.model.files import ServedFiles
 from services.update_server.policy import progress as progress_rules
@@ -75,11 +75,7 @@ async def create(
     """
     group = await groups.lock(conn, app_id, group_id)
     state = GroupState(await catalog.load(conn, app_id), group, await current(conn, group))
-    version = version or state.catalog.head(group.channel, group.policy.max_version)
-    if version is None:
-        raise InvalidError(
-            f"channel {group.channel} has no version", "name a version, or set the channel's"
-        )
+    version = version or succession.default_version(state.catalog, group, state.rollout)
     rules.require_version(state.catalog, group, version)
     rollout = replace(
         rules.new(group, version, plan, by, now, paused=paused), creator_subject=subject

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
-from services.update_server.model import Report
+from services.update_server.model import MachineRecord, Report
 from services.update_server.policy import architecture
 from services.update_server.store.prepared import Rows
 from services.update_server.store.schema import machines, strays
@@ -23,6 +23,10 @@ _FIELDS = (
 _SAVE = Rows(strays, _FIELDS, replace=_FIELDS[3:])
 
 
+FORGOTTEN = "forgotten"
+"""In place of a `Problem`: retention has deleted the machine, and exposure has to say so."""
+
+
 class Problem(enum.StrEnum):
     """What is wrong with a machine's settings."""
 
@@ -30,10 +34,12 @@ class Problem(enum.StrEnum):
     SHARED_ID = "shared-id"
 
 
-UNRESOLVED = (strays.c.problem != Problem.UNKNOWN_GROUP.value) | ~sa.exists().where(
-    machines.c.app_id == strays.c.app_id,
-    machines.c.id == strays.c.machine_id,
-    machines.c.last_seen > strays.c.last_seen,
+IS_REGISTERED = sa.exists().where(
+    machines.c.app_id == strays.c.app_id, machines.c.id == strays.c.machine_id
+)
+UNRESOLVED = (strays.c.problem == Problem.SHARED_ID.value) | (
+    (strays.c.problem == Problem.UNKNOWN_GROUP.value)
+    & ~IS_REGISTERED.where(machines.c.last_seen > strays.c.last_seen)
 )
 """The condition that leaves out the machines that have named a known group since."""
 
@@ -57,7 +63,49 @@ async def note(
     values = [(key[0], problem.value, key[1], *rest) for key, rest in sorted(latest.items())]
     await _SAVE.write(conn, values)
     for app_id in sorted({key[0] for key in latest}):
-        mine = (strays.c.app_id == app_id) & (strays.c.problem == problem.value)
-        newest = sa.select(strays.c.machine_id).where(mine).order_by(strays.c.last_seen.desc())
-        surplus = newest.offset(MAX_KEPT).correlate(None)
-        await conn.execute(strays.delete().where(mine, strays.c.machine_id.in_(surplus)))
+        await _trim(conn, app_id, problem.value)
+
+
+async def note_forgotten(
+    conn: AsyncConnection, app_id: str, found: Iterable[MachineRecord]
+) -> None:
+    """Keep the last version of machines that retention deletes."""
+    values = [
+        (app_id, FORGOTTEN, m.id, m.group_id, "", "", "", m.last_seen, m.version, m.variant)
+        for m in found
+    ]
+    await _SAVE.write(conn, values)
+    await _trim(conn, app_id, FORGOTTEN)
+
+
+async def age_out(conn: AsyncConnection, before: float) -> None:
+    """Delete the problems that were last seen before a time. Their machines become forgotten."""
+    old = strays.delete().where(strays.c.last_seen < before, strays.c.problem != FORGOTTEN)
+    found = (await conn.execute(old.returning(strays))).all()
+    values = [
+        (
+            r.app_id,
+            FORGOTTEN,
+            r.machine_id,
+            r.group_id,
+            "",
+            "",
+            "",
+            r.last_seen,
+            r.version,
+            r.variant,
+        )
+        for r in found
+        if r.problem == Problem.UNKNOWN_GROUP
+    ]
+    await _SAVE.write(conn, values)
+    await conn.execute(strays.delete().where(strays.c.problem == FORGOTTEN, IS_REGISTERED))
+    for app_id in sorted({row.app_id for row in found}):
+        await _trim(conn, app_id, FORGOTTEN)
+
+
+async def _trim(conn: AsyncConnection, app_id: str, problem: str) -> None:
+    mine = (strays.c.app_id == app_id) & (strays.c.problem == problem)
+    newest = sa.select(strays.c.machine_id).where(mine).order_by(strays.c.last_seen.desc())
+    surplus = newest.offset(MAX_KEPT).correlate(None)
+    await conn.execute(strays.delete().where(mine, strays.c.machine_id.in_(surplus)))

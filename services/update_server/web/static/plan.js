@@ -62,6 +62,7 @@ export async function startRollout(url, group) {
   const plan = [group.policy.plan, group.last_plan].find(
     (each) => each?.stages.length || each?.ramp,
   );
+  const suggested = group.halts[group.channel_version] ? previous?.version : group.channel_version;
   const replaced = previous && !previous.ended_at;
   ask({
     title: `Start a rollout to ${group.id}`,
@@ -72,7 +73,7 @@ export async function startRollout(url, group) {
         h("p.note.warn", `This replaces the ${previous.state} rollout of ${previous.version}.`),
       field(
         "Version",
-        select("version", versions, group.channel_version, { required: true }),
+        select("version", versions, suggested, { required: true }),
         !versions.length && `The channel ${group.channel} has no release.`,
       ),
       planFields(plan ?? { ...group.policy.plan, stages: DEFAULT_STAGES }, group.machines),

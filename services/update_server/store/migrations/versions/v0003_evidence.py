@@ -3,6 +3,7 @@
 New columns have defaults, so that replicas of the previous version work until they are restarted.
 """
 
+import re
 from typing import Any
 
 import sqlalchemy as sa
@@ -66,6 +67,10 @@ def _table(name: str, plain: str, as_json: str) -> sa.TableClause:
     return sa.table(name, *map(sa.column, plain.split()), *documents)
 
 
+def _numbers(version: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", version)]
+
+
 def _revoked() -> set[str]:
     audit = _table("audit", "action target", "details")
     actions = ("token.revoked", "user.deleted", "webhook.deleted")
@@ -103,8 +108,8 @@ def _remember_rollouts(tallies: dict[int, dict[str, dict[str, int]]]) -> None:
         own = rollouts.select().filter_by(app_id=group.app_id, group_id=group.id)
         for rollout in conn.execute(own.order_by(rollouts.c.id)).all():
             is_current = rollout.id == group.rollout_id
+            proven = {v: p for v, p in proven.items() if _numbers(v) < _numbers(rollout.version)}
             if rollout.plan.get("downgrade"):
-                proven.clear()  # The group may have fled from any of them.
                 if is_current and group.followed not in (None, rollout.version, *halts):
                     halts[group.followed] = {
                         "rollout": group.followed,
@@ -116,7 +121,12 @@ def _remember_rollouts(tallies: dict[int, dict[str, dict[str, int]]]) -> None:
                 plan = rollout.plan
             if rollout.state == "finished" and not is_current and rollout.version not in halts:
                 counts = tallies.get(rollout.id, {}).items()
-                failed = [name for name, tally in counts if not tally["succeeded"]]
-                proven[rollout.version] = {"failed": failed}
+                proven[rollout.version] = {
+                    "cleared": [name for name, tally in counts if tally["succeeded"]],
+                    "failed": [name for name, tally in counts if not tally["succeeded"]],
+                    "soak": max(
+                        (s["soak"] for s in rollout.plan.get("stages", [])[:-1]), default=0
+                    ),
+                }
         chosen = groups.update().filter_by(app_id=group.app_id, id=group.id)
         conn.execute(chosen.values(last_plan=plan, proven=proven, halts=halts))
