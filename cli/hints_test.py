@@ -29,6 +29,8 @@ EXAMPLES = {
     "--for": "beta",
     "--key": "root-1",
     "--name": "acme",
+    "--retire": "KEY",
+    "--served": "PLACE",
     "add-channel": "lts2027",
     "advise": "alpha",
     "check": "acme",
@@ -38,6 +40,8 @@ EXAMPLES = {
     "new": "acme",
     "qualify": "324.0.0",
     "reproduce": "324.0.0",
+    "rotate": "--replace KEY",
+    "rules": "beta",
     "secure-boot": "acme",
 }
 """Example values for the variable parts of commands, by the word that precedes them."""
@@ -161,6 +165,8 @@ def _assignments(nodes: list[ast.stmt] | list[ast.AST]) -> Assignments:
 
 def _with_examples(command: str) -> str:
     command = command.replace("promote {} {} {}", "promote 324.0.0 alpha beta")
+    command = command.replace("rollout {} {} {}", "rollout {} {} 100")
+    command = command.replace("rollout {} {}", "rollout 324.0.0 alpha")
     return _VARIABLE.sub(lambda found: f"{found[1]} {EXAMPLES.get(found[1], found[2])}", command)
 
 
@@ -292,6 +298,14 @@ def test_every_suggested_command_runs(
         if command.startswith("./strake hotfix stable"):
             promote = with_caller_options("./strake promote 324.0.0 alpha stable", options)
             assert call(*shlex.split(promote)[1:], "--waive=all", "--why=x").exit_code == 0
+    if command == "./strake repository restore":
+        options = _with_a_gate(tmp_path, monkeypatch)
+        for step in (
+            command,
+            "./strake keys rotate --replace online-1",
+            "./strake keys sign --all",
+        ):
+            call(*shlex.split(with_caller_options(step, options))[1:])
     if command == "./strake repository check":
         monkeypatch.setattr("release.repository.public.check", lambda *_: 0)
         command += " --public-url http://127.0.0.1:1"

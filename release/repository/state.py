@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import datetime
 import hashlib
-import json
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
@@ -234,18 +233,21 @@ def _load(
         raise DamagedError(f"{store.metadata / name} has the wrong version", "restore it")
     if delegators and not any(
         delegator.get_verification_result(verify_as or role, payload, document.signatures)
-        for payload in _payloads(document)
+        for payload in _payloads(data, document)
         for delegator in delegators
     ):
         raise DamagedError(f"{store.metadata / name} was not signed with our keys", "restore it")
     return document
 
 
-def _payloads(document: Metadata[_Kind]) -> Iterator[bytes]:
-    """Yield the signed bytes. `json` is far quicker, and the same unless it escapes a character."""
-    text = json.dumps(document.signed.to_dict(), separators=(",", ":"), sort_keys=True)
-    if "\\" not in text:
-        yield text.encode()
+def _payloads(data: bytes, document: Metadata[_Kind]) -> Iterator[bytes]:
+    """Yield what may be the signed bytes. Our own files end with them, which saves encoding.
+
+    A signed object at the very end of a file is also the one that the parser has returned.
+    """
+    _, found, rest = data.partition(b'}],"signed":')
+    if found and rest.endswith(b"}}"):
+        yield rest[:-1]
     yield document.signed_bytes
 
 

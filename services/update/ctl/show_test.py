@@ -39,7 +39,7 @@ def _utc(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_idle_status() -> None:
     assert show.as_text(PLAIN, NOW).splitlines() == [
         "version:    324.0.0",
-        "channel:    alpha (until the first update check finds this release's channel)",
+        "channel:    alpha (the image's default)",
         "server:     https://alpha.example.org",
         "status:     idle",
         "last check: 2026-12-21 08:00",

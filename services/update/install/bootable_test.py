@@ -11,6 +11,7 @@ import pytest
 from release.manifest import Manifest, Policy, Release, describe_file
 from release.repository import add, promote
 from release.repository.deltas import DeltaGenerator, Payload
+from release.rules.requests import Overrides
 from release.testkit import NOW, make_repository, pinned_root
 from services.lib import trust
 from services.lib.release import flavors
@@ -53,7 +54,16 @@ class World:
                 artifacts.append(describe_file(path, flavors.qualified(kind, flavor)))
         (folder / "manifest.json").write_bytes(Manifest(v(version), tuple(artifacts)).encode())
         release, deltas = Release(v(version), folder), DeltaGenerator(fake_delta)
-        add(self.repository, release, "alpha", Policy(), NOW, delta_generator=deltas)
+        overrides = Overrides(dropped=tuple(ARGUMENTS.keys() - names))
+        add(
+            self.repository,
+            release,
+            "alpha",
+            Policy(),
+            NOW,
+            delta_generator=deltas,
+            overrides=overrides,
+        )
         return built
 
     def update(self, host: SmallMachine, flavor: str = "") -> attempt.Outcome:
