@@ -9,6 +9,9 @@ import sys
 
 pytest_plugins = ["tests.plugins.cpu_time", "tests.plugins.no_skips", "tests.plugins.time_limit"]
 
+# Neither a test nor a build that it starts may reach Debian's snapshot archive.
+os.environ["STRAKE_DEBIAN_SNAPSHOT"] = "off"
+
 # Hypothesis takes seconds to compute its Unicode tables. Its default directory is in the sandbox,
 # so every batch would do that again. The virtual environment outlasts the sandboxes.
 if sys.prefix != sys.base_prefix:

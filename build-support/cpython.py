@@ -24,6 +24,7 @@ import struct
 import subprocess
 import sys
 import tarfile
+import threading
 import time
 import urllib.error
 import urllib.parse
@@ -36,6 +37,12 @@ WORKERS = 4
 ATTEMPTS = 4
 TIMEOUT_S = 30.0
 CHUNK = 1 << 18
+
+SNAPSHOT_URL = "https://snapshot.debian.org"
+SNAPSHOT_ATTEMPTS = 8
+LONGEST_PAUSE_S = 120
+LISTING_LIMIT = 4 << 20
+BUSY_STATUSES = (408, 429, 500, 502, 503, 504, 509)
 
 LIBRARIES = "lib/x86_64-linux-gnu"
 BUNDLE = "share/ca-certificates.crt"
@@ -89,7 +96,10 @@ def main(store, lock, name):
 
 
 def sources(store, env, etc_apt="/etc/apt"):
-    """Return one function per mirror that maps a package to its URL, in order of preference."""
+    """Return one function per mirror that maps a package to its URL, in order of preference.
+
+    The list is empty if there is only the snapshot archive.
+    """
     for values in (env, _user_config(env), _recorded(store)):
         found = []
         if values.get("STRAKE_MIRROR"):
@@ -101,6 +111,8 @@ def sources(store, env, etc_apt="/etc/apt"):
     urls = [url.rstrip("/") for url in _apt_urls(etc_apt)]
     main = [url for url in urls if url.endswith("/debian")]
     security = [url for url in urls if url.endswith(("/debian-security", "debian.org/security"))]
+    if not main and _snapshot_setting(env) != "off":
+        return []
     if not main:
         raise BootstrapError(
             "no Debian mirror is known: nothing is set and this host's apt names none",
@@ -108,6 +120,22 @@ def sources(store, env, etc_apt="/etc/apt"):
             + _INSTALL_HINT,
         )
     return [_by_name(main[:1] + security[:1])]
+
+
+def snapshot_archive(mirror_urls, package, env):
+    """Return the URL of the snapshot archive behind a package's mirror URLs, or "" if it is off."""
+    setting = _snapshot_setting(env)
+    last = mirror_urls[-1] if mirror_urls else ""
+    if setting == "off" or last.endswith(package["sha256"]):  # only a content-addressed mirror
+        return ""
+    is_online = not last or last.startswith(("http://", "https://"))
+    return setting or (SNAPSHOT_URL if is_online else "")
+
+
+def _snapshot_setting(env):
+    """Return the variable, into which build-support/setup.sh has read the user's file."""
+    name = "STRAKE_DEBIAN_SNAPSHOT"
+    return (env.get(name) or os.environ.get(name, "")).rstrip("/")
 
 
 def _by_content(base):
@@ -219,10 +247,13 @@ def fetch(packages, store, what):
     chosen = proxies(store, os.environ)
     os.environ["no_proxy"] = chosen.pop("no", "")  # urllib reads it from the environment
     opener = urllib.request.build_opener(urllib.request.ProxyHandler(chosen))
+    archive = SnapshotClient(opener)
     total, done, last_report = sum(package["size"] for package in missing), 0, 0.0
     with ThreadPoolExecutor(WORKERS) as pool:
         jobs = {
-            pool.submit(_download, package, files[package["name"]], mirrors, opener): package
+            pool.submit(
+                _download, package, files[package["name"]], mirrors, opener, archive
+            ): package
             for package in missing
         }
         try:
@@ -239,31 +270,107 @@ def fetch(packages, store, what):
     return files
 
 
-def _download(package, target, mirrors, opener):
+def _download(package, target, mirrors, opener, archive):
     os.makedirs(os.path.dirname(target), exist_ok=True)
     part = os.path.join(os.path.dirname(target), ".cpython-" + package["sha256"])
+    urls = [mirror(package) for mirror in mirrors]
     problems = []
-    for url in [mirror(package) for mirror in mirrors]:
+    is_gone = True
+    for url in urls:
         for attempt in range(ATTEMPTS):
             time.sleep(attempt)
             problem = "expected sha256 {}, found a different digest".format(package["sha256"])
+            is_gone = False
             try:
                 _receive(opener, url, part)
             except (OSError, http.client.HTTPException) as error:
                 problem = str(error) or type(error).__name__
-                if getattr(error, "code", 0) in (404, 410) or url.startswith("file:"):
-                    problems.append(f"{problem} at {url}")
-                    break
-            if _digest_matches(part, package):
-                os.chmod(part, 0o444)
-                os.replace(part, target)
+                is_gone = getattr(error, "code", 0) in (404, 410) or url.startswith("file:")
+            if _publish(part, target, package):
                 return
-            if os.path.exists(part) and os.path.getsize(part) >= package["size"]:
-                os.unlink(part)
             problems.append(f"{problem} at {url}")
+            if is_gone:
+                break
+    reasons = problems[:1]
+    base = snapshot_archive(urls, package, os.environ)
+    if base and is_gone:
+        problem = archive.download(base, package, part, target)
+        if not problem:
+            return
+        reasons.append("the snapshot archive failed: " + problem)
     raise BootstrapError(
-        "package {name} {version}: ".format(**package) + problems[0], _NETWORK_HINT
+        "package {name} {version}: ".format(**package) + "; ".join(reasons), _NETWORK_HINT
     )
+
+
+def _publish(part, target, package):
+    """Rename a download to `target` if it matches the lock. Delete it if it cannot be resumed."""
+    if _digest_matches(part, package):
+        os.chmod(part, 0o444)
+        os.replace(part, target)
+        return True
+    if os.path.exists(part) and os.path.getsize(part) >= package["size"]:
+        os.unlink(part)
+    return False
+
+
+class SnapshotClient:
+    """A client of Debian's snapshot archive, which tools/debian/snapshot.py describes.
+
+    It sends one request at a time, and none after a download has failed.
+    """
+
+    def __init__(self, opener):
+        self._opener = opener
+        self._turn = threading.Lock()
+        self._announced = False
+        self._problem = ""
+
+    def download(self, base, package, part, target):
+        """Download a package to `target`. Return why that failed, or an empty string."""
+        with self._turn:
+            if not self._announced:
+                self._announced = True
+                log("note: downloading from Debian's snapshot archive, which is slow")
+                log("hint: set STRAKE_DEBIAN_MIRROR to a nearby Debian mirror")
+            self._problem = self._problem or self._with_retries(base, package, part, target)
+            return self._problem
+
+    def _with_retries(self, base, package, part, target):
+        for attempt in range(1, SNAPSHOT_ATTEMPTS + 1):
+            problem = "it has no file with sha256 " + package["sha256"]
+            attempts, pause = ATTEMPTS, min(2**attempt, LONGEST_PAUSE_S)
+            try:
+                for url in self._file_urls(base, package):
+                    _receive(self._opener, url, part)
+                    if _publish(part, target, package):
+                        return ""
+            except urllib.error.HTTPError as error:
+                problem = str(error)
+                attempts = SNAPSHOT_ATTEMPTS if error.code in BUSY_STATUSES else 1
+                retry_after = error.headers.get("Retry-After", "")
+                if retry_after.isdecimal():
+                    pause = max(pause, int(retry_after))
+            except (OSError, http.client.HTTPException) as error:
+                problem = str(error) or type(error).__name__
+            except (ValueError, KeyError, TypeError, AttributeError):
+                problem = "it sent no list of files"
+            if attempt >= attempts or pause > LONGEST_PAUSE_S:
+                break
+            time.sleep(pause)
+        return problem
+
+    def _file_urls(self, base, package):
+        path = urllib.parse.quote("/mr/binary/{name}/{version}/binfiles".format(**package))
+        request = urllib.request.Request(f"{base}{path}?fileinfo=1", None, {"User-Agent": "strake"})
+        with self._opener.open(request, timeout=TIMEOUT_S) as response:
+            files = json.loads(response.read(LISTING_LIMIT))["fileinfo"]
+        wanted = (os.path.basename(package["pool"]), package["size"])
+        return [
+            base + "/file/" + urllib.parse.quote(sha1, safe="")
+            for sha1, places in files.items()
+            if any((place["name"], place["size"]) == wanted for place in places)
+        ]
 
 
 def _receive(opener, url, part):
@@ -424,5 +531,5 @@ if __name__ == "__main__":
         log("error: interrupted; run the command again to resume")
         sys.exit(130)
     except OSError as error:
-        log(f"error: {error.filename}: {error.strerror}")
+        log(f"error: {error.filename or sys.argv[1]}: {error.strerror or error}")
         sys.exit(1)

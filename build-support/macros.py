@@ -103,7 +103,13 @@ PIP_SETTINGS = (
     "PIP_CONFIG_FILE",
     "http_proxy",
     "https_proxy",
+    "all_proxy",
     "no_proxy",
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "ALL_PROXY",
+    "NO_PROXY",
+    "PIP_PROXY",
     "SSL_CERT_FILE",
     "SSL_CERT_DIR",
 )

@@ -6,12 +6,19 @@ Pants runs pip without the PIP_* variables and the user's pip.conf, so pip sees 
 This script writes the user's index, proxy and certificate settings to FILE. If none of them differs
 from the system's settings, FILE is removed.
 
+`https_proxy` and its relatives become pip's `proxy` setting. If Pants passed these variables on,
+they would be part of every cache key, and tests would send their loopback requests to the proxy.
+
 The script supports CPython 3.6 and later and uses only the standard library.
 """
 
 import configparser
+import contextlib
+import ipaddress
 import os
 import sys
+import urllib.parse
+import urllib.request
 
 SYSTEM_CONFIG = "/etc/pip.conf"
 INDEX_SETTINGS = ("cert", "client-cert", "index-url", "no-index", "proxy", "trusted-host")
@@ -30,6 +37,30 @@ def read(files):
     return found
 
 
+def proxy_for(index, env):
+    """Return the proxy that the variables name for an index's URL, or "" to connect directly.
+
+    Without a URL, this is about pip's default index, which is remote and uses HTTPS.
+    """
+
+    def variable(name):
+        return env.get(name) or env.get(name.upper(), "")
+
+    url = urllib.parse.urlsplit(index or "https:")
+    if url.scheme not in ("http", "https") or _is_exempt(url, variable("no_proxy")):
+        return ""
+    return variable(url.scheme + "_proxy") or variable("all_proxy")
+
+
+def _is_exempt(url, no_proxy):
+    for entry in no_proxy.split(","):
+        with contextlib.suppress(ValueError):
+            if ipaddress.ip_address(url.hostname) in ipaddress.ip_network(entry.strip(), False):
+                return True
+    host = url.netloc.rpartition("@")[2]
+    return urllib.request.proxy_bypass_environment(host, {"no": no_proxy})
+
+
 def settings(env, system_config=SYSTEM_CONFIG):
     """Return the pip settings that sandboxed steps cannot see. The environment overrides files."""
     home = env.get("HOME", "")
@@ -43,6 +74,9 @@ def settings(env, system_config=SYSTEM_CONFIG):
         if value:
             found[name] = value
     known = read([system_config])
+    proxy = proxy_for(found.get("index-url") or known.get("index-url"), env)
+    if proxy and "proxy" not in known:
+        found.setdefault("proxy", proxy)
     if all(found.get(name) in (None, known.get(name)) for name in INDEX_SETTINGS):
         return {}
     return {name: found[name] for name in INDEX_SETTINGS + EXTRA_SOURCES if name in found}
@@ -58,6 +92,7 @@ def main(target):
         return
     temporary = f"{target}.{os.getpid()}"
     with open(temporary, "w", encoding="utf-8") as file:
+        os.fchmod(file.fileno(), 0o600)  # The URLs may contain passwords.
         parser.write(file)
     os.replace(temporary, target)
 

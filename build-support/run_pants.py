@@ -16,6 +16,8 @@ from pants.pantsd.process_manager import ProcessManager  # noqa: E402
 MIN_TIMEOUT_S = 600.0
 LEASE_INTERVAL_S = 900.0
 """Leases last two hours. Extending them takes seconds of CPU time, by default every 72 s."""
+SHRINK_INTERVAL_S = 900.0
+"""By default, a daemon first shrinks the store after an hour, and many do not live that long."""
 GC_THRESHOLD = 100_000
 """Nearly all objects stay in the engine's graph, so frequent garbage collections free nothing."""
 STORE = os.path.abspath(os.environ["PANTS_LOCAL_STORE_DIR"])
@@ -55,7 +57,9 @@ def _adjust_store_collector():
 
     Collector._maybe_garbage_collect = _between_runs(Collector._maybe_garbage_collect)
     Collector.__init__ = functools.partialmethod(
-        Collector.__init__, lease_extension_interval_secs=LEASE_INTERVAL_S
+        Collector.__init__,
+        lease_extension_interval_secs=LEASE_INTERVAL_S,
+        gc_interval_secs=SHRINK_INTERVAL_S,
     )
 
 

@@ -53,6 +53,7 @@ if __name__ == "__main__":
     except OSError as error:
         sys.exit(
             f"error: Pants cannot handle the path {sys.argv[1]}, and it cannot be bind-mounted:"
-            f" {error.filename}: {error.strerror}\n"
-            "hint: allow user namespaces, or move the clone and the cache to short, simple paths"
+            f" {error.filename or 'user namespace'}: {error.strerror}\n"
+            "hint: move the clone and the cache to short, simple paths, or allow user namespaces;"
+            " on Ubuntu, run sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0"
         )

@@ -5,6 +5,39 @@ die() { # die MESSAGE HINT
   exit 1
 }
 
+# require_programs: stop with a clear error on a host that cannot even run the launchers.
+require_programs() {
+  local name
+  for name in cat cut ln mkdir mktemp mv readlink sha256sum stat; do
+    command -v "$name" >/dev/null && continue
+    [[ $OSTYPE == linux* ]] || die \
+      "Strake builds only on Linux, and this host runs $OSTYPE" "use an x86-64 Linux host or VM"
+    die "there is no $name in PATH" "install the package coreutils"
+  done
+}
+require_programs
+
+# export_snapshot_setting: read the user's file into STRAKE_DEBIAN_SNAPSHOT, unless that is set.
+# Must match tools/debian/settings.py.
+export_snapshot_setting() {
+  local value=${STRAKE_DEBIAN_SNAPSHOT:-} origin=STRAKE_DEBIAN_SNAPSHOT base=${XDG_CONFIG_HOME:-}
+  local account file
+  [[ $base == /* ]] || base=$HOME/.config
+  account="$(unset HOME && echo ~)"
+  for file in {"$base","$account/.config"}/strake/debian-snapshot; do
+    [[ -z $value && -r $file ]] || continue
+    origin=$file
+    value="$(<"$file")"
+    value=${value#$'\xef\xbb\xbf'}
+    value=${value//[[:space:]]/}
+  done
+  case $value in
+    "") ;;
+    off | http://* | https://*) export STRAKE_DEBIAN_SNAPSHOT=$value ;;
+    *) die "$origin is '$value'" "set it to off, or to the archive's URL" ;;
+  esac
+}
+
 # clean_environment: unset variables that could change the build. Settings for package sources and
 # Pants' runtime options are kept.
 clean_environment() {
@@ -84,6 +117,7 @@ provide_python() {
   lock "$STORE/bin/.lock"
   if [[ ! -x $link ]]; then
     python="$(find_python "$1" "$2")" || {
+      export_snapshot_setting
       python="$("$(any_python)" -I "$ROOT/build-support/cpython.py" "$STORE" \
         "$ROOT/3rdparty/debian/$3.lock" "cpython3$1")" || exit
       python="../${python#"$STORE/"}"  # relative, because the cache may be mounted at another path

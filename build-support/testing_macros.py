@@ -9,7 +9,7 @@ def machine_tests(name, sources, builds=(_IMAGE_TARGET,), dependencies=()):
     python_tests(  # noqa: F821
         name=name,
         sources=sources,
-        tags=["e2e"],
+        tags=["e2e", "disk-image"] if _IMAGE_TARGET in builds else ["e2e"],
         runtime_package_dependencies=list(builds),
         dependencies=[
             "os/brands/strake:brand",

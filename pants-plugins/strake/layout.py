@@ -71,7 +71,9 @@ def package_set(lock: str, name: str, path: str) -> PackageSet:
             f"{path} is not usable: {error}\nhint: restore it, or regenerate it: ./strake lock"
         ) from None
     if not packages:
-        raise LayoutError(f"{path} has no set {name!r}\nhint: regenerate it: ./strake lock")
+        raise LayoutError(
+            f"{path} has no set {name!r}\nhint: regenerate it: ./strake lock --keep-versions"
+        )
     packages.sort(key=lambda package: str(package["name"]))
     lines = ",\n".join(json.dumps(package, sort_keys=True) for package in packages)
     return PackageSet(name, f"[\n{lines}\n]\n", epoch, path)

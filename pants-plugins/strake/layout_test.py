@@ -60,7 +60,8 @@ def test_an_unusable_lock_gives_an_error_and_a_hint(lock: str, message: str) -> 
     with pytest.raises(LayoutError, match=message) as caught:
         package_set(lock, "vm", "os/x.lock")
     _, hint = str(caught.value).splitlines()
-    assert hint.startswith("hint: ") and hint.endswith("regenerate it: ./strake lock")
+    option = " --keep-versions" if "has no set" in message else ""
+    assert hint.startswith("hint: ") and hint.endswith(f"regenerate it: ./strake lock{option}")
 
 
 @pytest.mark.parametrize(

@@ -143,7 +143,7 @@ def test_a_missing_package_prints_an_error_and_a_hint(tmp_path: Path) -> None:
     with testkit.http_server(testkit.FakeMirror({})) as url:
         done = subprocess.run(
             [sys.executable, "-I", ROOT / "build-support/cpython.py", tmp_path, lock, "a"],
-            env={"STRAKE_DEBIAN_MIRROR": url},
+            env={"STRAKE_DEBIAN_MIRROR": url, "STRAKE_DEBIAN_SNAPSHOT": "off"},
             capture_output=True,
             text=True,
         )
@@ -163,3 +163,36 @@ def test_a_relinked_program_searches_its_rpath(tmp_path: Path) -> None:
     assert done.returncode == 0
     assert f"{program.parent}/../own" in done.stderr
     assert os.fspath(program) in done.stderr
+
+
+@pytest.mark.parametrize("setting", ["", "off", "http://archive/"])
+@pytest.mark.parametrize("content", ["", "http://content"])
+@pytest.mark.parametrize("debian", ["", "http://m", "/m"])
+def test_the_choice_of_the_snapshot_archive_matches_tools_debian(
+    setting, content, debian, tmp_path, monkeypatch
+):
+    monkeypatch.setenv(settings.SNAPSHOT, setting)
+    monkeypatch.setattr(settings, "config_path", lambda _: tmp_path / "config.toml")
+    write(tmp_path, {"sources.list": MAIN if setting == "off" else ""})
+    env = {"HOME": str(tmp_path), settings.CONTENT: content, settings.DEBIAN: debian}
+    package = raw(PACKAGES[0])
+    urls = [mirror(package) for mirror in cpython.sources(str(tmp_path), env, str(tmp_path))]
+    expected = mirrors.choose(tmp_path, env, tmp_path).snapshot
+    assert cpython.snapshot_archive(urls, package, env) == expected
+
+
+def test_deleted_packages_come_from_a_busy_snapshot_archive(tmp_path, monkeypatch, capsys):
+    pauses = []
+    monkeypatch.setattr(cpython.time, "sleep", pauses.append)
+    archive = testkit.snapshot_archive({PACKAGES[0]: b"zlib", PACKAGES[1]: b"openssl"})
+    archive.refusals = [429, 503]
+    archive.retry_after = "3"
+    with testkit.http_server(archive) as url, testkit.http_server(testkit.FakeMirror({})) as empty:
+        monkeypatch.setenv(settings.DEBIAN, empty)
+        monkeypatch.setenv(settings.SNAPSHOT, url)
+        found = cpython.fetch(list(map(raw, PACKAGES)), str(tmp_path), "CPython")
+        assert capsys.readouterr().err.count("snapshot archive") == 1
+        with pytest.raises(cpython.BootstrapError, match="archive failed: HTTP Error 404"):
+            cpython.fetch([raw(testkit.locked("never", b"x"))], str(tmp_path), "CPython")
+    assert Path(found["zlib1g"]).read_bytes() == b"zlib"
+    assert [pause for pause in pauses if pause] == [3, 4]

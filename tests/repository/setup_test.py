@@ -140,8 +140,32 @@ def test_pantsd_is_stopped_when_its_store_is_deleted(
             "index-url = https://i\n",
         ),
         ({"PIP_CERT": "/c"}, "[global]\ncert = /d\n", "", "cert = /c\n"),
+        ({"HTTPS_PROXY": "http://p", "http_proxy": "http://p"}, "", "", "proxy = http://p\n"),
+        ({"all_proxy": "http://p", "PIP_PROXY": "http://q"}, "", "", "proxy = http://q\n"),
+        (
+            {"all_proxy": "http://p", "no_proxy": "a, .corp", "PIP_INDEX_URL": "http://i.corp:1"},
+            "",
+            "['http://i.corp:1']",
+            "index-url = http://i.corp:1\n",
+        ),
+        (
+            {"all_proxy": "http://p", "no_proxy": "10.0.0.0/8", "PIP_INDEX_URL": "http://10.1.1.1"},
+            "",
+            "['http://10.1.1.1']",
+            "index-url = http://10.1.1.1\n",
+        ),
     ],
-    ids=["none", "find-links-only", "variable", "file", "variable-first"],
+    ids=[
+        "none",
+        "find-links-only",
+        "variable",
+        "file",
+        "variable-first",
+        "proxy",
+        "own-proxy",
+        "exempt-name",
+        "exempt-network",
+    ],
 )
 def test_steps_use_the_users_pip_index(
     env: dict[str, str], config: str, index: str, written: str, tmp_path: Path
@@ -197,3 +221,24 @@ def test_a_missing_mirror_directory_is_reported(tmp_path: Path) -> None:
     )
     assert run(*words, env={"STRAKE_MIRROR": "here"}, cwd=tmp_path)[0] == 0
     assert f'"STRAKE_MIRROR": "{tmp_path}/here"' in (tmp_path / "mirror.json").read_text()
+
+
+@pytest.mark.parametrize(
+    ("system", "hint"), [("linux-gnu", "coreutils"), ("darwin21", "Linux host")]
+)
+def test_a_host_without_the_basic_programs_is_told_what_it_needs(system, hint, tmp_path):
+    script = f'OSTYPE={system}; PATH=$PWD; source "$0"'
+    status, _, output = run("bash", "-c", script, SETUP, env={}, cwd=tmp_path)
+    assert status == 1
+    assert re.fullmatch(f"error: .*\nhint: .*{hint}.*\n", output)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"), [("\ufeffoff\r\n", (0, "off\n")), ("false\n", (1, ""))]
+)
+def test_the_users_file_turns_the_snapshot_archive_off(text, expected, tmp_path):
+    (tmp_path / "strake").mkdir()
+    (tmp_path / "strake/debian-snapshot").write_bytes(text.encode())
+    script = 'source "$0"; export_snapshot_setting; printenv STRAKE_DEBIAN_SNAPSHOT'
+    env = {"XDG_CONFIG_HOME": str(tmp_path), "LC_ALL": "C.UTF-8"}
+    assert run("bash", "-euc", script, SETUP, env=env, cwd=tmp_path)[:2] == expected

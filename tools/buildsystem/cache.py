@@ -48,7 +48,7 @@ def create_once(target: Path, populate: Callable[[Path], None]) -> None:
                 _create(target, populate)
     except OSError as error:
         raise CacheError(
-            f"{error.filename}: {error.strerror}",
+            f"{error.filename or target.parent}: {error.strerror or error}",
             "make sure that the cache is writable and has free space",
         ) from error
 

@@ -21,9 +21,9 @@ from services.lib.proc import ProgramError, network_env, run
 from tools.buildsystem.cache import pip_env
 from tools.buildsystem.conda import check_channel
 from tools.buildsystem.npm import check_registry
-from tools.debian import fetch, lock, mirrors
+from tools.debian import fetch, lock, mirrors, snapshot
 from tools.lab import mode
-from tools.sandbox import Sandbox
+from tools.sandbox import Sandbox, hints
 from tools.vm.accel import Host, kvm_host_problem
 
 PACKAGES = "os/packages/packages.lock"
@@ -81,11 +81,7 @@ def sandbox(dirs: BuildDirs) -> Finding:
     try:
         Sandbox(Path("/")).run(["true"], timeout=_TIMEOUT_S)
     except StrakeError as error:
-        return Finding(
-            State.MISSING,
-            error.message,
-            "run as root, or allow user namespaces; a container needs --privileged",
-        )
+        return Finding(State.MISSING, error.message, hints.ALLOW_NAMESPACES)
     return Finding(State.GOOD, "root" if os.geteuid() == 0 else "user namespaces")
 
 
@@ -129,6 +125,9 @@ def debian(dirs: BuildDirs) -> Finding:
             fetch.ensure([smallest], Path(store), choice=choice)
     except StrakeError as error:
         return Finding(State.MISSING, error.message, error.hint)
+    if not choice.mirrors:
+        detail = f"no mirror is known, so packages come from {choice.origin}"
+        return Finding(State.SLOW, detail, snapshot.FASTER_HINT)
     return Finding(State.GOOD, f"the mirror is set by {choice.origin}")
 
 

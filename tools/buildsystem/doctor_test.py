@@ -67,6 +67,7 @@ def without_conda_forge(patch: pytest.MonkeyPatch, where: Path) -> None:
     [
         ("git", without_programs, State.MISSING, "no git", "install"),
         ("sandbox", without_namespaces, State.MISSING, "user namespace", "as root"),
+        ("sandbox", without_namespaces, State.MISSING, "namespace", "apparmor_restrict"),
         ("disk", without_space, State.MISSING, "19 GB free", "XDG_CACHE_HOME"),
         ("KVM", without_kvm, State.SLOW, "does not exist", "firmware"),
         ("KVM", without_virtualisation, State.SLOW, "neither vmx nor svm", "use a host"),

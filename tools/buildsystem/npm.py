@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import functools
 import os
+import re
 import shutil
+import ssl
 import sys
 import tempfile
 from collections.abc import Mapping
@@ -18,6 +20,12 @@ from tools.workspace import cache_dir
 _LOCK = Path(__file__).resolve().parents[2] / "3rdparty/python/node.lock"
 _INSTALL_TIMEOUT_S = 600.0
 _LOOKUP_TIMEOUT_S = 60.0
+_HOST_BUNDLES = (
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+)
 
 
 @functools.cache
@@ -83,12 +91,14 @@ def _npm(*args: str | Path, timeout: float) -> Completed:
 
 
 def _ca_env() -> dict[str, str]:
-    """Return variables that give npm pip's CA bundle, since npm itself may not be configured."""
+    """Return variables that give npm pip's CA bundle or the host's. Node.js reads neither."""
     if "NODE_EXTRA_CA_CERTS" in os.environ:
         return {}
     pip = (_installed() / "bin/python", "-m", "pip")
-    configured = run(
-        [*pip, "config", "get", "global.cert"], base=os.environ, check=False
-    ).text.strip()
-    file = os.environ.get("PIP_CERT") or configured or os.environ.get("SSL_CERT_FILE")
+    # Unlike `config get`, this also reads the system's pip.conf.
+    listed = run([*pip, "config", "list"], base=os.environ, check=False).text
+    configured = re.findall(r"(?m)^(?:global|install)\.cert='(.+)'$", listed)
+    host = (ssl.get_default_verify_paths().cafile, *filter(os.path.isfile, _HOST_BUNDLES))
+    candidates = (os.environ.get("PIP_CERT"), *reversed(configured), *host)
+    file = next((candidate for candidate in candidates if candidate), "")
     return {"NODE_EXTRA_CA_CERTS": file} if file else {}

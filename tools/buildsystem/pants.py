@@ -18,6 +18,8 @@ from pathlib import Path
 
 from services.lib.errors import StrakeError
 from services.lib.proc import ProgramFailed, run
+from tools.debian import snapshot
+from tools.sandbox import hints
 
 POLL_INTERVAL_S = 0.2
 
@@ -106,7 +108,11 @@ class LogFollower(threading.Thread):
             complete_bytes = data.rfind(b"\n") + 1
             self._offsets[path] = start + complete_bytes
             for raw in data[:complete_bytes].decode("utf-8", "replace").splitlines():
-                self._report(StepLine(path.stem, raw.partition(" ")[2]))
+                text = raw.partition(" ")[2]
+                if text == snapshot.NOTICE:
+                    snapshot.announce()
+                else:
+                    self._report(StepLine(path.stem, text))
         self._followed -= ended
         self._ended -= ended
 
@@ -195,7 +201,7 @@ def parse_build_error(what: str, output: str, targets: str = "") -> BuildError:
             if line.startswith("hint: ") and message:
                 hint = line.removeprefix("hint: ")
     if message:
-        return BuildError(message, hint)
+        return BuildError(message, hints.for_failure(message, hint))
     if missing := _MISSING.search(output):
         return _no_target(missing[1] or missing[2], output)
     if requirement := _NO_PACKAGE.search(output):

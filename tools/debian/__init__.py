@@ -11,11 +11,13 @@ The parts, from top to bottom:
     launchers                    wrapper scripts that run a tools tree's programs outside a sandbox
     resolve, closure             dependency resolution with apt in an isolated root directory
     toolstree                    tools trees: read-only package sets that are the root of a sandbox
+    prefetch                     downloads in advance what only the snapshot archive has
     sync, fetch                  verified downloads into a content-addressed mirror or store
     archive, signature, release  download indices and verify them against pinned keys
     sources, copyrights          the format of sources.lock; the copyright files of packages
     mirrors, settings, aptsources, transport
                                  mirror selection and access. The lock file never names a mirror
+    snapshot                     the interface of Debian's snapshot archive
     unpack, manifest, layout     unpack packages into a tree with a manifest. Maintainer scripts
                                  never run
     store                        the content-addressed store

@@ -12,13 +12,12 @@ import os
 import shutil
 import tempfile
 from collections.abc import Callable, Collection, Iterable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 from services.lib import files
-from tools.debian import archive, fetch, hold, mirrors, resolve, settings, toolstree
+from tools.debian import archive, fetch, hold, mirrors, resolve, settings, sources, toolstree
 from tools.debian import lock as locks
 from tools.debian import package_list as package_lists
 from tools.debian import sync as syncing
@@ -31,7 +30,6 @@ from tools.debian.transport import Transport
 StatusCallback = Callable[[str], None]
 """A callback that receives a short status message at the start of each phase."""
 
-_CHECK_WORKERS = 16
 _PROGRAMS = {"apt-get": "usr/bin/apt-get", "gpgv": "usr/bin/gpgv"}
 
 
@@ -99,11 +97,13 @@ def lock(
     env: Mapping[str, str] = os.environ,
     now: datetime | None = None,
     architecture: str = NATIVE,
+    keep_versions: bool = False,
 ) -> LockResult:
     """Resolve a package list against the mirror's current indices, and write its lock file.
 
     Args:
         package_list: one of `package_list_paths`. The default is the main package list.
+        keep_versions: only add and remove packages. Those that are locked keep their versions.
 
     Raises:
         SignatureError: an index fails verification against the pinned keys.
@@ -124,11 +124,41 @@ def lock(
         now=now,
         architecture=architecture,
     )
-    before = _load_if_valid(path)
-    after = resolve_lock(wanted, catalogue).with_set_dates(before)
+    before: Lock | None
+    if keep_versions and path.exists():
+        before = locks.load(path)
+        after = _resolve_keeping(wanted, catalogue, before).with_set_dates(before)
+    else:
+        before = _load_if_valid(path)
+        after = resolve_lock(wanted, catalogue).with_set_dates(before)
     _write(path, locks.dump(after))
     empty = Lock(0, (), (), {})
     return LockResult(after, locks.changes(before or empty, after), catalogue)
+
+
+def is_locked(package_list: Path, architecture: str = NATIVE) -> bool:
+    """Return whether a list's lock and source lock match the list. Raises LockError."""
+    path = lock_file_of(package_list, architecture)
+    if not path.exists():
+        return False
+    locked = locks.load(path)
+    if package_lists.load(package_list, architecture).stale(locked.wanted):
+        return False
+    fingerprint = sources.load(path.with_name(sources.FILE)).packages
+    return not fingerprint or fingerprint == sources.fingerprint(locked.packages)
+
+
+def _resolve_keeping(wanted: package_lists.PackageList, catalogue: Catalogue, before: Lock) -> Lock:
+    try:
+        return resolve_lock(wanted, catalogue, before.packages)
+    except ResolveError as error:
+        resolve_lock(wanted, catalogue)  # This raises if the list itself is wrong.
+        raise ResolveError(
+            f"with the locked versions, {error.message}",
+            "first update the packages that are too old, with the option --only of the bump"
+            " command, or lock the newest versions of all",
+            command="./strake lock",
+        ) from error
 
 
 def open_catalogue(
@@ -254,22 +284,10 @@ def check(
             edited = package_lists.load(wanted, each).stale(locked.wanted)
             stale += (name if each == NATIVE else f"{name} ({each})" for name in edited)
     packages = [package for part in _packages_by_lock(files) for package in part]
-    choice = mirrors.choose(store, env)
+    choice = mirrors.choose_without_snapshot(store, env)
     transport = Transport(settings.network(store, env))
-
-    def absent(package: LockedPackage) -> bool:
-        urls = (mirror.package_url(package) for mirror in choice.mirrors)
-        return not any(transport.exists(url) in (package.size, -1) for url in urls)
-
-    gone = []
-    with ThreadPoolExecutor(_CHECK_WORKERS, "check") as pool:
-        results = pool.map(absent, packages)
-        for done, (package, missing) in enumerate(zip(packages, results, strict=True), 1):
-            if missing:
-                gone.append(package)
-            if progress is not None:
-                progress(fetch.Progress(package.name, done, len(packages), 0, 0))
-    return CheckResult(len(packages), tuple(gone), tuple(stale), choice.origin)
+    gone = fetch.not_on_mirrors(packages, choice, transport, progress)
+    return CheckResult(len(packages), gone, tuple(stale), choice.origin)
 
 
 def sync(

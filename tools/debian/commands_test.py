@@ -277,3 +277,42 @@ def test_an_unknown_lock_name(workspace: Workspace) -> None:
     with pytest.raises(LockError, match="there is no lock 'sid'") as caught:
         commands.package_list_paths(workspace.root, ["sid"])
     assert caught.value.hint == "known: packages"
+
+
+def lock_with(workspace: Workspace, name: str) -> commands.LockResult:
+    """Let Debian replace libtool, then add a package to the set vm and keep the versions."""
+    archive = workspace.archive
+    archive.stanzas = [stanza for stanza in archive.stanzas if stanza["Package"] != "libtool"]
+    archive.add("libtool", version="2")
+    archive.add("modest", depends="libtool, extra")
+    archive.add("demanding", depends="libtool (>= 2)")
+    archive.date += timedelta(hours=1)
+    archive.publish(workspace.key)
+    workspace.write_package_list(f'{WANTED}{name} = ""\n')
+    assert not commands.is_locked(commands.package_list_path(workspace.root))
+    return commands.lock(
+        workspace.root, workspace.store, env=workspace.env, now=testkit.NOW, keep_versions=True
+    )
+
+
+def test_a_package_is_added_and_the_others_keep_their_versions(workspace: Workspace) -> None:
+    before = workspace.lock()
+    done = lock_with(workspace, "modest")
+    assert list(map(str, done.changes)) == ["extra 1 (new)", "modest 1 (new)"]
+    assert done.lock.subset("image") == before.subset("image")
+    assert done.lock.dates["image"] == before.dates["image"]
+    assert commands.is_locked(commands.package_list_path(workspace.root))
+
+
+@pytest.mark.parametrize(
+    ("name", "message"),
+    [
+        ("demanding", r"^with the locked versions, .*libtool \(>= 2\)"),
+        ("typo", "^set vm: there is"),
+    ],
+)
+def test_a_package_that_cannot_be_added_changes_nothing(workspace, name, message) -> None:
+    before = workspace.lock()
+    with pytest.raises(ResolveError, match=message):
+        lock_with(workspace, name)
+    assert locks.load(commands.lock_path(workspace.root)) == before

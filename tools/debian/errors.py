@@ -21,6 +21,14 @@ class MissingError(MirrorError):
     """The mirror is reachable but does not have the file."""
 
 
+class MirrorBusyError(MirrorError):
+    """The server is overloaded, or limits requests. `retry_after_s` is 0 if it named no pause."""
+
+    def __init__(self, message: str, hint: str, retry_after_s: float) -> None:
+        super().__init__(message, hint)
+        self.retry_after_s = retry_after_s
+
+
 class PackageError(DebianError):
     """A package is missing from the mirror, or does not match its locked hash and size."""
 

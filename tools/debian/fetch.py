@@ -1,7 +1,8 @@
 """Download locked packages into the content-addressed store, and verify them.
 
 Downloads run in parallel, are retried, and resume where they stopped. A file is accepted only if
-its size and hash match the lock. Otherwise the next mirror is tried.
+its size and hash match the lock. Otherwise the next mirror is tried. If the last mirror lacks
+the file, or there is no mirror, it comes from the snapshot archive.
 """
 
 from __future__ import annotations
@@ -16,9 +17,9 @@ from io import BufferedRandom
 from pathlib import Path
 
 from services.lib.runtime.retry import Backoff
-from tools.debian import mirrors, settings
+from tools.debian import mirrors, settings, snapshot
 from tools.debian import store as stores
-from tools.debian.errors import MirrorError, MissingError, PackageError, StoreError
+from tools.debian.errors import MirrorBusyError, MirrorError, MissingError, PackageError, StoreError
 from tools.debian.lock import LockedPackage
 from tools.debian.transport import MIRROR_HINT, Transport
 
@@ -26,6 +27,13 @@ WORKERS = 4
 ATTEMPTS = 3
 BACKOFF_S = 0.5
 """The delay before the first retry. It doubles with each further retry."""
+SNAPSHOT_ATTEMPTS = 8
+SNAPSHOT_BACKOFF = Backoff(2.0, longest=120.0)
+"""The pauses while the snapshot archive is busy. It may ask for longer ones, up to `longest`."""
+
+_CHECK_WORKERS = 16
+_snapshot_turn = threading.Lock()
+"""The archive limits each client's requests, so a process sends it one at a time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +45,7 @@ class Progress:
     files: int
     bytes_done: int
     bytes: int
+    uses_snapshot: bool = False
 
 
 ProgressCallback = Callable[[Progress], None]
@@ -105,6 +114,29 @@ def fetch_available(
     return absent
 
 
+def not_on_mirrors(
+    packages: Sequence[LockedPackage],
+    choice: mirrors.MirrorSelection,
+    transport: Transport,
+    progress: ProgressCallback | None = None,
+) -> tuple[LockedPackage, ...]:
+    """Return the packages that no mirror has, without downloading any. Raises MirrorError."""
+
+    def absent(package: LockedPackage) -> bool:
+        urls = (mirror.package_url(package) for mirror in choice.mirrors)
+        return not any(transport.exists(url) in (package.size, -1) for url in urls)
+
+    gone = []
+    with ThreadPoolExecutor(_CHECK_WORKERS, "check") as pool:
+        results = pool.map(absent, packages)
+        for done, (package, missing) in enumerate(zip(packages, results, strict=True), 1):
+            if missing:
+                gone.append(package)
+            if progress is not None:
+                progress(Progress(package.name, done, len(packages), 0, 0))
+    return tuple(gone)
+
+
 def _download_all(
     missing: Sequence[LockedPackage],
     target: Callable[[LockedPackage], Path],
@@ -165,6 +197,7 @@ class _ProgressCounter:
             sum(package.size for package in packages),
         )
         self._files_done = self._bytes_done = 0
+        self.uses_snapshot = False
 
     def add(self, name: str, count: int, files: int = 0) -> None:
         with self._mutex:
@@ -178,6 +211,7 @@ class _ProgressCounter:
                         self._files,
                         self._bytes_done,
                         self._bytes,
+                        self.uses_snapshot,
                     )
                 )
 
@@ -198,27 +232,80 @@ class _Download:
         self._counted = 0
 
     def run(self, choice: mirrors.MirrorSelection) -> None:
-        """Try each mirror, with retries. If all fail, raise the first mirror's error."""
-        first: MirrorError | PackageError | None = None
+        """Download the package, unless another process has just done so."""
         with stores.partial(self._target, self._package.sha256) as file:
-            if not stores.has_package(self._target, self._package):
-                for mirror in choice.mirrors:
-                    error = self._try_url(mirror.package_url(self._package), file)
-                    if error is None:
-                        break
-                    first = first or error
-                else:
-                    raise first or MirrorError("no mirror is configured", MIRROR_HINT)
-            else:
+            if stores.has_package(self._target, self._package):
                 stores.discard(file)
+            else:
+                self._download(choice, file)
         self._count(self._package.size, files=1)
+
+    def _download(self, choice: mirrors.MirrorSelection, file: BufferedRandom) -> None:
+        """Try each mirror, then the archive. If none has the file, raise the first one's error."""
+        errors = []
+        for mirror in choice.mirrors:
+            error = self._try_url(mirror.package_url(self._package), file)
+            if error is None:
+                return
+            errors.append(error)
+        if choice.snapshot and (not errors or isinstance(errors[-1], _PackageGone)):
+            with _snapshot_turn:
+                if self._from_snapshot(choice.snapshot, file):
+                    return
+            message = f"{self._label}: the snapshot archive does not have it"
+            errors.append(_package_error(message, _PackageGone))
+        raise errors[0] if errors else MirrorError("no mirror is configured", MIRROR_HINT)
+
+    def _from_snapshot(self, base: str, file: BufferedRandom) -> bool:
+        """Download from the archive, and wait while it is busy. Return whether it has the file."""
+        self._pause(0)
+        snapshot.announce()
+        self._counter.uses_snapshot = True
+        self._count(self._counted)
+        failures = 0
+        while True:
+            try:
+                return self._try_snapshot(base, file)
+            except MissingError:
+                return False
+            except MirrorError as error:
+                failures += 1
+                attempts, pause = ATTEMPTS, SNAPSHOT_BACKOFF.delay(failures)
+                if isinstance(error, MirrorBusyError):
+                    attempts, pause = SNAPSHOT_ATTEMPTS, max(pause, error.retry_after_s)
+                if failures >= attempts or pause > SNAPSHOT_BACKOFF.longest:
+                    raise MirrorError(
+                        f"{self._label}: no mirror has it, and the snapshot archive failed:"
+                        f" {error.message}",
+                        f"try again later, or {snapshot.FASTER_HINT}",
+                    ) from error
+                self._pause(pause)
+
+    def _try_snapshot(self, base: str, file: BufferedRandom) -> bool:
+        listing_url = snapshot.listing_url(base, self._package)
+        listing = self._transport.read(listing_url, snapshot.LISTING_LIMIT)
+        mismatch = None
+        for url in snapshot.file_urls(base, self._package, listing):
+            self._receive(url, file)
+            mismatch = self._verify(file)
+            if mismatch is None:
+                stores.publish(file, self._target)
+                return True
+            if self._size(file) < self._package.size:
+                break  # The next attempt resumes it.
+            self._truncate(file)
+        if mismatch:
+            raise MirrorError(mismatch)
+        return False
+
+    def _pause(self, seconds: float) -> None:
+        if self._stop.wait(seconds):
+            raise DownloadCancelled("stopped")
 
     def _try_url(self, url: str, file: BufferedRandom) -> MirrorError | PackageError | None:
         error: MirrorError | PackageError | None = None
         for attempt in range(ATTEMPTS):
-            delay = Backoff(BACKOFF_S).delay(attempt) if attempt else 0
-            if self._stop.wait(delay):
-                raise DownloadCancelled("stopped")
+            self._pause(Backoff(BACKOFF_S).delay(attempt) if attempt else 0)
             try:
                 self._receive(url, file)
                 found = self._verify(file)

@@ -107,7 +107,7 @@ class Lock:
             raise LockError(
                 f"the lock has no set {set_name!r}; it has {', '.join(self.sets)}",
                 "add the set to os/packages/packages.toml, then update the lock",
-                command="./strake lock",
+                command="./strake lock --keep-versions",
             )
         return found
 

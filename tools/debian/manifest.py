@@ -65,7 +65,7 @@ def scan(tree: Path) -> list[Entry]:
             )
         return [_entry(tree, path, info, hashes) for path, info in found]
     except OSError as error:
-        raise TreeError(f"cannot read {error.filename}: {error.strerror}") from error
+        raise TreeError(f"cannot read {error.filename or tree}: {error.strerror}") from error
 
 
 def walk(tree: Path, below: str = "") -> Iterator[tuple[str, os.stat_result]]:
@@ -74,7 +74,7 @@ def walk(tree: Path, below: str = "") -> Iterator[tuple[str, os.stat_result]]:
         with os.scandir(tree / below) as listing:
             infos = [(item.name, item.stat(follow_symlinks=False)) for item in listing]
     except OSError as error:
-        raise TreeError(f"cannot read {error.filename}: {error.strerror}") from error
+        raise TreeError(f"cannot read {error.filename or tree}: {error.strerror}") from error
     for name, info in sorted(infos):
         yield f"{below}{name}", info
         if stat.S_ISDIR(info.st_mode):

@@ -2,7 +2,8 @@
 
 The first of these sources that names a mirror wins: the environment, the user's config file, the
 settings that ./pants recorded in the store, and the host's apt sources. If a source names both
-kinds, the content-addressed mirror is tried first and the Debian mirror is the fallback.
+kinds, the content-addressed mirror is tried first and the Debian mirror is the fallback. Debian's
+snapshot archive comes last, unless it is turned off or the build is offline.
 
 `STRAKE_MIRROR` is the path or URL of a directory created by `./strake mirror sync`. It has each
 package at `sha256/ab/abcdef...`.
@@ -22,7 +23,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from tools.debian import aptsources, settings
+from tools.debian import aptsources, settings, snapshot
 from tools.debian.errors import MirrorError
 from tools.debian.lock import LockedPackage
 
@@ -63,10 +64,14 @@ class DebianMirror:
 
 @dataclass(frozen=True, slots=True)
 class MirrorSelection:
-    """The mirrors to try, in order. `origin` names the source of the setting, for messages."""
+    """The mirrors to try, in order. `origin` names the source of the setting, for messages.
+
+    `snapshot` is the URL of the archive for the files that the mirrors lack, or "" if it is off.
+    """
 
     mirrors: tuple[ContentMirror | DebianMirror, ...]
     origin: str
+    snapshot: str = ""
 
     @property
     def debian(self) -> DebianMirror | None:
@@ -77,11 +82,37 @@ class MirrorSelection:
 def choose(
     store: Path, env: Mapping[str, str] = os.environ, etc_apt: Path = settings.ETC_APT
 ) -> MirrorSelection:
-    """Select the mirrors to download packages from.
+    """Select the mirrors to download packages from, and the snapshot archive behind them.
+
+    Raises:
+        MirrorError: no mirror is configured and the archive is off, or a setting is malformed.
+    """
+    setting = settings.snapshot_archive(store, env)
+    if setting == settings.OFF:
+        return choose_without_snapshot(store, env, etc_apt)
+    chosen = _configured(store, env, etc_apt)
+    if chosen is None:
+        return MirrorSelection((), "Debian's snapshot archive", setting or snapshot.URL)
+    if chosen.debian is None:  # A content-addressed mirror alone means an offline build.
+        return chosen
+    is_online = chosen.debian.debian.startswith(("http://", "https://"))
+    return replace(chosen, snapshot=setting or (snapshot.URL if is_online else ""))
+
+
+def choose_without_snapshot(
+    store: Path, env: Mapping[str, str] = os.environ, etc_apt: Path = settings.ETC_APT
+) -> MirrorSelection:
+    """Select only the mirrors.
 
     Raises:
         MirrorError: no mirror is configured, or a setting is malformed.
     """
+    if (chosen := _configured(store, env, etc_apt)) is None:
+        raise _NO_MIRROR
+    return chosen
+
+
+def _configured(store: Path, env: Mapping[str, str], etc_apt: Path) -> MirrorSelection | None:
     for origin, values in settings.layers(store, env):
         content, debian = (
             values.get(settings.CONTENT, ""),
@@ -96,7 +127,7 @@ def choose(
             return MirrorSelection(tuple(found), origin)
     if (host := from_sources(aptsources.read(etc_apt))) is not None:
         return MirrorSelection((host,), "the host's apt sources")
-    raise _NO_MIRROR
+    return None
 
 
 def choose_debian(

@@ -56,7 +56,7 @@ def locked() -> lock.Lock:
 def test_the_source_lock_belongs_to_the_lock(architecture: str) -> None:
     path = commands.lock_path(REPOSITORY, architecture)
     packages, locked = lock.load(path).packages, sources.load(path.with_name(sources.FILE))
-    assert locked.packages == sources.fingerprint(packages), "run ./strake lock"
+    assert locked.packages == sources.fingerprint(packages), "run ./strake lock --keep-versions"
     assert {each.arch for each in packages} == {architecture, "all"}
 
 

@@ -7,6 +7,9 @@ All three sources are converted to environment variable names: `STRAKE_MIRROR`,
 The user's `config.toml` has the keys `content` and `debian` in the table `[mirror]`. ./pants
 records its own environment in the store's `mirror.json`, because sandboxed steps start with an
 empty environment.
+
+`STRAKE_DEBIAN_SNAPSHOT` has a file of its own beside `config.toml`. Released versions read that
+config too, and refuse a key that they do not know.
 """
 
 from __future__ import annotations
@@ -24,6 +27,9 @@ from tools.debian.errors import MirrorError
 
 CONTENT = "STRAKE_MIRROR"
 DEBIAN = "STRAKE_DEBIAN_MIRROR"
+SNAPSHOT = "STRAKE_DEBIAN_SNAPSHOT"
+SNAPSHOT_FILE = "debian-snapshot"
+OFF = "off"
 RECORD = "mirror.json"
 ETC_APT = Path("/etc/apt")
 
@@ -43,6 +49,31 @@ def layers(store: Path, env: Mapping[str, str]) -> list[tuple[str, Mapping[str, 
         (str(config), _user(config)),
         (str(record), _recorded(record)),
     ]
+
+
+def snapshot_archive(store: Path, env: Mapping[str, str]) -> str:
+    """Return the setting for the snapshot archive: its URL, `OFF`, or "" for the default.
+
+    The process's own variable and the account's file also count, so that a caller who passes other
+    variables or another HOME does not turn the archive on. The record counts only in a build step,
+    which has no HOME, because a test's nested build may have written it.
+
+    Raises:
+        MirrorError: the setting is malformed.
+    """
+    values = [(SNAPSHOT, env.get(SNAPSHOT)), (SNAPSHOT, os.environ.get(SNAPSHOT))]
+    if "HOME" not in env:
+        values.append((SNAPSHOT, _recorded(store / RECORD).get(SNAPSHOT)))
+    for config in (config_path(env), config_path({})):
+        if os.access(file := config.with_name(SNAPSHOT_FILE), os.R_OK):
+            values.append((str(file), textfile.read(file, MirrorError).strip()))
+    for origin, value in values:
+        if not value:
+            continue
+        if value != OFF and not value.startswith(("http://", "https://")):
+            raise MirrorError(f"{origin} is {value!r}", "set it to off, or to the archive's URL")
+        return value.rstrip("/")
+    return ""
 
 
 @dataclass(frozen=True, slots=True)

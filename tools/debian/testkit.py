@@ -9,6 +9,7 @@ import functools
 import gzip
 import hashlib
 import io
+import json
 import lzma
 import tarfile
 import threading
@@ -19,6 +20,7 @@ from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from urllib.parse import quote
 
 from services.lib.proc import run
 from tests.harness.programs import programs
@@ -272,7 +274,8 @@ class Archive:
 class FakeMirror:
     """The files and faults of the fake HTTP mirror.
 
-    The next `cuts_left` responses are truncated after `cut` bytes.
+    The next `cuts_left` responses are truncated after `cut` bytes. The next requests get the
+    statuses in `refusals`, with the header `retry_after`.
     """
 
     files: dict[str, bytes]
@@ -281,6 +284,21 @@ class FakeMirror:
     ranges: bool = True
     status: int = 200
     requests: list[str] = field(default_factory=list)
+    refusals: list[int] = field(default_factory=list)
+    retry_after: str = "0"
+
+
+def snapshot_archive(contents: Mapping[LockedPackage, bytes]) -> FakeMirror:
+    """Return a mock of Debian's snapshot archive. It also lists another architecture's files."""
+    files = {}
+    for entry, content in contents.items():
+        sha1 = hashlib.sha1(content).hexdigest()
+        place = {"name": Path(entry.pool).name, "size": entry.size, "archive_name": "debian"}
+        listing = {"fileinfo": {"0" * 40: [{**place, "name": "other_s390x.deb"}], sha1: [place]}}
+        path = quote(f"/mr/binary/{entry.name}/{entry.version}/binfiles")
+        files[f"{path}?fileinfo=1"] = json.dumps(listing).encode()
+        files[f"/file/{sha1}"] = content
+    return FakeMirror(files)
 
 
 @contextmanager
@@ -300,6 +318,11 @@ def http_server(behaviour: FakeMirror) -> Iterator[str]:
         def _respond(self, body: bool) -> None:
             byte_range = self.headers.get("Range", "")
             behaviour.requests.append(f"{self.command} {self.path} {byte_range}".strip())
+            if behaviour.refusals:
+                self.send_response(behaviour.refusals.pop(0))
+                self.send_header("Retry-After", behaviour.retry_after)
+                self.end_headers()
+                return
             content = behaviour.files.get(self.path)
             if content is None or behaviour.status != 200:
                 self.send_error(404 if content is None else behaviour.status)

@@ -17,11 +17,11 @@ from typing import IO
 from urllib.parse import unquote, urlsplit
 
 from services.lib.http.client import Client
-from services.lib.http.errors import HttpError
+from services.lib.http.errors import BUSY_STATUSES, HttpError, StatusError
 from services.lib.http.route import Response
 from services.lib.http.tls import client_context
 from services.lib.text.redaction import without_secrets
-from tools.debian.errors import MirrorError, MissingError
+from tools.debian.errors import MirrorBusyError, MirrorError, MissingError
 from tools.debian.settings import Network
 
 TIMEOUT_S = 30.0
@@ -32,6 +32,7 @@ MIRROR_HINT = (
 )
 
 _ABSENT = (404, 410)
+_BANDWIDTH_LIMIT_EXCEEDED = 509
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,8 +132,12 @@ class Transport:
                 status = response.status
                 if status in _ABSENT:
                     raise MissingError(f"{shown}: not found ({status})", MIRROR_HINT)
+                refusal = f"{shown}: the mirror returned HTTP {status}"
+                if status in BUSY_STATUSES or status == _BANDWIDTH_LIMIT_EXCEEDED:
+                    pause = StatusError(response, has_login=False, sent_login=False).retry_after_s
+                    raise MirrorBusyError(refusal, MIRROR_HINT, pause)
                 if status >= 300 and status != HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:
-                    raise MirrorError(f"{shown}: the mirror returned HTTP {status}", MIRROR_HINT)
+                    raise MirrorError(refusal, MIRROR_HINT)
                 yield response
         except HttpError as error:
             raise MirrorError(f"cannot reach {shown}: {_reason(error)}", MIRROR_HINT) from error

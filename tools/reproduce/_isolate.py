@@ -41,6 +41,8 @@ def isolated(base: Path, host: Mapping[str, str]) -> Iterator[dict[str, str]]:
         "HOME": str(home),
         "XDG_CACHE_HOME": str(base / "cache"),
     }
+    if archive := settings.snapshot_archive(store_dir(host), host):
+        env[settings.SNAPSHOT] = archive
     _share_packages(store_dir(host), store_dir(env))
     yield env
     _share_packages(store_dir(env), store_dir(host))

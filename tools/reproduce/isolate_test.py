@@ -66,4 +66,4 @@ def test_only_the_settings_for_downloads_are_inherited(tmp_path):
     wanted = {"PIP_INDEX_URL": "file:///index", "https_proxy": "http://127.0.0.1:3128"}
     with isolated(tmp_path / "build", {"HOME": str(tmp_path), "CFLAGS": "-O0", **wanted}) as env:
         own = {"HOME": f"{tmp_path}/build/home", "XDG_CACHE_HOME": f"{tmp_path}/build/cache"}
-        assert env == wanted | own
+        assert env == wanted | own | {"STRAKE_DEBIAN_SNAPSHOT": "off"}

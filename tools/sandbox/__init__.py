@@ -10,6 +10,7 @@ The parts, from top to bottom:
     _sandbox      the configuration of a sandbox, and the command line that runs a program in it
     enter         the launcher script that creates the namespaces and mounts
     guest         the API for a step's program inside the sandbox
+    hints         the advice for a host that denies user namespaces
     output_cache  keeps the outputs of a slow step in the store, under a narrower key than that of
                   Pants
 """

@@ -32,8 +32,8 @@ from typing import Any
 from services.lib.errors import StrakeError
 from services.lib.files import link_or_copy, remove_tree
 from services.lib.proc import ProgramFailed
-from tools.debian import fetch, lock, toolstree
-from tools.sandbox import output_cache
+from tools.debian import fetch, lock, snapshot, toolstree
+from tools.sandbox import hints, output_cache
 from tools.sandbox._sandbox import Bind, Sandbox
 
 _SOURCES = Path(__file__).resolve().parents[2]
@@ -146,9 +146,13 @@ def _unpack_reporter(log: Callable[[str], None]) -> toolstree.UnpackCallback:
 def _fetch_reporter(log: Callable[[str], None]) -> Callable[[fetch.Progress], None]:
     """Return a callback that logs the download progress about once a second."""
     last = time.monotonic()
+    announced = False
 
     def report(progress: fetch.Progress) -> None:
-        nonlocal last
+        nonlocal last, announced
+        if progress.uses_snapshot and not announced:
+            announced = True
+            log(snapshot.NOTICE)
         if time.monotonic() - last < 1.0 and progress.files_done < progress.files:
             return
         last = time.monotonic()
@@ -263,17 +267,21 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--store", type=Path, required=True, help="the package and tools store")
     parser.add_argument("--spec", type=Path, required=True, help="the step's spec (JSON)")
     options = parser.parse_args(argv)
+    snapshot.leave_notice_to_caller()
     try:
         spec = StepSpec.parse(options.spec.read_text())
         run_step(spec, options.store.resolve(), _reporter(spec.name, options.store))
     except StrakeError as error:
+        error.hint = hints.for_failure(error.message, error.hint)
         print(error.render(), file=sys.stderr)
         return 1
     except KeyboardInterrupt:
         print("error: interrupted; the output of this step was discarded", file=sys.stderr)
         return 130
     except OSError as error:
-        print(f"error: {error.filename or options.spec}: {error.strerror}", file=sys.stderr)
+        print(
+            f"error: {error.filename or options.store.resolve()}: {error.strerror}", file=sys.stderr
+        )
         return 1
     return 0
 

@@ -12,6 +12,7 @@ import click
 
 from cli.commands.system.brand import lock_brand
 from cli.groups import SubcommandGroup
+from cli.hints import suggest
 from cli.options.completers import brand_names
 from cli.options.release_options import brand_dir
 from cli.paths import CallerPath, assembled_product
@@ -21,6 +22,7 @@ from release.vendor.brand.packages import debian_architectures, load_brand_lock,
 from tools.brand import Brand, load_brand
 from tools.debian import commands, source_lock
 from tools.debian.lock import NATIVE
+from tools.debian.lock import load as load_lock
 from tools.debian.sync import sync as sync_packages
 from tools.workspace import repo_root, store_dir
 
@@ -32,16 +34,24 @@ from tools.workspace import repo_root, store_dir
     is_flag=True,
     help="Only check that the locks are current and the mirror has every package.",
 )
+@click.option(
+    "--keep-versions",
+    is_flag=True,
+    help="Only add and remove the packages of edited lists. All others keep their versions.",
+)
 @click.option("--python", is_flag=True, help="Lock the Python packages of 3rdparty/python instead.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
-def lock(names: tuple[str, ...], check: bool, python: bool, as_json: bool) -> None:
+def lock(
+    names: tuple[str, ...], check: bool, keep_versions: bool, python: bool, as_json: bool
+) -> None:
     """Resolve the Debian package lists and write their lock files.
 
     \b
-    ./strake lock            lock the newest versions for all lists, using apt's solver
-    ./strake lock packages   only os/packages/packages.toml (the image and its build tools)
-    ./strake lock trixie     only 3rdparty/debian/trixie.toml (programs for tests)
-    ./strake lock --check    exit 1 if the mirror dropped a package or a list was edited
+    ./strake lock --keep-versions   after you add a package to a list, or remove one
+    ./strake lock                   lock the newest versions for all lists, using apt's solver
+    ./strake lock packages          only os/packages/packages.toml (the image and its build tools)
+    ./strake lock trixie            only 3rdparty/debian/trixie.toml (programs for tests)
+    ./strake lock --check           exit 1 if the mirror dropped a package or a list was edited
 
     Beside packages.lock, it also writes sources.lock and notices.json, for the source packages.
     The same three files for arm64 are in os/packages/arm64.
@@ -52,6 +62,10 @@ def lock(names: tuple[str, ...], check: bool, python: bool, as_json: bool) -> No
 
     In a product, this locks only the packages that brand.toml adds. The base locks the rest.
     """
+    if keep_versions and (check or python):
+        raise click.UsageError("--keep-versions excludes --check and --python")
+    if keep_versions and assembled_product():
+        raise click.UsageError("--keep-versions is for the base, whose versions a product keeps")
     if assembled_product() and not check:
         if names or python:
             raise click.UsageError(
@@ -63,17 +77,26 @@ def lock(names: tuple[str, ...], check: bool, python: bool, as_json: bool) -> No
     elif check:
         _check(names, as_json)
     else:
-        _lock(names, as_json)
+        _lock(names, as_json, keep_versions)
 
 
-def _lock(names: tuple[str, ...], as_json: bool) -> None:
+def _lock(names: tuple[str, ...], as_json: bool, keep_versions: bool) -> None:
     packages, changes, warnings = 0, [], []
     root = repo_root()
     lists = commands.package_list_paths(root, names)
     for path, arch in [(each, arch) for each in lists for arch in commands.architectures_of(each)]:
+        if keep_versions and commands.is_locked(path, arch):
+            packages += len(load_lock(commands.lock_file_of(path, arch)).packages)
+            continue
         with download_bar("lock") as (note, progress):
             done = commands.lock(
-                root, store_dir(), note, progress, package_list=path, architecture=arch
+                root,
+                store_dir(),
+                note,
+                progress,
+                package_list=path,
+                architecture=arch,
+                keep_versions=keep_versions,
             )
             if path == commands.package_list_path(root):
                 directory = commands.lock_path(root, arch).parent
@@ -96,6 +119,7 @@ def _lock(names: tuple[str, ...], as_json: bool) -> None:
 def _check(names: tuple[str, ...], as_json: bool) -> None:
     with download_bar("check") as (_, progress):
         found = commands.check(repo_root(), store_dir(), progress, names=names)
+    has_edited_list = bool(found.stale)
     edited = (each.id for each in _brands() if _has_stale_lock(each))
     found = dataclasses.replace(found, stale=(*found.stale, *(() if names else edited)))
     if as_json:
@@ -110,6 +134,8 @@ def _check(names: tuple[str, ...], as_json: bool) -> None:
             f"{found.total} packages checked against {found.origin}: "
             f"{len(found.missing)} are missing, {len(found.stale)} sets were edited"
         )
+        if has_edited_list:
+            suggest("hint: lock the edits", command="./strake lock --keep-versions", err=True)
     sys.exit(found.exit_code)
 
 

@@ -107,6 +107,7 @@ class Tree:
         """Run ./pants without pantsd, using a separate local store with the given name."""
         env = {name: os.environ[name] for name in ("HOME", "XDG_CACHE_HOME") if name in os.environ}
         env["PANTS_LOCAL_STORE_DIR"] = str(self.root / ".stores" / store)
+        env["STRAKE_DEBIAN_SNAPSHOT"] = "off"
         env["XDG_CONFIG_HOME"] = str(self.root / ".config")
         command: list[str | Path] = [
             self.root / "pants",

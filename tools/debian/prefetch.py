@@ -1,0 +1,38 @@
+"""Download in advance the packages that only the snapshot archive has, which tests may not use."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+from tools.debian import fetch, mirrors, settings
+from tools.debian.lock import LockedPackage
+from tools.debian.store import blob_path
+from tools.debian.transport import Transport
+
+
+def from_snapshot(
+    packages: Iterable[LockedPackage],
+    store: Path,
+    progress: fetch.ProgressCallback | None = None,
+    env: Mapping[str, str] = os.environ,
+) -> None:
+    """Download the packages that neither the store nor a mirror has, unless the archive is off.
+
+    Raises:
+        DebianError: a server is unreachable, a setting is malformed, or the store is not writable.
+    """
+    if settings.snapshot_archive(store, env) == settings.OFF:
+        return
+    choice = mirrors.choose(store, env)
+    if not choice.snapshot:
+        return
+    transport = Transport(settings.network(store, env))
+    uncached = [package for package in packages if not blob_path(store, package.sha256).exists()]
+    fetch.fetch_available(
+        fetch.not_on_mirrors(uncached, choice, transport),
+        lambda package: blob_path(store, package.sha256),
+        lambda: (choice, transport),
+        progress,
+    )

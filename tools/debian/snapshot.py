@@ -1,0 +1,67 @@
+"""The machine-readable interface of Debian's snapshot archive, which keeps every published file.
+
+    /mr/binary/NAME/VERSION/binfiles?fileinfo=1    the files of a binary package, by SHA-1
+    /mr/package/NAME/VERSION/srcfiles?fileinfo=1   the same for a source package
+    /file/SHA1                                     a file
+
+The archive also has trees by date, but a lock does not know a date at which Debian had all of its
+packages: a held package may have been deleted before another was added. The responses need no
+trust, because a download must match its locked SHA-256.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+import threading
+from urllib.parse import quote
+
+from tools.debian.errors import MirrorError
+from tools.debian.lock import LockedPackage
+
+URL = "https://snapshot.debian.org"
+LISTING_LIMIT = 4 << 20
+NOTICE = "downloading from Debian's snapshot archive, which is slow"
+FASTER_HINT = (
+    "set STRAKE_DEBIAN_MIRROR to a nearby Debian mirror, and STRAKE_MIRROR to a copy of the"
+    " packages that Debian has deleted; STRAKE_DEBIAN_SNAPSHOT=off turns the archive off"
+)
+
+_announced = threading.Lock()
+
+
+def announce() -> None:
+    """Tell the user that the archive is in use, unless this process has done so."""
+    if _announced.acquire(blocking=False):
+        print(f"note: {NOTICE}\nhint: {FASTER_HINT}", file=sys.stderr)
+
+
+def leave_notice_to_caller() -> None:
+    """Silence `announce` in a build step. The build announces the archive once for all steps."""
+    _announced.acquire(blocking=False)
+
+
+def listing_url(base: str, package: LockedPackage) -> str:
+    """Return the URL that lists the files of a package's version."""
+    version = quote(package.version)
+    if package.arch == "source":
+        source = package.pool.split("/")[-2]
+        return f"{base}/mr/package/{quote(source)}/{version}/srcfiles?fileinfo=1"
+    return f"{base}/mr/binary/{quote(package.name)}/{version}/binfiles?fileinfo=1"
+
+
+def file_urls(base: str, package: LockedPackage, listing: bytes) -> list[str]:
+    """Return the URLs of the listed files that have the package's file name and size.
+
+    Raises:
+        MirrorError: the listing is malformed.
+    """
+    wanted = (package.pool.rpartition("/")[2], package.size)
+    try:
+        return [
+            f"{base}/file/{quote(sha1, safe='')}"
+            for sha1, places in json.loads(listing)["fileinfo"].items()
+            if any((place["name"], place["size"]) == wanted for place in places)
+        ]
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise MirrorError("the snapshot archive sent no list of files", FASTER_HINT) from error
