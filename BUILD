@@ -14,7 +14,26 @@ file(name="pyproject", source="pyproject.toml")
 python_test_utils(name="conftest", sources=["conftest.py"])
 
 # For the test that cuts a release from a copy of this tree.
-source_tree(name="tree", sources=["**", "!docs/**/*.md", "!README.md"])
+# It names what it contains, because a stray file that grows, such as a log, would restart the test.
+source_tree(
+    name="tree",
+    sources=[
+        *(f"{top}/**" for top in ("3rdparty", "build-support", "docs", "os", "pants-plugins")),
+        *(f"{top}/**" for top in ("cli", "release", "services", "tests", "tools")),
+        ".gitattributes",
+        ".gitignore",
+        "BUILD",
+        "LICENSE",
+        "conftest.py",
+        "pants",
+        "strake",
+        "*.ini",
+        "*.toml",
+        "!docs/**/*.md",
+        "!**/*.log",
+        "!README.md",
+    ],
+)
 # For the test of the order of imports, which also covers modules that nothing imports.
 source_tree(
     name="python-files",

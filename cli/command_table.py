@@ -66,6 +66,9 @@ _SECTIONS = {
     ),
     "Development": (
         ("doctor", "development.doctor", "Check that this host can build and boot the image."),
+        ("presubmit", "development.presubmit", "Run the tests that your change can affect."),
+        ("venv", "development.venv", "Create a Python environment for an editor."),
+        ("clean", "development.clean", "Free disk space in the cache and in dist/."),
         ("run", "development.run", "Run etcd, fleetctl and other programs from source."),
         (
             "worker",

@@ -6,6 +6,8 @@ A test that exceeds its limit is interrupted, and fails with the stacks of all t
 tasks. The interruption is repeated, because asyncio swallows exceptions from callbacks and cleanup
 code may hang too; pytest-timeout interrupts only once. If the test still does not end, or if the
 process does not exit after the last test, the stacks are printed and the process is ended.
+
+Once a debugger is in use, the limits are off for the rest of the run.
 """
 
 from __future__ import annotations
@@ -32,6 +34,7 @@ _EXIT_HANDLERS_S = 900.0
 """At exit, pytest deletes the temporary files of all earlier runs, which can take minutes."""
 
 _STDERR = pytest.StashKey[int]()
+_DEBUGGED = pytest.StashKey[bool]()
 _STACKS = pytest.StashKey[str]()
 
 
@@ -45,8 +48,22 @@ def pytest_configure(config: pytest.Config) -> None:
     config.stash[_STDERR] = os.dup(2)
 
 
+def pytest_enter_pdb(config: pytest.Config) -> None:
+    """Stop the clock at a breakpoint."""
+    config.stash[_DEBUGGED] = True
+    signal.setitimer(signal.ITIMER_REAL, 0)
+    faulthandler.cancel_dump_traceback_later()
+
+
+def _is_debugged(config: pytest.Config) -> bool:
+    """pydevd is the debugger of VS Code and PyCharm."""
+    return _DEBUGGED in config.stash or "pydevd" in sys.modules
+
+
 def _limited(item: pytest.Item) -> Generator[None, object, object]:
     """Run one phase of a test under the limit."""
+    if _is_debugged(item.config):
+        return (yield)
     seconds, stderr = _limit(item), item.config.stash[_STDERR]
     message = f"{item.nodeid} exceeded its time limit of {seconds:g} s"
 

@@ -30,7 +30,7 @@ HANGS = {
 }
 
 
-def run_suite(directory, source, grace=120):
+def run_suite(directory, source, grace=120, typed=""):
     (directory / "conftest.py").write_text(
         'pytest_plugins = ["tests.plugins.no_skips", "tests.plugins.time_limit"]\n'
         "def pytest_sessionstart(session):\n"
@@ -41,7 +41,7 @@ def run_suite(directory, source, grace=120):
     env = {**os.environ, "PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))}
     env["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
     argv = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
-    return subprocess.run(argv, cwd=directory, env=env, capture_output=True, text=True)
+    return subprocess.run(argv, cwd=directory, env=env, input=typed, capture_output=True, text=True)
 
 
 def hanging(name, body):
@@ -99,3 +99,9 @@ def test_a_skipped_test_fails(tmp_path, source):
     done = run_suite(tmp_path, source)
     assert done.returncode != 0
     assert "a skipped test does not count as passed" in done.stdout
+
+
+def test_the_limit_does_not_end_a_debugger(tmp_path):
+    done = run_suite(tmp_path, hanging("it", "breakpoint()\npass"), typed="time.sleep(3)\nc\n")
+    assert "(Pdb)" in done.stdout
+    assert done.returncode == 0, done.stdout

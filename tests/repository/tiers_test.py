@@ -147,6 +147,13 @@ def test_the_paths_of_the_table_exist():
     assert {pattern for pattern in patterns if not path_exists(pattern)} == set()
 
 
+def test_every_source_file_has_an_area():
+    tops = ("cli", "release", "services", "tests", "tools")
+    files = {str(file.relative_to(ROOT)) for top in tops for file in (ROOT / top).rglob("*.py")}
+    sources = {file for file in files if not file.endswith("_test.py")}
+    assert {file for file in sources if not table.has_area(file)} == set(), "see tests/checks.toml"
+
+
 def test_the_modules_paths_and_targets_that_checks_name_exist(targets):
     sources = (path for top in ("cli", "tests") for path in (ROOT / top).rglob("*.py"))
     files = {path for path in sources if not path.stem.endswith(("_test", "testkit"))}

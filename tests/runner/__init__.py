@@ -9,8 +9,10 @@ The parts, from top to bottom:
     execute, release_check  run one check as a process; that process for `keys` and `boot`
     definitions             compares a checkout's checks with those that a repository requires
     plan                    the checks that a policy requires, and the share of one host
-    change_tier             runs `./pants test`, limited to the change tier if it is asked for all
-                            tests
+    presubmit               chooses the tests of one change
+    change_tier             runs `./pants test`, limited to the change tier for whole directories
+    specs                   the directories and files that the arguments of Pants name
+    package_prefetch        fetches the tests' packages that only the snapshot archive has
     table, needs            the checks, and what each needs from its host
     subjects                lays out the files under test: a published release, a staged one, or the
                             work tree

@@ -1,4 +1,4 @@
-"""Run `./pants test`, limited to the change tier if it is asked for all tests.
+"""Run `./pants test`, limited to the change tier if it is asked for whole directories.
 
     python3 -m tests.runner.change_tier PYTHON RUN_PANTS ARGUMENT...
 
@@ -16,11 +16,14 @@ import subprocess
 import sys
 import textwrap
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from itertools import takewhile
 from pathlib import Path
 
 from services.lib.errors import StrakeError
 from tests.runner import table
+from tests.runner.package_prefetch import prefetch_packages
+from tests.runner.specs import Specs
 from tests.runner.table import Check, Tier
 from tools.lab import mode
 from tools.lab.cgroups import can_create_cgroups
@@ -30,12 +33,23 @@ _EMULATION_FACTOR = 8
 """How much longer a lab takes in emulated machines than in namespaces."""
 
 
-def asks_for_all(arguments: Sequence[str]) -> bool:
-    """Return whether Pants is to test everything, or all that has changed, and no chosen tag."""
+def is_limited(arguments: Sequence[str]) -> bool:
+    """Return whether Pants is to test directories, or all that has changed, and no chosen tag."""
     own = list(takewhile(lambda word: word != "--", arguments))
     if re.search(r"(^| )--(filter-)?tag[= ]\W*(?<!-)\w", " ".join(own)):
         return False
-    return any(word in ("::", "//::") or word.startswith("--changed-since") for word in own)
+    specs = Specs.parse(own)
+    return bool(specs.trees or specs.directories)
+
+
+def within(checks: Sequence[Check], specs: Specs) -> list[Check]:
+    """Reduce checks to their files in the chosen directories. A named file always runs."""
+    found = []
+    for check in checks:
+        tests = tuple(f for f in check.tests if specs.contains(f) and not specs.names(f))
+        if tests or ("." in specs.trees and not check.tests):
+            found.append(replace(check, tests=tests))
+    return found
 
 
 def left_out(checks: Sequence[Check], lab: Mode) -> list[Check]:
@@ -75,6 +89,8 @@ def warning(checks: Sequence[Check], lab: Choice) -> str:
         return ""
     labs = (each for each in checks if each.tier is Tier.CHANGE and "lab" in each.needs)
     minutes = sum(each.cpu_minutes for each in labs) * _EMULATION_FACTOR
+    if not minutes:
+        return ""
     return (
         f"warning: labs run in virtual machines, because {lab.reason}. "
         f"Without KVM, that adds about {minutes} minutes.\nhint: {lab.hint}"
@@ -142,12 +158,20 @@ def main(argv: Sequence[str]) -> int:
     if lab.mode is Mode.USER_NAMESPACES and not all(map(can_create_cgroups, _daemons())):
         environment["PANTS_PANTSD"] = "false"  # The tests would run in the daemon's cgroup.
     pants, arguments = argv[:2], argv[2:]
-    if not asks_for_all(arguments):
-        os.execve(argv[0], list(argv), environment)
-    checks = table.load()
+    specs = Specs.parse(arguments)
+    if unseen := specs.without_build_file():
+        raise StrakeError(
+            f"Pants would not run {', '.join(unseen)}: the directory has no BUILD file",
+            'create one with the lines python_sources() and python_tests(name="tests")',
+        )
+    if "." in specs.trees:
+        prefetch_packages(Path())
+    checks = within(table.load(), specs) if is_limited(arguments) else []
     if text := warning(checks, lab):
         print(text, file=sys.stderr)
     others = left_out(checks, lab.mode)
+    if not any(check.tests for check in others):
+        os.execve(argv[0], list(argv), environment)
     options = [exclusion(others)]
     if set(arguments) <= {"test", "--force", "::"}:  # Another filter could leave a part empty.
         kvm = os.access("/dev/kvm", os.R_OK | os.W_OK)

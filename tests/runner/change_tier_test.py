@@ -3,6 +3,7 @@ import re
 import pytest
 
 from tests.runner import change_tier, table
+from tests.runner.specs import Specs
 from tools.lab.mode import Choice, Mode
 
 
@@ -15,12 +16,12 @@ from tools.lab.mode import Choice, Mode
         ("--changed-since=main test", True),
         ("--tag=slow test ::", False),
         ("--tag e2e test ::", False),
-        ("test tests/machine::", False),
+        ("test tests/machine::", True),
         ("test tests/updates/slots_test.py -- ::", False),
     ],
 )
-def test_only_a_run_of_everything_is_limited(arguments, expected):
-    assert change_tier.asks_for_all(arguments.split()) == expected
+def test_only_a_run_of_directories_is_limited(arguments, expected):
+    assert change_tier.is_limited(arguments.split()) == expected
 
 
 def excluded(lab):
@@ -75,3 +76,34 @@ def test_emulated_machines_run_last_on_a_small_host_and_no_test_is_lost(lab):
 )
 def test_a_failure_of_either_part_fails_the_run(scripts, expected):
     assert change_tier.run_in_turn([["/bin/sh", "-c", each] for each in scripts], {}) == expected
+
+
+@pytest.mark.parametrize(
+    ("arguments", "is_left_out"),
+    [
+        ("tests::", True),
+        ("./tests/updates/::", True),
+        ("//tests/updates:", True),
+        ("tests/updates", True),
+        ("tests", False),
+        ("tests/update::", False),
+        ("tests:: tests/updates/slots_test.py", False),
+        (":: tests/updates:machines", False),
+    ],
+)
+def test_a_directory_leaves_out_its_long_tests_unless_named(arguments, is_left_out, tmp_path):
+    (tmp_path / "tests/updates").mkdir(parents=True)
+    checks = change_tier.within(table.load(), Specs.parse(arguments.split(), tmp_path))
+    names = [check.name for check in change_tier.left_out(checks, Mode.NAMESPACES)]
+    assert ("slots" in names) == is_left_out
+
+
+@pytest.mark.parametrize("spec", ["::", "tools/new::", "tools/new", "tools/new/a_test.py"])
+def test_a_test_without_a_build_file_is_reported(spec, tmp_path):
+    (tmp_path / "tools/new").mkdir(parents=True)
+    (tmp_path / "tools/new/a_test.py").touch()
+    specs = Specs.parse(["test", spec], tmp_path)
+    assert specs.without_build_file(tmp_path) == ["tools/new/a_test.py"]
+    assert Specs.parse(["cli::"], tmp_path).without_build_file(tmp_path) == []
+    (tmp_path / "tools/new/BUILD").touch()
+    assert specs.without_build_file(tmp_path) == []

@@ -21,6 +21,8 @@ from tests.runner.needs import NEEDS
 FILE = Path(__file__).parents[1] / "checks.toml"
 _PATHS_IN_TREES = ("tests/checks.toml", "qa/qualification/checks.toml")
 """Where a source tree has its table: today, and in earlier releases."""
+_NO_CHECKS = "none"
+"""The area of the files that only linters and unit tests cover."""
 
 
 class TableError(StrakeError):
@@ -66,6 +68,7 @@ def parse(text: str) -> tuple[Check, ...]:
     """Parse a table of checks. Raises TableError."""
     with toml.parse(text, FILE.name, TableError) as top:
         areas = top.table("areas")
+        areas.ignore(_NO_CHECKS)
         rows = top.table_array("check", "name", required=True)
         checks = tuple(_check(row, areas) for row in rows)
         names = [check.name for check in checks]
@@ -113,6 +116,7 @@ def _check(row: toml.Table, areas: toml.Table) -> Check:
         cpu_minutes=row.integer("cpu_minutes", minimum=1),
         paths=(
             *(path for area in ("all", *strings("areas")) for path in areas.strings(area)),
+            *areas.strings(f"{row.string('group')}-scenarios", default=()),
             *strings("paths"),
             *tests,
         ),
@@ -146,22 +150,34 @@ def required(channel: str, *, long: bool) -> tuple[Check, ...]:
 def affected(checks: Iterable[Check], changed_paths: Iterable[str]) -> tuple[Check, ...]:
     """Return the checks that a change to these files can affect.
 
-    A unit test affects only a check that names it. A file that no row knows affects every check.
+    A unit test affects only a check that names it. A file in no area affects every check.
     """
     checks = tuple(checks)
-    known = {pattern for check in load() for pattern in check.paths}
     found: set[str] = set()
     for path in changed_paths:
         if path.endswith("_test.py"):
             found.update(check.name for check in checks if _runs_test(check, path))
-        elif _matches(path, known):
+        elif has_area(path):
             found.update(check.name for check in checks if _matches(path, check.paths))
-        elif not path.endswith(".md") and not path.startswith("docs/"):
+        else:
             return checks
     return tuple(check for check in checks if check.name in found)
 
 
+def has_area(path: str) -> bool:
+    """Return whether the table says which checks a file can affect."""
+    return _matches(path, _known_paths())
+
+
+@cache
+def _known_paths() -> frozenset[str]:
+    unchecked = tomllib.loads(textfile.read(FILE))["areas"][_NO_CHECKS]
+    return frozenset(unchecked).union(*(check.paths for check in load()))
+
+
 def _runs_test(check: Check, path: str) -> bool:
+    if not path.startswith("services/"):  # Only the services' unit tests are part of other checks.
+        return path in check.tests
     return path in check.tests or (
         check.source and bool(check.tests) and _matches(path, check.paths)
     )

@@ -51,6 +51,10 @@ def test_each_channel_requires_the_checks_of_the_one_before():
         ("services/update/delta/wire_test.py", {"image-python"}, {"update"}),
         ("docs/operate/README.md", set(), {"update", "boot"}),
         ("services/lib/errors.py", {"update", "torture-raft"}, set()),
+        ("services/health/__init__.py", {"lab-problems"}, {"torture-raft"}),
+        ("cli/commands/releases/cut.py", {"cut"}, {"cluster-faults"}),
+        ("tests/clusters/life/__init__.py", {"cluster-life"}, {"formats"}),
+        ("ruff.toml", set(), {"update", "cut"}),
         ("a/new/folder.py", {"update", "torture-raft"}, set()),
     ],
 )

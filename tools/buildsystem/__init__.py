@@ -3,6 +3,9 @@
 The parts, from top to bottom:
 
     doctor       checks of the prerequisites for building, booting and testing Strake on this host
+    cleanup      finds and deletes what a build can make again
+    editor_venv, generated_finder
+                 a virtual environment for editors; its import hook for protobuf modules
     npm          Node.js and npm packages for tests and linters, pinned by version and digest
     sorted_zip   makes the pex tool reproducible
     cache        keeps generated directories between runs

@@ -2,10 +2,13 @@
 
 The parts, from top to bottom:
 
+    clean       `./strake clean`: free disk space in the cache and in `dist/`
     completion  `./strake completion`: print the completion script for bash, zsh or fish
     docs        `./strake docs`: build and serve the manual, and regenerate its reference
     doctor      `./strake doctor`: check the prerequisites of the build host
     manual      `./strake manual`: generate man pages from the `--help` texts
+    presubmit   `./strake presubmit`: run the tests of one change
     run         `./strake run`: run a service or client program from the source tree
+    venv        `./strake venv`: create a virtual environment for editors and debuggers
     worker      `./strake worker`: run the build steps of other hosts
 """

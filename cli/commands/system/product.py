@@ -35,7 +35,7 @@ from services.lib.release.version import parse_version
 from tools.brand import load_brand
 from tools.workspace import HOTFIX_TREE_ENV, cache_dir, code_root, repo_root
 
-_RUN_DIRECTLY = ("", "new", "base", "completion", "doctor")
+_RUN_DIRECTLY = ("", "new", "base", "completion", "doctor", "clean")
 """Commands that run directly, because they do not need the product's pinned base."""
 
 _PACKAGE_SUFFIXES = (".whl", ".tar.gz")

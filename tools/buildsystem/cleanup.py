@@ -1,0 +1,136 @@
+"""Find and delete what a build can make again, in the cache and in `dist/`.
+
+Only the directories that this module lists are deleted, so whatever it does not know stays.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from services.lib.errors import StrakeError
+from services.lib.files import remove_tree
+from services.lib.runtime import locks
+
+_RESULTS = (
+    "bytecode",
+    "compiled",
+    "named/mypy_cache",
+    "named/strake/launchers",
+    "named/strake/tools",
+    "named/strake/work",
+    "pants/sandboxes",
+    "protos",
+)
+_KERNELS_AND_DOWNLOADS = (
+    "eslint",
+    "kubernetes",
+    "mypyc",
+    "named/pex_root",
+    "named/strake/images",
+    "named/strake/kept",
+    "named/strake/store",
+    "node",
+    "protoc",
+    "test-packages",
+    "test-programs",
+)
+_WORKING_DIRECTORIES = ("bench", "reproduce")
+_PANTS_STORE = "pants/store"
+_OTHER_OUTPUTS = ("codegen", "python", "test")
+"""The build's directories in `dist/` that are not named after a source directory."""
+_REPOSITORY_OR_KEY = re.compile(r"timestamp\.json|keyring\.toml|.*\.(key|pem)")
+_REMOVING = ".removing-"
+
+
+class CacheBusyError(StrakeError):
+    """Another process is using the cache."""
+
+
+@dataclass(frozen=True, slots=True)
+class CleanupPlan:
+    """The directories to delete, in order, and outputs that stay for the sake of a key in them."""
+
+    disposable: tuple[Path, ...]
+    protected: tuple[Path, ...]
+
+
+def plan(root: Path, cache: Path, *, everything: bool) -> CleanupPlan:
+    """Choose the directories to delete. `everything` includes kernels and downloads."""
+    trees = [root, *sorted(cache.glob("products/*"))]
+    outputs = dict.fromkeys(path for tree in trees for path in _outputs(tree))
+    protected = tuple(filter(_has_repository_or_key, outputs))
+    paths = [path for path in outputs if path not in protected]
+    paths += (cache / name for name in (*_RESULTS, *_WORKING_DIRECTORIES))
+    if everything:
+        paths += (cache / name for name in _KERNELS_AND_DOWNLOADS)
+        environments = sorted(cache.glob("cli/[!.]*"))
+        paths += (path for path in environments if not path.samefile(sys.prefix))
+    paths.append(cache / _PANTS_STORE)  # Last, because its lock keeps builds from starting.
+    parents = {path.parent for path in paths} | {tree / "dist" for tree in trees}
+    interrupted = sorted(path for parent in parents for path in parent.glob(f"{_REMOVING}*"))
+    return CleanupPlan(tuple(filter(_is_directory, (*interrupted, *paths))), protected)
+
+
+def _outputs(tree: Path) -> Iterator[Path]:
+    """Yield the build's directories in `dist/`. The outputs of `os/image` are in `os.image`."""
+    for path in filter(_is_directory, sorted(tree.glob("dist/[!.]*"))):
+        build_file = tree / path.name.replace(".", "/") / "BUILD"
+        if path.name in _OTHER_OUTPUTS or ("." in path.name and build_file.exists()):
+            yield path
+
+
+def _is_directory(path: Path) -> bool:
+    return path.is_dir() and not path.is_symlink()
+
+
+def _has_repository_or_key(directory: Path) -> bool:
+    names = (name for _, _, files in os.walk(directory) for name in files)
+    return any(map(_REPOSITORY_OR_KEY.fullmatch, names))
+
+
+@contextmanager
+def unused(cache: Path) -> Iterator[None]:
+    """Keep Pants from starting during the block. Raises CacheBusyError if the cache is in use."""
+    hint = "wait for your builds, tests and virtual machines to end"
+    store = cache / _PANTS_STORE
+    store.mkdir(parents=True, exist_ok=True)
+    with locks.held(store, busy=CacheBusyError(f"Pants is using {cache}", hint)):
+        if pid := next(_users(cache), None):
+            raise CacheBusyError(f"process {pid} is using {cache}", hint)
+        yield
+
+
+def _users(cache: Path) -> Iterator[int]:
+    """Yield the other processes that run `./strake` or a program of a tools tree."""
+    places = [
+        os.fsencode(f"{base}/{name}/")
+        for base in (cache, cache.resolve())
+        for name in ("cli", "named/strake/tools")
+    ]
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            command = (process / "cmdline").read_bytes()
+            if int(process.name) != os.getpid() and any(place in command for place in places):
+                yield int(process.name)
+
+
+def disk_usage(directory: Path) -> int:
+    """Return the bytes that a directory's files occupy."""
+    total = 0
+    for parent, _, names in os.walk(directory):
+        for name in names:
+            with suppress(FileNotFoundError):  # A dry run may overlap with a build.
+                total += os.lstat(os.path.join(parent, name)).st_blocks * 512
+    return total
+
+
+def remove(directory: Path) -> None:
+    """Delete a directory. It is renamed first, so an interruption leaves no half of it in use."""
+    name = _REMOVING + directory.name.removeprefix(_REMOVING)
+    remove_tree(directory.rename(directory.with_name(name)))
