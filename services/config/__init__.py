@@ -25,6 +25,7 @@ The layers, from top to bottom:
     downloads, fetching                remote content
     userdata, yamltext                 decode user data and detect its format; YAML with lines
     encodings, compression, mime, spaces   the steps of decoding
+    notice                             a finding, and the search for its line
     desired, addresses                 the desired state; `$private_ipv4` and its like
     machine, commands                  read-only access to the machine; running its programs
     hostnames, spelling, ssh_keys, validators, writable_paths   rules that the formats share

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import re
 import sys
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
@@ -15,7 +16,7 @@ from services.config.apply import record
 from services.config.apply.plan import plan
 from services.config.apply.record import Outcome, Report
 from services.config.apply.steps import WriteMarker
-from services.config.desired import Context, DesiredState, Finding, Level, Remote
+from services.config.desired import Context, DesiredState, Finding, Level, ParseResult, Remote
 from services.config.errors import ConfigError
 from services.config.group_config.store import Store
 from services.config.machine import LocalMachine
@@ -23,7 +24,7 @@ from services.config.predict import describe, status
 from services.config.predict.check import predict
 from services.config.predict.installation import NewInstallation
 from services.config.predict.simulation import LowerLayer
-from services.config.read import fetch_remote_content, read
+from services.config.read import MAX_FINDINGS, fetch_remote_content, read
 from services.lib.cli.exits import report_errors
 from services.lib.text.plural import counted
 
@@ -47,8 +48,8 @@ class CheckResult:
 
     def lines(self) -> list[str]:
         """Return the output for people."""
-        rejected = "rejected: a machine would apply none of this config" if self.desired else ""
-        return [*map(str, self.findings), *filter(None, [self.summary or rejected])]
+        verdict = self.summary or "rejected: a machine would apply none of this config"
+        return [*map(str, self.findings), verdict]
 
     def as_json(self, *, contents: bool = False) -> dict[str, Any]:
         """Return the output for programs. `contents` adds the texts of files and units."""
@@ -109,13 +110,13 @@ def check(
     `files` is the directory for the local files of a Butane config.
     """
     parsed = read(data, context, _fetch, files)
-    if parsed.desired is None:
-        return CheckResult(None, parsed.findings)
     decoded = userdata.decode(data)
     texts = (decoded.text, *(part.text for part in decoded.parts))
     source = "\n".join(text[:_MAX_SEARCHED] for text in texts if text)[:_MAX_SEARCHED]
+    if parsed.desired is None:
+        return CheckResult(None, _of_rejected(parsed, machine, source))
     prediction = predict(parsed.desired, machine)
-    predicted = [notice.locate(source) for notice in prediction.notices]
+    predicted = [notice.locate(source, parsed.lines) for notice in prediction.notices]
     repeated = {finding.text for finding in predicted}
     findings = [*(f for f in parsed.findings if f.text not in repeated), *predicted]
     summary = describe.summary(parsed.desired, source)
@@ -124,6 +125,23 @@ def check(
         findings.append(Finding(Level.WARNING, 1, f"{text}, so a machine applies nothing"))
     findings.sort(key=lambda finding: finding.line)
     return CheckResult(parsed.desired, tuple(findings), "" if prediction.rejected else summary)
+
+
+def _of_rejected(parsed: ParseResult, machine: LowerLayer, source: str) -> tuple[Finding, ...]:
+    """Add the findings about the valid entries, except those that follow from the invalid ones."""
+    if parsed.remainder is None or len(parsed.findings) >= MAX_FINDINGS:
+        return parsed.findings
+    try:
+        rest = parsed.remainder()
+    except limits.LimitError as error:
+        return (*parsed.findings, Finding(Level.ERROR, error.line, error.message))
+    predicted = [
+        notice.locate(source, parsed.lines)
+        for notice in predict(rest.desired, machine).notices
+        if rest.omitted.isdisjoint(re.findall(r'[^\s,:="]+', notice.text))
+    ]
+    findings = dict.fromkeys((*parsed.findings, *rest.findings[:MAX_FINDINGS], *predicted))
+    return tuple(sorted(findings, key=lambda finding: finding.line))
 
 
 def changes(desired: DesiredState) -> tuple[str, ...]:

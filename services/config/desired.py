@@ -6,7 +6,7 @@ current value.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
@@ -432,6 +432,16 @@ class Finding:
 
 
 @dataclass(frozen=True, slots=True)
+class ValidRemainder:
+    """The entries of a rejected config that have no error. They are checked, but never applied."""
+
+    desired: DesiredState
+    findings: tuple[Finding, ...]
+    omitted: frozenset[str]
+    """The paths and names of the other entries."""
+
+
+@dataclass(frozen=True, slots=True)
 class ParseResult:
     """The result of parsing a config. `desired` is None if the config is rejected."""
 
@@ -445,6 +455,10 @@ class ParseResult:
     """
     complete: bool = True
     """False if a part of a multipart message was rejected, so `desired` lacks its users."""
+    remainder: Callable[[], ValidRemainder] | None = field(default=None, compare=False)
+    """For a rejected config, works out what can still be checked. Raises LimitError."""
+    lines: Mapping[str, int] = field(default_factory=dict, compare=False)
+    """The line for each path that the config's text does not spell out, as in `storage.trees`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
@@ -45,6 +46,16 @@ DEFAULTS = (
 
 They can be replaced without `overwrite`.
 """
+_OTHER_DEFAULTS = re.compile(
+    r"""/etc/(?:(?:cni|containers|default|dhcp|initramfs|kernel|ld\.so\.conf\.d|lvm|mdadm|modprobe\.d
+            |nvme|profile\.d|python3[\d.]*|security/limits\.d|ssh/sshd?_config\.d|sudoers\.d|sv
+            |sysctl\.d|systemd|terminfo|udev|ufw|vim)/.+
+        |(?:e2scrub|gai|idmapd|locale|multipath|nfs|nftables|pam|sudo_logsrvd|vconsole|xattr)\.conf
+        |bash\.bashrc|bindresvport\.blacklist|debian_version|issue\.net|skel/\.profile|sub[gu]id)""",
+    re.VERBOSE,
+)
+"""Where the image has files that one of those systems lacks. They give way while unchanged."""
+_CHANGES_TO_ETC = "/state/etc/upper"
 
 
 def steps(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Iterator[Step]:
@@ -182,7 +193,7 @@ def _file(
     marker = once.marker(_marker(item), [entry]) if item.once else None
     if node and present == content and _has_mode_and_owner(item, node, machine):
         yield from [WriteMarker(marker)] if marker else []
-    elif node and present != content and not (item.keep_existing or _may_replace(item)):
+    elif node and present != content and not (item.keep_existing or _may_replace(item, machine)):
         refusals.append(f"{item.path} exists and `overwrite` is not set")
     else:
         owner = Owner(item.user, item.group)
@@ -191,8 +202,11 @@ def _file(
         )
 
 
-def _may_replace(item: File | Link) -> bool:
-    return item.overwrite or item.path in DEFAULTS
+def _may_replace(item: File | Link, machine: MachineView) -> bool:
+    if item.overwrite or item.path in DEFAULTS:
+        return True
+    changed = _CHANGES_TO_ETC + item.path.removeprefix("/etc")
+    return _OTHER_DEFAULTS.fullmatch(item.path) is not None and machine.node(changed) is None
 
 
 def _present_content(item: File, node: Node | None, machine: MachineView) -> bytes | None:
@@ -288,7 +302,7 @@ def _link(item: Link, machine: MachineView, refusals: list[str]) -> Iterator[Ste
         and machine.readlink(item.path) == item.target
     ):
         return
-    if node and not _may_replace(item):
+    if node and not _may_replace(item, machine):
         refusals.append(f"{item.path} exists and `overwrite` is not set")
         return
     yield MakeLink(item.path, item.target, item.hard, Owner(item.user, item.group))

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path as File
 from typing import Any
 
@@ -44,6 +44,10 @@ class _Config:
     tree: Tree
     version: Version
     report: Report
+    variant: str = ""
+    """It is empty if the translation has stopped early."""
+    tree_lines: Mapping[str, int] = field(default_factory=dict)
+    """The line of each path that comes from `storage.trees`."""
 
 
 def read(
@@ -71,7 +75,9 @@ def read(
     if strict and result.findings and result.desired:
         report.error((), "config produced warnings, which are errors in strict mode")
         return ParseResult(None, report.findings, ignition.core_keys(config.tree))
-    return result
+    if not config.variant:
+        return replace(result, remainder=None)
+    return replace(result, lines=config.tree_lines)
 
 
 def translate(text: str, files: File | None) -> tuple[str, tuple[Finding, ...]]:
@@ -114,7 +120,8 @@ def _translate(
     variant, name, version = _version(parsed.tree, report)
     spec = schema.schema_of(variant, name)
     # Discard schema findings if the version is unknown, because they may be wrong.
-    notes = Report(report.lines) if report.failed else report
+    is_readable = not report.failed
+    notes = report if is_readable else Report(report.lines)
     schema_filter = SchemaFilter(
         spec, version, notes, budget, document.scalar, lambda since: _name(variant, since)
     )
@@ -127,11 +134,12 @@ def _translate(
     if tree.pop("grub", None):
         report.error(("grub",), _NO_GRUB)
     origins = boot_device.desugar(tree, report)
-    if report.failed:
+    if not is_readable:
         return _Config(tree, version, report), report
     _check_modes(tree, report)
     result = DesugaredConfig(tree, version, files, report, budget, compress=compress)
-    return _Config(result.tree, version, report.remapped(origins | result.origins)), report
+    remapped = report.remapped(origins | result.origins)
+    return _Config(result.tree, version, remapped, variant, result.tree_lines), report
 
 
 def _version(tree: Any, report: Report) -> tuple[str, str, Version]:

@@ -41,7 +41,7 @@ class DesugaredConfig:
     """A desugared config.
 
     `tree` is the Ignition config. `origins` maps generated paths to their source in the Butane
-    config.
+    config, and `tree_lines` has the line of each file that an entry of `trees` adds.
     """
 
     def __init__(
@@ -59,6 +59,7 @@ class DesugaredConfig:
         `compress` chooses the shortest encoding of embedded content, which is slow.
         """
         self.origins: dict[Path, Path] = {}
+        self.tree_lines: dict[str, int] = {}
         self._version = version
         self._files = files
         self._report = report
@@ -275,6 +276,7 @@ class DesugaredConfig:
                         node.setdefault("mode", new["mode"])
                 return
         self.origins["storage", key, len(nodes)] = path
+        self.tree_lines[new["path"]] = self._report.lines(path)
         nodes.append(new)
 
 

@@ -14,10 +14,10 @@ from services.config.desired import Context, DesiredState, File, Level
 from services.config.group_config import layers, rules
 from services.config.group_config.templates import resources
 from services.config.machine import LocalMachine, Node, Volume
+from services.config.notice import Notice
 from services.config.predict import describe
 from services.config.predict.check import predict
 from services.config.predict.inventory import UNKNOWN, UNLISTED, Inventory
-from services.config.predict.notice import Notice
 from services.config.predict.simulation import LowerLayer
 
 _RELEASE_ETC = "usr/lib/strake/etc.tar"

@@ -22,7 +22,7 @@ from services.config.desired import (
 from services.config.downloads import Fetch
 from services.config.group_config import rules
 from services.config.group_config.templates import resources
-from services.config.predict.notice import Notice
+from services.config.notice import Notice
 from services.config.read import merge_states, read
 
 _SETTINGS = "20-cloudinit.conf"

@@ -10,8 +10,8 @@ from services.config import writable_paths, yamltext
 from services.config.desired import DesiredState, Finding, Level
 from services.config.group_config import store
 from services.config.limits import LimitError
+from services.config.notice import Notice, about_file
 from services.config.predict.intent import Intent
-from services.config.predict.notice import Notice, about_file
 from services.config.userdata import Kind, UserData
 from services.lib.machine import identity
 

@@ -34,10 +34,20 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 from services.config import ssh_keys
-from services.config.desired import Context, Finding, Level, ParseResult, Remote
+from services.config.desired import (
+    Context,
+    DesiredState,
+    Finding,
+    Level,
+    ParseResult,
+    Remote,
+    Transport,
+    ValidRemainder,
+)
 from services.config.ignition import convert, jsontext, merge, rules, schema, spec2, unsupported
 from services.config.ignition.fetcher import Fetch, Fetcher
 from services.config.ignition.jsontext import JsonError
@@ -54,6 +64,13 @@ NEWEST = {2: 4, 3: 6}
 MAX_DEPTH = 10
 """The maximum nesting depth of referenced configs."""
 
+_INDEPENDENT_LISTS = (
+    *(("storage", key) for key in ("directories", "files", "links")),
+    ("passwd", "groups"),
+    ("passwd", "users"),
+    ("systemd", "units"),
+)
+"""The lists whose entries can be converted one by one. Those of disks depend on each other."""
 _VERSION = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})(-[\w.-]+)?", re.ASCII)
 
 
@@ -118,6 +135,7 @@ class _Parser:
 
     def finish(self, config: _Config, report: Report) -> ParseResult:
         """Validate a config, resolve its references and convert it to a desired state."""
+        remainder = partial(self._remainder, config, report)
         if not report.failed:
             self._check(config, report, standalone=True)
         if not report.failed:
@@ -127,7 +145,7 @@ class _Parser:
             config = rendered
         tree = config.tree
         if report.failed:
-            return ParseResult(None, report.findings, core_keys(tree))
+            return ParseResult(None, report.findings, core_keys(tree), remainder=remainder)
         if config.version < (3, 0):
             discarded = Report(report.lines)  # discarded: validation already reported these
             tree = spec2.fold(
@@ -135,6 +153,31 @@ class _Parser:
             )
         desired = convert.convert(tree, self._fetcher.transport)
         return ParseResult(desired, report.findings, core_keys(tree))
+
+    def _remainder(self, config: _Config, report: Report) -> ValidRemainder:
+        """Finish the validation of a rejected config, and convert the entries without errors."""
+        _Parser(self._context, no_fetch, Budget())._check(config, report, standalone=True)
+        tree = config.tree
+        if any(tree.get("ignition", {}).get("config", {}).values()):
+            text = "units, accounts and files are not checked until the configs can be merged"
+            note = Finding(Level.INFO, report.lines(("ignition", "config")), text)
+            return ValidRemainder(DesiredState(), (*report.findings, note), frozenset())
+        if config.version < (3, 0):
+            translation = spec2.Translation(tree, config.version, report, standalone=True)
+            tree = translation.tree
+            report = report.remapped(translation.origins)
+        valid: dict[str, dict[str, list[Object]]] = {}
+        omitted = set()
+        for section, key in _INDEPENDENT_LISTS:
+            kept = valid.setdefault(section, {}).setdefault(key, [])
+            for index, entry in enumerate(tree.get(section, {}).get(key, ())):
+                if report.is_faulty((section, key, index)):
+                    omitted.add(entry.get("path") or entry.get("name", ""))
+                else:
+                    kept.append(entry)
+        folded = spec2.fold(valid) if config.version < (3, 0) else valid
+        desired = convert.convert(folded, Transport())
+        return ValidRemainder(desired, report.findings, frozenset(omitted))
 
     def _config(self, document: jsontext.Document, report: Report) -> _Config | None:
         """Determine a document's spec version, and keep only the keys of that version."""

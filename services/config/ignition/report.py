@@ -13,16 +13,12 @@ Lines = Callable[[Path], int]
 """Returns the line of the value at a path, or of its nearest existing ancestor."""
 
 
-def remap_lines(lines: Lines, origins: Mapping[Path, Path]) -> Lines:
-    """Return the line lookup for a translated tree. `origins` maps new paths to original paths."""
-
-    def line(path: Path) -> int:
-        for end in range(len(path), 0, -1):
-            if path[:end] in origins:
-                return lines((*origins[path[:end]], *path[end:]))
-        return lines(path)
-
-    return line
+def _original_path(path: Path, origins: Mapping[Path, Path]) -> Path:
+    """Return where a path of a translated tree comes from. `origins` maps new paths to old ones."""
+    for end in range(len(path), 0, -1):
+        if path[:end] in origins:
+            return (*origins[path[:end]], *path[end:])
+    return path
 
 
 class Report:
@@ -31,6 +27,8 @@ class Report:
     def __init__(self, lines: Lines) -> None:
         self.lines = lines
         self._findings: dict[Finding, None] = {}
+        self._origin: Callable[[Path], Path] = lambda path: path
+        self._faulty_entries: set[Path] = set()
 
     @property
     def findings(self) -> tuple[Finding, ...]:
@@ -44,9 +42,15 @@ class Report:
 
     def remapped(self, origins: Mapping[Path, Path]) -> Report:
         """Return a view of this report that accepts the paths of a translated tree."""
-        other = Report(remap_lines(self.lines, origins))
+        other = Report(lambda path: self.lines(_original_path(path, origins)))
+        other._origin = lambda path: self._origin(_original_path(path, origins))
+        other._faulty_entries = self._faulty_entries
         other._findings = self._findings
         return other
+
+    def is_faulty(self, entry: Path) -> bool:
+        """Return whether an entry of a list, such as ("storage", "files", 0), has an error."""
+        return self._origin(entry)[:3] in self._faulty_entries
 
     def add(self, finding: Finding) -> None:
         """Add a finding that already has a line number."""
@@ -54,6 +58,7 @@ class Report:
 
     def error(self, path: Path, text: str) -> None:
         """Add an error, which rejects the whole config."""
+        self._faulty_entries.add(self._origin(path)[:3])
         self.add(Finding(Level.ERROR, self.lines(path), text))
 
     def warn(self, path: Path, text: str) -> None:

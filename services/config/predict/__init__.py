@@ -14,6 +14,8 @@ The parts, from top to bottom:
     open_cluster, etcdctl   the checks for an open etcd, and for units that need its v2 API
     commands, mounts, units, files, placeholders
                             the checks of units, scripts and files
+    shell_code, network, foreign_settings
+                            the checks of commands, interface names and files of other systems
     rebuilders, settings    the checks of the settings of updates, etcd and fleet
     setup                   what the checks examine
     scan                    generates the inventory of an image
@@ -25,5 +27,4 @@ The parts, from top to bottom:
     accounts                the user and group databases
     inventory               what an image has before it is provisioned
     intent, describe        the names that a config mentions; a summary of its desired state
-    notice                  a finding, and the search for its line
 """

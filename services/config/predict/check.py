@@ -13,11 +13,11 @@ from services.config.apply.plan import plan
 from services.config.apply.steps import Run
 from services.config.desired import DEFAULT_USER, DesiredState, File, Level, Remote
 from services.config.errors import ConfigError
+from services.config.notice import Notice
 from services.config.predict import commands, open_cluster, shadow
 from services.config.predict.execute import Failure, execute
 from services.config.predict.intent import Intent
 from services.config.predict.inventory import UNKNOWN, Inventory
-from services.config.predict.notice import Notice
 from services.config.predict.review import MAX_PER_CHECK, review
 from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.simulation import LowerLayer, Simulation
@@ -51,12 +51,20 @@ def predict(desired: DesiredState, base: LowerLayer) -> Prediction:
         shadow.add_system_account(name, machine, user=kind == "user")
     lost = list(_existing_users(desired, machine))
     failures = [*_local_sources(desired, machine), *_apply(_without_downloads(desired), machine)]
-    setup = ProvisionedMachine(machine, Intent.of(desired), _scripts(desired))
+    arguments = desired.kernel.wanted if desired.kernel else ()
+    setup = ProvisionedMachine(machine, Intent.of(desired), _scripts(desired), arguments)
     notices = [failure.notice for failure in failures[:MAX_PER_CHECK]]
     notices += (*lost, *review(setup), *_disks(desired, setup, isinstance(base, Inventory)))
     notices += open_cluster.check(setup)
     if reason := commands.interpreter_problem(desired.script or "", setup):
         notices.append(Notice(f"the script cannot run: {reason}"))
+    if setup.assumed:
+        names = sorted(setup.assumed)
+        text = (
+            "not checked, because an extension or an installer of this config may provide it: "
+            f"the image has no {', '.join(names)}"
+        )
+        notices.append(Notice(text, (names[0],), Level.INFO))
     if machine.denied.intersection(map(machine.resolve, setup.intent.paths)):
         text = "only root may read some of the files that the config changes: run this with sudo"
         notices.append(Notice(text, level=Level.INFO))

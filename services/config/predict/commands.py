@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from services.config.notice import Notice, about_file, did_you_mean, misspelling_of
 from services.config.predict import units
 from services.config.predict.accounts import is_number
-from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
 from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.units import OwnFile
 from services.lib.systemd.unit_file import UnitFileLine

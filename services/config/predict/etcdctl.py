@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from services.config.notice import Notice
 from services.config.predict import units
 from services.config.predict.inventory import UNKNOWN
-from services.config.predict.notice import Notice
 from services.config.predict.setup import ProvisionedMachine
 from services.lib.machine import etcdctl_hint
 

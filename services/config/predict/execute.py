@@ -19,9 +19,9 @@ from services.config.apply.steps import (
 from services.config.desired import Level
 from services.config.errors import ConfigError
 from services.config.machine import Node
+from services.config.notice import Notice, did_you_mean, misspelling_of
 from services.config.predict import enable, shadow, sudoers
 from services.config.predict.accounts import is_number
-from services.config.predict.notice import Notice, did_you_mean, misspelling_of
 from services.config.predict.simulation import Simulation, failure
 
 _HOST_NAME_MAX = 64

@@ -9,8 +9,9 @@ from pathlib import PurePosixPath
 
 from services.config import writable_paths
 from services.config.apply import quadlets
-from services.config.predict import rebuilders
-from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
+from services.config.desired import DEFAULT_USER
+from services.config.notice import Notice, about_file, did_you_mean, misspelling_of
+from services.config.predict import foreign_settings, rebuilders
 from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.unit_files import TYPES
 from services.lib.release import extension_names
@@ -46,17 +47,34 @@ _READERS = {
     "lvm": ("/etc/lvm", ""),
     "mdadm": ("/etc/mdadm /etc/mdadm.conf", ""),
     "multipathd": ("/etc/multipath /etc/multipath.conf", ""),
-    "netfilter-persistent": ("/etc/iptables /etc/sysconfig/iptables", _FIREWALL),
+    "netfilter-persistent": (
+        "/etc/iptables /etc/sysconfig/iptables /etc/sysconfig/ip6tables",
+        _FIREWALL,
+    ),
     "ntpd": ("/etc/ntp.conf /etc/ntpsec", _TIME),
     "polkitd": ("/etc/polkit-1", "use /etc/sudoers.d"),
     "rkt-stage1": ("/etc/rkt/net.d /etc/rkt/paths.d /etc/rkt/stage1.d", "podman runs rkt's pods"),
     "rsyslogd": ("/etc/rsyslog.conf /etc/rsyslog.d", "use /etc/systemd/journald.conf"),
     "sssd": ("/etc/sssd", ""),
+    "systemd-coredump": (
+        "/etc/systemd/coredump.conf /etc/systemd/coredump.conf.d",
+        "see /var/crash",
+    ),
+    "systemd-oomd": ("/etc/systemd/oomd.conf /etc/systemd/oomd.conf.d", ""),
+    "systemd-journal-upload": (
+        "/etc/systemd/journal-upload.conf /etc/systemd/journal-upload.conf.d",
+        "use /etc/strake/journal-upload.conf",
+    ),
+    "kdumpctl": ("/etc/kdump.conf", ""),
+    "tuned": ("/etc/tuned", "use /etc/sysctl.d"),
     "systemd-rc-local-generator": ("/etc/rc.local /etc/rc.d", _UNIT),
     "systemd-sysv-generator": ("/etc/init.d /etc/init", _UNIT),
     "ufw": ("/etc/ufw /etc/default/ufw", _FIREWALL),
     "wg-quick": ("/etc/wireguard", "use a .netdev file in /etc/systemd/network"),
-    "zram-generator": ("/etc/systemd/zram-generator.conf", ""),
+    "zram-generator": (
+        "/etc/systemd/zram-generator.conf /etc/systemd/zram-generator.conf.d",
+        "use a unit that runs `zramctl --find`",
+    ),
 }
 """Programs of other distributions, each with the paths that only it reads, and an alternative."""
 _READER_OF = {path: name for name, (paths, _) in _READERS.items() for path in paths.split()}
@@ -111,6 +129,8 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
             yield from _link(path, setup)
     yield from _secrets(setup)
     yield from _homes(setup)
+    yield from foreign_settings.check(setup)
+    yield from _hidden_by_extensions(setup)
     yield from _extensions(setup)
     yield from rebuilders.check(setup)
     if not setup.has_docker:
@@ -133,6 +153,8 @@ def _why_unread(path: str, setup: ProvisionedMachine) -> str:
     if program and not is_present and not setup.extension_may_have(program):
         advice = _READERS[program][1]
         return f"the image has no {program}" + (advice and f": {advice}")
+    if not program and (reason := foreign_settings.why_unread(path, setup)):
+        return reason
     if name in setup.words:
         return ""
     for pattern, suffixes in _SUFFIXES:
@@ -173,7 +195,11 @@ def _secrets(setup: ProvisionedMachine) -> Iterator[Notice]:
 def _homes(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Name the directories in a user's home that belong to root, and so break its programs."""
     machine = setup.machine
-    users = (user for user in machine.accounts.users.values() if 1000 <= user.uid != 65534)
+    users = (
+        user
+        for user in machine.accounts.users.values()
+        if 1000 <= user.uid != 65534 or user.name == DEFAULT_USER
+    )
     homes = {machine.resolve(user.home): user for user in users}
     found: dict[str, tuple[str, str]] = {}
     for path in (*setup.intent.paths, *setup.intent.directories):
@@ -210,6 +236,14 @@ def _extensions(setup: ProvisionedMachine) -> Iterator[Notice]:
         settings = setup.machine.text("/etc/coreos/update.conf")
         if setup.extensions and re.search(r"(?m)^SERVER=\W?disabled", settings):
             yield about_file(path, f"{path} has no effect: SERVER=disabled prevents the download")
+
+
+def _hidden_by_extensions(setup: ProvisionedMachine) -> Iterator[Notice]:
+    is_merged = setup.machine.node("/usr/.systemd-sysext")  # then `strakectl health` knows
+    paths = [path for path in setup.intent.paths if path.startswith("/usr/local/")]
+    if paths and setup.has_unknown_extension and not is_merged:
+        text = f"{paths[0]} is hidden if an extension has files in /usr/local too: use /opt"
+        yield about_file(paths[0], text)
 
 
 def _docker(setup: ProvisionedMachine) -> Iterator[Notice]:

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 from services.config.apply.accounts import KEYS
 from services.config.desired import DEFAULT_USER, Level
+from services.config.notice import Notice, about_file, did_you_mean, misspelling_of
 from services.config.predict import keys
 from services.config.predict.accounts import Account, is_number
-from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
 from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.sshd import allows
 from services.config.predict.sshd_config import SshdConfig, matches

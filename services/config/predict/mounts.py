@@ -7,8 +7,8 @@ import re
 from collections.abc import Iterator
 
 from services.config.ignition.unsupported import escape_path
+from services.config.notice import Notice, about_file, did_you_mean, misspelling_of
 from services.config.predict import units
-from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
 from services.config.predict.setup import ProvisionedMachine
 
 FSTAB = "/etc/fstab"

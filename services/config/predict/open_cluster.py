@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
+from services.config.notice import Notice
 from services.config.predict import settings
-from services.config.predict.notice import Notice
 from services.config.predict.setup import ProvisionedMachine
 from services.lib.machine import identity
 

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 
 from services.config.addresses import NAMES
-from services.config.predict.notice import Notice, about_file
+from services.config.notice import Notice, about_file
 from services.config.predict.setup import ProvisionedMachine
 from services.lib.systemd import unit_file
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from services.config.notice import Notice, about_file
 from services.config.predict.inventory import UNKNOWN
-from services.config.predict.notice import Notice, about_file
 from services.config.predict.setup import ProvisionedMachine
 from services.lib.release import rebuilders
 from services.lib.release.rebuilders import DIRECTORY, KEY, DemandError

@@ -4,26 +4,28 @@ from __future__ import annotations
 
 from itertools import chain, islice
 
+from services.config.notice import Notice
 from services.config.predict import (
     commands,
     etcdctl,
     files,
     logins,
     mounts,
+    network,
     placeholders,
     settings,
+    shell_code,
     sshd,
     sudoers,
     units,
 )
-from services.config.predict.notice import Notice
 from services.config.predict.setup import ProvisionedMachine
 
 MAX_PER_CHECK = 50
 """A config with more problems of one kind is generated, and they have one cause."""
 
 _ACCESS = (logins, sshd, sudoers)
-_EFFECT = (units, commands, mounts, files, placeholders, settings, etcdctl)
+_EFFECT = (units, commands, shell_code, mounts, network, files, placeholders, settings, etcdctl)
 
 
 def review(setup: ProvisionedMachine, *, access_only: bool = False) -> list[Notice]:

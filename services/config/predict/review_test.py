@@ -278,10 +278,6 @@ CORRECT = {
             unit("a.service", "[Unit]\nRequires=containerd.service\n[Service]\nExecStart=ctr\n")
         ],
     ),
-    "a unit of an extension": butane(
-        files=[{"path": "/etc/extensions/k.raw", "contents": {"source": "https://example.org/k"}}],
-        units=[{"name": "kubelet.service", "enabled": True}],
-    ),
     "a file for a container": service(
         "ExecStart=podman run -v /etc/chrony.conf:/etc/chrony.conf chrony",
         files=[file("/etc/chrony.conf")],

@@ -11,7 +11,7 @@ import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
-from services.config.predict.notice import Notice
+from services.config.notice import Notice
 from services.config.predict.setup import ProvisionedMachine
 from services.etcd.client.options import rules as etcd_rules
 from services.fleet.client import fleet_conf

@@ -28,6 +28,10 @@ _INSTALLER = re.compile(r"\|[^|\n]{0,200}\b(?:ba)?sh\b|\btar\s+(?:-?\w*x|-C|--)|
 _DOCKER_NAMES = frozenset({"docker", "docker-flatcar", "containerd-flatcar"})
 _FROM_COCKPIT = re.compile(r"cockpit(?:\.s(?:ocket|ervice)|-(?:bridge|session|tls|ws).*)")
 _FROM_KUBERNETES = re.compile(r"containerd.*|conntrack|ctr|ethtool|kubelet\.service|runc")
+_NEVER_IN_EXTENSIONS = re.compile(
+    r"systemd-|NetworkManager|nmcli|rpm|ostree|dnf|yum|apt|flatcar-|coreos-|semanage|setsebool|zram-"
+)
+"""The parts of another system's base, which nobody ships as an extension."""
 _BUILT_IN = frozenset({"podman", "python"})
 _FROM_DOCKER = re.compile(r"docker(?:d|-init|-proxy)|containerd.*|ctr|runc|tini.*")
 
@@ -35,11 +39,20 @@ _FROM_DOCKER = re.compile(r"docker(?:d|-init|-proxy)|containerd.*|ctr|runc|tini.
 class ProvisionedMachine:
     """A machine after provisioning. `scripts` is the shell code that the config runs later."""
 
-    def __init__(self, machine: Simulation, intent: Intent, scripts: str = "") -> None:
+    def __init__(
+        self,
+        machine: Simulation,
+        intent: Intent,
+        scripts: str = "",
+        kernel_arguments: tuple[str, ...] = (),
+    ) -> None:
+        self.kernel_arguments = kernel_arguments
         self.machine = machine
         self.intent = intent
         self.scripts = scripts[:_MAX_TEXTS]
         self.units = UnitFiles(machine)
+        self.assumed: set[str] = set()
+        """What the checks have missed, but an unknown extension or an installer may provide."""
 
     @cached_property
     def texts(self) -> dict[str, str]:
@@ -61,12 +74,19 @@ class ProvisionedMachine:
     @cached_property
     def words(self) -> frozenset[str]:
         """The words and paths that the config's units and scripts use."""
-        return _words(_COMMENT.sub("", self._code))
+        return _words(self._code)
+
+    @cached_property
+    def code(self) -> dict[str, str]:
+        """The units and scripts by path, without comments. That of `scripts` is empty."""
+        texts = {
+            path: t for path, t in self.texts.items() if t.startswith("#!") or _CODE.search(path)
+        }
+        return {path: _COMMENT.sub("", text) for path, text in (texts | {"": self.scripts}).items()}
 
     @cached_property
     def _code(self) -> str:
-        texts = (t for path, t in self.texts.items() if t.startswith("#!") or _CODE.search(path))
-        return "\n".join((*texts, self.scripts))
+        return "\n".join(self.code.values())
 
     @cached_property
     def _actions(self) -> frozenset[str]:
@@ -84,11 +104,11 @@ class ProvisionedMachine:
         """Return whether a script or unit of the config may create this path, unit or account."""
         path = PurePosixPath(name)
         parents = (str(parent) for parent in path.parents if len(parent.parts) > 2)
-        return (
-            self._runs_installer
-            or path.name in self._actions
-            or any(parent in self._actions for parent in parents)
-        )
+        if path.name in self._actions or any(parent in self._actions for parent in parents):
+            return True
+        if self._runs_installer and path.is_absolute():
+            self.assumed.add(path.name)
+        return self._runs_installer
 
     def lacks(self, path: str) -> bool:
         """Return whether nothing exists at `path`, and nothing in the config will put it there."""
@@ -98,8 +118,10 @@ class ProvisionedMachine:
         if self.machine.is_read_only(real):
             return not self.extension_may_have(real.rpartition("/")[2])
         on_disk = any(str(parent) in self._mount_points for parent in PurePosixPath(real).parents)
-        from_extension = self.has_unknown_extension and real.startswith("/var/opt/")
-        return not (on_disk or from_extension or self.may_create(path))
+        if on_disk or self.may_create(path):
+            return False
+        is_extensible = self.has_unknown_extension and real.startswith(("/var/opt/", "/var/local/"))
+        return not (is_extensible and self.extension_may_have(real.rpartition("/")[2]))
 
     @cached_property
     def _mount_points(self) -> set[str]:
@@ -144,12 +166,16 @@ class ProvisionedMachine:
     def extension_may_have(self, name: str) -> bool:
         """Return whether an extension may provide the program or unit `name`."""
         has_cockpit = "cockpit" in self.extensions or "cockpit.raw" in self._images
-        return (
-            self.has_unknown_extension
-            or (self.has_docker and _FROM_DOCKER.fullmatch(name) is not None)
+        if (
+            (self.has_docker and _FROM_DOCKER.fullmatch(name) is not None)
             or (has_cockpit and _FROM_COCKPIT.fullmatch(name) is not None)
             or ("kubernetes" in self.extensions and _FROM_KUBERNETES.fullmatch(name) is not None)
-        )
+        ):
+            return True
+        if not self.has_unknown_extension or _NEVER_IN_EXTENSIONS.match(name):
+            return False
+        self.assumed.add(name)
+        return True
 
 
 def _words(text: str) -> frozenset[str]:

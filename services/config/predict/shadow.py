@@ -11,6 +11,7 @@ from dataclasses import replace
 from datetime import date
 from itertools import chain
 
+from services.config.desired import DEFAULT_USER
 from services.config.errors import ConfigError
 from services.config.machine import Node
 from services.config.predict.accounts import Account, is_number
@@ -89,6 +90,8 @@ def _check_fields(options: Options) -> None:
 def _new_id(text: str, kind: str, taken: Mapping[int, str]) -> int:
     if not is_number(text) or int(text) > MAX_ID:
         raise ValueError(f"{text} is not a valid {kind}")
+    if taken.get(int(text)) == DEFAULT_USER:
+        raise ValueError(f"the {kind} {text} already belongs to {DEFAULT_USER}: choose another")
     if int(text) in taken:
         raise ValueError(f"the {kind} {text} already belongs to {taken[int(text)]}")
     return int(text)

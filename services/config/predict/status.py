@@ -10,8 +10,8 @@ from pathlib import Path
 
 from services.config.apply import quadlets
 from services.config.desired import Level
+from services.config.notice import Notice
 from services.config.predict import intent, units
-from services.config.predict.notice import Notice
 from services.config.predict.review import review
 from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.simulation import LowerLayer, Simulation

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from services.config.desired import DEFAULT_USER
+from services.config.notice import Notice, about_file, did_you_mean, misspelling_of
 from services.config.predict.accounts import Account
-from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
 from services.config.predict.setup import ProvisionedMachine
 
 MAIN = "/etc/sudoers"

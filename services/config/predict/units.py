@@ -10,8 +10,8 @@ from services.config import spelling
 from services.config.apply import presets, quadlets
 from services.config.apply.units import MISSPELLED
 from services.config.desired import Level
+from services.config.notice import Notice, about_file, did_you_mean, misspelling_of
 from services.config.predict import directives, enable
-from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
 from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.unit_files import TYPES, UnitFiles, is_valid_name
 from services.lib.systemd import unit_file
@@ -21,6 +21,13 @@ _REQUIRED = ("Requires", "Requisite", "BindsTo")
 _OPTIONAL = ("After", "Before", "OnFailure", "PartOf", "Wants")
 _SETTINGS_ONLY = frozenset({"ignition-delete-config.service"})
 """Units that do not exist, but whose mask is a setting."""
+_QUADLET_REFERENCES = {
+    "Image": r"^([\w.-]+\.(?:build|image))$",
+    "Mount": r"\b(?:source|src)=(\w[\w.-]*\.(?:image|volume))(?:,|$)",
+    "Network": r"^([\w.-]+\.(?:container|network))(?::|$)",
+    "Pod": r"^([\w.-]+\.pod)$",
+    "Volume": r"^(\w[\w.-]*\.volume):",
+}
 _ALTERNATIVES = {
     "NetworkManager": "systemd-networkd manages the network",
     "chrony": "systemd-timesyncd sets the time",
@@ -30,9 +37,12 @@ _ALTERNATIVES = {
     "cron": "use a timer unit",
     "crond": "use a timer unit",
     "firewalld": "use iptables-restore.service",
+    "ip6tables": "use ip6tables-restore.service, which reads /var/lib/ip6tables/rules-save",
+    "iptables": "use iptables-restore.service, which reads /var/lib/iptables/rules-save",
     "iscsi": "open-iscsi.service of the metal flavor logs in at boot",
     "ntpd": "systemd-timesyncd sets the time",
     "rpm-ostreed": "there is no package manager",
+    "systemd-sysupdate": "your own extensions are not updated automatically",
 }
 
 
@@ -71,6 +81,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     yield from _static(setup)
     for path, text in setup.texts.items():
         yield from _quadlet(path, text)
+        yield from _quadlet_references(path, text, setup)
         yield from _preset(path, text, setup)
 
 
@@ -240,6 +251,27 @@ def _quadlet(path: str, text: str) -> Iterator[Notice]:
     container = unit_file.settings(text).get("Container", {})
     if not container.keys() & {"Image", "Rootfs"}:
         yield about_file(path, f"podman generates no unit from {path}: [Container] has no Image=")
+
+
+def _quadlet_references(path: str, text: str, setup: ProvisionedMachine) -> Iterator[Notice]:
+    """Name the other Quadlet files that one refers to, and that do not exist."""
+    top, separator, _ = path.partition("/containers/systemd/")
+    if not separator or path.rpartition(".")[2] not in quadlets.SUFFIXES:
+        return
+    directories = (
+        top + separator.rstrip("/"),
+        *quadlets.DIRECTORIES,
+        "/usr/share/containers/systemd",
+    )
+    for entry in unit_file.entries(text):
+        pattern = _QUADLET_REFERENCES.get(entry.key)
+        if not pattern or not (found := re.search(pattern, entry.value)):
+            continue
+        places = (f"{d}/{depth}{found[1]}" for d in directories for depth in ("", "*/", "*/*/"))
+        is_own = any(other.endswith(f"/{found[1]}") for other in setup.intent.paths)
+        if not is_own and not any(map(setup.machine.glob, places)):
+            reason = f"{entry.key}= names {found[1]}, which does not exist"
+            yield about_file(path, f"podman generates no unit from {path}: {reason}", found[1])
 
 
 def _preset(path: str, text: str, setup: ProvisionedMachine) -> Iterator[Notice]:

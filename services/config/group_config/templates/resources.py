@@ -12,8 +12,8 @@ from services.config.desired import File, Level
 from services.config.errors import ConfigError
 from services.config.group_config.templates import syntax
 from services.config.group_config.templates.values import TemplateError
+from services.config.notice import Notice
 from services.config.predict.accounts import is_number
-from services.config.predict.notice import Notice
 from services.lib.text import toml
 
 RESOURCES = "/etc/confd/conf.d/"

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import os
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from services.config import spelling
 from services.config.desired import Finding, Level
 from services.lib.text.controls import printable
 
+_LONG_WORD = 12
 _MAX_CLUE = 200
 _MAX_OCCURRENCES = 200
 _ENTRY = re.compile(r"""(?:name|path|device)["']?: *["']?\Z""")
@@ -29,12 +31,17 @@ class Notice:
     def __str__(self) -> str:
         return f"{self.level}: {self.locate('').text}"
 
-    def locate(self, source: str) -> Finding:
-        """Return the finding at the last clue that `source` contains, or else at line 1."""
+    def locate(self, source: str, lines: Mapping[str, int] | None = None) -> Finding:
+        """Return the finding at the last clue that `source` contains, or else at line 1.
+
+        `lines` has the lines of clues that `source` does not spell out.
+        """
         position = 0
         for clue in filter(None, self.clues):
             position = _find(clue[:_MAX_CLUE], source, position)
-        return Finding(self.level, source.count("\n", 0, position) + 1, printable(self.text))
+        known = (lines[clue] for clue in self.clues if lines and clue in lines)
+        line = next(known, source.count("\n", 0, position) + 1)
+        return Finding(self.level, line, printable(self.text))
 
 
 def _find(clue: str, source: str, start: int) -> int:
@@ -62,7 +69,21 @@ def about_file(path: str, text: str, detail: str = "", level: Level = Level.WARN
 def misspelling_of(word: str, known: Iterable[str]) -> str:
     """Return the known word that `word` is probably a typing error for, or ""."""
     candidates = [name for name in known if name != word and abs(len(name) - len(word)) <= 2]
-    return spelling.closest(word, candidates)
+    close = spelling.closest(word, candidates)
+    slips = 2 if len(word) >= _LONG_WORD else 1
+    return close if _differs_by(slips, word.lower(), close.lower()) else ""
+
+
+def _differs_by(slips: int, one: str, other: str) -> bool:
+    """Return whether so many added, omitted, wrong or swapped letters turn one into the other."""
+    shared = len(os.path.commonprefix((one, other)))
+    one, other = one[shared:], other[shared:]
+    if one == other or not slips:
+        return one == other
+    rests = [(one[1:], other), (one, other[1:]), (one[1:], other[1:])]
+    if one[:2] == other[:2][::-1]:
+        rests.append((one[2:], other[2:]))
+    return any(_differs_by(slips - 1, *rest) for rest in rests)
 
 
 def did_you_mean(suggestion: str) -> str:

@@ -1,0 +1,147 @@
+"""Configs for Flatcar and Fedora CoreOS either work, or the check says why they do not."""
+
+import json
+
+import pytest
+
+from services.config import ctl
+from services.config.desired import Context
+from services.config.machine import Node
+from services.config.predict.inventory import Inventory
+from services.config.predict.testkit import KEY, butane, check, cloud, file, image, messages, unit
+
+EXTENSION = {"path": "/etc/extensions/k.raw", "contents": {"source": "https://example.org/k"}}
+FEDORA_FIREWALL = "/etc/sysconfig/nftables.conf"
+ANN = {"name": "ann", "uid": 1000, "ssh_authorized_keys": [KEY]}
+
+
+def running(command, **sections):
+    return butane(units=[unit("a.service", f"[Service]\nExecStart={command}\n")], **sections)
+
+
+def script(text):
+    return butane(files=[file("/opt/a", f"#!/bin/sh\n{text}\n", mode=0o755)])
+
+
+def writing(path, text="x", *others):
+    return butane(files=[file(path, text), *others])
+
+
+def flatcar(config):
+    return config.replace("fcos\nversion: 1.5.0", "flatcar\nversion: 1.0.0")
+
+
+def check_with(path, config):
+    machine = Inventory.loads(image().dumps())
+    machine.add(path, Node("file"))
+    return ctl.check(config.encode(), machine, Context())
+
+
+NAMED = {
+    "get tmux, htop from a container": running("/usr/bin/rpm-ostree install -y \\\n tmux htop"),
+    "`rpm-ostree override` fails": running("sh -c 'true && rpm-ostree override remove a'"),
+    "`rpm-ostree rebase` fails": script("sudo rpm-ostree rebase ostree-unverified-registry:a.io/b"),
+    "use kernel_arguments": cloud(runcmd=[["rpm-ostree", "kargs", "--append=a"]]),
+    "`docker swarm`: enable the docker extension": running("docker swarm init"),
+    "has no containerd: enable": script(
+        "kubelet --endpoint=unix:///run/containerd/containerd.sock"
+    ),
+    "needs the program docker-compose": running("docker compose up"),
+    "until `zramctl --find`": script("modprobe zram; echo 1G >/sys/block/zram0/disksize"),
+    "the image has no nmcli": script("a=$(nmcli -t device)"),
+    "the image has no wget": running("bash -c 'wget a'"),
+    "sh is dash": running("/bin/sh -c 'if [[ -e /a ]]; then true; fi'"),
+    "/opt/a names eth0": script("ip link set eth0 up"),
+    "a.conf names eth1": writing("/etc/sysctl.d/a.conf", "net.ipv4.conf.eth1.rp_filter=1"),
+    "rules-save names eth+": writing("/var/lib/iptables/rules-save", "-A INPUT -i eth+ -j DROP"),
+    "network names eth0": writing("/etc/systemd/network/a.network", "[Match]\nName=eth0"),
+    "a.network names eth0": writing("/etc/systemd/network/a.network", "[Match]\nName=eth0 wan"),
+    "it may not read /etc/key": writing(
+        "/etc/systemd/network/a.netdev",
+        "[WireGuard]\nPrivateKeyFile=/etc/key",
+        file("/etc/key", mode=0o600),
+    ),
+    "sshd takes its options": writing("/etc/sysconfig/sshd"),
+    "no system-wide crypto policies": writing("/etc/crypto-policies/config"),
+    "no unit of the image reads": writing("/etc/sysconfig/flanneld"),
+    "login on: mask": butane(units=[{"name": "serial-getty@ttyS0.service", "mask": True}]),
+    "not checked: modprobe": running("/usr/sbin/modprobe cpufreq_conservative"),
+    "PAM reads": writing("/etc/pam.d/system-auth"),
+    "include it there": writing(
+        FEDORA_FIREWALL,
+    ),
+    "main.nft does not exist": writing("/etc/nftables.conf", 'include "/etc/nftables/main.nft"'),
+    "Image= names a.build": writing(
+        "/etc/containers/systemd/a.container", "[Container]\nImage=a.build"
+    ),
+    "Volume= names v.volume": writing("/etc/containers/systemd/a.pod", "[Pod]\nVolume=v.volume:/v"),
+    "is hidden if an extension": writing("/usr/local/bin/a", "x", EXTENSION),
+    "warning: systemd-sysupdate.timer does not exist": butane(
+        files=[EXTENSION], units=[{"name": "systemd-sysupdate.timer", "enabled": True}]
+    ),
+    "may provide it: the image has no k3s": running("/usr/local/bin/k3s", files=[EXTENSION]),
+    "may provide it: the image has no kubelet.service": butane(
+        files=[EXTENSION], units=[{"name": "kubelet.service", "enabled": True}]
+    ),
+}
+WORKING = [
+    running("rpm-ostree rebase beta"),
+    running("podman run --rm tools sh -c 'apt-get update && wget a'"),
+    script("# wget a\necho use wget; ip link set veth0 up"),
+    script("ip link set eth0 up") + "kernel_arguments: {should_exist: [net.ifnames=0]}",
+    writing("/etc/systemd/network/a.network", "[Match]\nName=eth* en*"),
+    writing("/etc/containers/policy.json", "{}", file("/etc/nftables.conf")),
+    writing("/etc/nftables.conf", 'include "/etc/nftables/*.nft"', file("/etc/nftables/a.nft")),
+    running("true\nEnvironmentFile=/etc/sysconfig/a", files=[file("/etc/sysconfig/a")]),
+]
+
+
+@pytest.mark.parametrize("expected", NAMED)
+def test_a_finding_names_the_difference(expected):
+    found = messages(NAMED[expected])
+    assert expected in found and ": error: " not in found
+
+
+@pytest.mark.parametrize("config", WORKING, ids=range(len(WORKING)))
+def test_what_works_gets_no_warning(config):
+    assert [finding for finding in check(config).findings if finding.level != "info"] == []
+
+
+def test_a_default_gives_way_only_while_it_is_unchanged():
+    config = writing("/etc/vconsole.conf")
+    assert check(config).exit_status == 0
+    assert check_with("/state/etc/upper/vconsole.conf", config).exit_status == 1
+
+
+@pytest.mark.parametrize("trace", ["/var/home/core/notes", "/var/lib/strake/config/intent.json"])
+def test_core_keeps_its_id_on_a_machine_in_use(trace):
+    result = check_with(trace, flatcar(butane(users=[ANN])))
+    assert "already belongs to core: choose another" in result.lines()[0]
+
+
+def test_one_run_reports_every_stage_and_no_consequence():
+    files = [file("/usr/bin/mine"), file("/etc/hosts"), file("/etc/a", mode="rw")]
+    config = running("/usr/bin/mine\nExecStop=/usr/bin/wget", files=files)
+    *findings, verdict = check(config + "grub: {users: [{name: a}]}").lines()
+    expected = ("no GRUB", "mode", "mine cannot be written", "/etc/hosts exists", "wget")
+    assert [sum(text in line for line in findings) for text in expected] == [1] * len(findings)
+    assert verdict.startswith("rejected: ")
+
+
+@pytest.mark.parametrize("version", ["2.2.0", "3.4.0"])
+def test_the_rest_of_a_rejected_ignition_config_is_checked(version):
+    units = [{"name": "bad"}, {"name": "tuned.service", "enabled": True}]
+    found = messages(json.dumps({"ignition": {"version": version}, "systemd": {"units": units}}))
+    assert found.endswith("tuned.service does not exist on this system")
+
+
+def test_another_program_is_no_suggestion():
+    assert "did you mean" not in messages(running("/usr/bin/bootupctl update"))
+
+
+def test_a_file_of_a_tree_has_the_line_of_its_tree(tmp_path):
+    (tmp_path / "etc").mkdir()
+    (tmp_path / "etc/chrony.conf").write_text("x")
+    config = butane(trees=[{"local": "etc", "path": "/etc"}])
+    (finding,) = ctl.check(config.encode(), image(), Context(), tmp_path).findings
+    assert finding.line == 3

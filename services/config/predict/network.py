@@ -1,0 +1,55 @@
+"""Finds names such as eth0 that no interface has, and keys that networkd cannot read."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from services.config.notice import Notice, about_file
+from services.config.predict.setup import ProvisionedMachine
+from services.lib.systemd import unit_file
+
+_INTERFACES = "/sys/class/net"
+_NETWORKD = ("/etc/systemd/network/", "/run/systemd/network/")
+_POSITIONAL = re.compile(r"(?<![A-Za-z0-9])eth(?:\d+\b(?!\.\d)|[*+?[])")
+_GIVES_NAME = re.compile(r'\b(?:Name|NAME) ?= ?"?(eth\d+)(?![\w.-])')
+_ADVICE = (
+    "most machines name their interfaces like enp0s3: use that name, "
+    "or the kernel argument net.ifnames=0"
+)
+
+
+def check(setup: ProvisionedMachine) -> Iterator[Notice]:
+    """Yield the problems of the config's network settings."""
+    present = setup.machine.listdir(_INTERFACES)
+    names = set(present)
+    for path, text in setup.texts.items():
+        if path.endswith((".link", ".netdev", ".rules")):
+            names.update(_GIVES_NAME.findall(text))
+        if path.startswith(_NETWORKD):
+            yield from _key_files(path, text, setup)
+    if "net.ifnames=0" in setup.kernel_arguments or "eth0" in names:
+        return
+    for path, text in (*setup.texts.items(), ("", setup.scripts)):
+        if path.endswith((".link", ".rules")):
+            continue
+        code = re.sub(r"(?m)^[ \t]*(?:#|Description=|Name=.*\ben?\*).*", "", text)
+        name = next((name for name in _POSITIONAL.findall(code) if name not in names), "")
+        if not name:
+            continue
+        yield about_file(path, f"{path or 'the script'} names {name}, but {_ADVICE}", name)
+
+
+def _key_files(path: str, text: str, setup: ProvisionedMachine) -> Iterator[Notice]:
+    machine = setup.machine
+    user = machine.accounts.users.get("systemd-network")
+    for entry in unit_file.entries(text):
+        if not (user and entry.key.endswith("KeyFile") and entry.value.startswith("/")):
+            continue
+        if setup.lacks(entry.value):
+            reason = f"{entry.value} does not exist"
+        elif obstacle := machine.obstacle(user, entry.value, 4):
+            reason = f"it may not read {obstacle}: give the group {user.name} access"
+        else:
+            continue
+        yield about_file(path, f"systemd-networkd ignores {path}: {reason}", entry.key)
