@@ -36,8 +36,8 @@ def world(template, tmp_path, monkeypatch):
     small_tree(tmp_path, monkeypatch)
     # The fake build's SBOM lists other packages than this lock.
     monkeypatch.setattr(sys.modules["release.workflows.cut.cut"], "_check", lambda *_: ())
-    for module in ("bump", "sources"):
-        monkeypatch.setattr(f"cli.commands.releases.{module}.repo_root", lambda: made.tree.root)
+    for module in ("system.bump", "releases.sources"):
+        monkeypatch.setattr(f"cli.commands.{module}.repo_root", lambda: made.tree.root)
     for module in ("cut", "sources", "reproduce_release"):
         monkeypatch.setattr(f"cli.commands.releases.{module}.now", lambda: NOW)
     monkeypatch.setenv("STRAKE_KEYS", str(tmp_path / "keys"))
