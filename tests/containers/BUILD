@@ -8,6 +8,14 @@ lab_tests(name="labs", sources=["gear_test.py"])
 
 lab_tests(name="privileged-labs", sources=["gear_push_test.py"], privileged=True)
 
+lab_tests(name="compose", sources=["compose_test.py"], privileged=True, dependencies=["//:docs"])
+
+machine_tests(
+    name="compose-model",
+    sources=["compose_reader_test.py", "compose_search_test.py"],
+    builds=[],
+)
+
 lab_tests(name="image-signing", sources=["image_signing_test.py"], dependencies=["//:docs"])
 
 machine_tests(

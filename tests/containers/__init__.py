@@ -9,6 +9,7 @@ The parts, from top to bottom:
     gear_application              builds, deploys and moves an application
     host_containers               runs signed images, rkt and systemd-nspawn
     plain_host                    runs gear from the installed package on ordinary Debian
+    compose_probe                 the service with which a lab compares gear and Docker Compose
     isolation                     shows what SELinux denies to containers
     kubernetes, kubernetes_files  make a one-node Kubernetes cluster; its programs and image
 """

@@ -9,7 +9,6 @@ from typing import BinaryIO
 
 from services.containers.api.errors import Invalid, with_status
 
-MAX_JSON_BYTES = 1024 * 1024
 _READ_BYTES = 256 * 1024
 _MAX_LINE_BYTES = 1024
 _MAX_TRAILERS = 100
@@ -38,13 +37,13 @@ class Body:
             raise _cut_short() from None
         self.finished = True
 
-    def read(self) -> bytes:
-        """Return a body of at most `MAX_JSON_BYTES`."""
+    def read(self, limit: int) -> bytes:
+        """Return a body of at most `limit` bytes."""
         data = bytearray()
         for piece in self:
             data += piece
-            if len(data) > MAX_JSON_BYTES:
-                raise with_status(413, f"the request body is larger than {MAX_JSON_BYTES} bytes")
+            if len(data) > limit:
+                raise with_status(413, f"the request body is larger than {limit} bytes")
         return bytes(data)
 
     def _exactly(self, count: int) -> Iterator[bytes]:

@@ -10,6 +10,10 @@ from urllib.parse import unquote
 from services.containers.api.errors import ApiError, NotFound, with_status
 from services.containers.api.messages import Request, Response
 
+MAX_JSON_BYTES = 1 << 20
+MAX_DEPLOYMENT_BYTES = 16 << 20
+"""For the requests that hold two versions of a container or of a whole deployment."""
+
 
 @dataclass(frozen=True, slots=True)
 class Route:
@@ -21,6 +25,7 @@ class Route:
     function: str
     upload: bool = False
     """Whether the body is a stream of any size, in `Request.upload`."""
+    max_bytes: int = MAX_JSON_BYTES
 
     def match(self, path: str) -> dict[str, str] | None:
         """Return the placeholders' values, or None if the path belongs to another route."""
@@ -45,18 +50,19 @@ _CHANGES = "services.containers.lifecycle.routes"
 _REPOSITORIES = "services.containers.repositories.routes"
 _LINKS = "services.containers.lifecycle.link_routes"
 _DEPLOYMENTS = "services.containers.deploy.routes"
+_VOLUMES = "services.containers.transfer.volumes"
 _REPORTS = "services.containers.lifecycle.report_routes"
 
 ROUTES: Sequence[Route] = (
     # Containers and environments
-    Route("PUT", "/container/{id}", _CHANGES, "install"),
+    Route("PUT", "/container/{id}", _CHANGES, "install", max_bytes=MAX_DEPLOYMENT_BYTES),
     Route("DELETE", "/container/{id}", _CHANGES, "delete"),
     Route("PUT", "/container/{id}/started", _CHANGES, "start"),
     Route("PUT", "/container/{id}/stopped", _CHANGES, "stop"),
     Route("POST", "/container/{id}/restart", _CHANGES, "restart"),
     Route("POST", "/container/{id}/rollback", _CHANGES, "roll_back"),
     Route("POST", "/container/{id}/update", _CHANGES, "update"),
-    Route("POST", "/container/{id}/run", _CHANGES, "run"),
+    Route("POST", "/container/{id}/run", _CHANGES, "run", max_bytes=MAX_DEPLOYMENT_BYTES),
     Route("DELETE", "/containers", _CHANGES, "purge"),
     Route("PUT", "/environment/{id}", _CHANGES, "set_environment"),
     Route("PATCH", "/environment/{id}", _CHANGES, "set_environment"),
@@ -73,10 +79,10 @@ ROUTES: Sequence[Route] = (
     Route("GET", "/container/{id}/links", _LINKS, "get_links"),
     Route("GET", "/deployments", _DEPLOYMENTS, "survey"),
     Route("POST", "/deployments/inspect", _DEPLOYMENTS, "inspect"),
-    Route("POST", "/deployments/check", _DEPLOYMENTS, "check"),
+    Route("POST", "/deployments/check", _DEPLOYMENTS, "check", max_bytes=MAX_DEPLOYMENT_BYTES),
     Route("POST", "/deployments/pull", _DEPLOYMENTS, "pull"),
     Route("POST", "/deployments/verify", "services.containers.deploy.verify_route", "verify"),
-    Route("PUT", "/deployment/{name}", _DEPLOYMENTS, "save"),
+    Route("PUT", "/deployment/{name}", _DEPLOYMENTS, "save", max_bytes=MAX_DEPLOYMENT_BYTES),
     Route("DELETE", "/deployment/{name}", _DEPLOYMENTS, "forget"),
     Route("PUT", "/deployment/{name}/lease", _DEPLOYMENTS, "take_lease"),
     Route("DELETE", "/deployment/{name}/lease", _DEPLOYMENTS, "release_lease"),
@@ -104,15 +110,12 @@ ROUTES: Sequence[Route] = (
     Route("GET", "/image", "services.containers.transfer.images", "describe"),
     Route("GET", "/image/archive", "services.containers.transfer.images", "send"),
     Route("PUT", "/image/archive", "services.containers.transfer.images", "receive", upload=True),
-    Route("GET", "/volume/{name}", "services.containers.transfer.volumes", "describe"),
-    Route("GET", "/volume/{name}/archive", "services.containers.transfer.volumes", "send"),
-    Route(
-        "PUT",
-        "/volume/{name}/archive",
-        "services.containers.transfer.volumes",
-        "receive",
-        upload=True,
-    ),
+    Route("GET", "/volume/{name}", _VOLUMES, "describe"),
+    Route("GET", "/volume/{name}/archive", _VOLUMES, "send"),
+    Route("PUT", "/volume/{name}/archive", _VOLUMES, "receive", upload=True),
+    Route("GET", "/directory", _VOLUMES, "describe_directory"),
+    Route("GET", "/directory/archive", _VOLUMES, "send_directory"),
+    Route("PUT", "/directory/archive", _VOLUMES, "receive_directory", upload=True),
     Route("POST", "/jobs", "services.containers.daemon.one_off", "run"),
     #
     # The server

@@ -116,7 +116,7 @@ class Session(BaseHTTPRequestHandler):
             self.command,
             path,
             dict(parse_qsl(query, keep_blank_values=True)),
-            b"" if route.upload else body.read(),
+            b"" if route.upload else body.read(route.max_bytes),
             id=parse_request_id(given_id) if given_id else new_request_id(),
             follows=follows,
             upload=upload if route.upload else (),

@@ -20,6 +20,14 @@ def add_names(parser: ArgumentParser, metavar: str = "[HOST/]NAME") -> None:
     )
 
 
+def add_allow_shared(parser: ArgumentParser) -> None:
+    parser.add_argument(
+        "--allow-shared",
+        action="store_true",
+        help="start even if something else writes to the same data; gear remembers this",
+    )
+
+
 def locators(
     args: Namespace, names: Sequence[str] | None = None, kinds: Sequence[str] = ("ctr",)
 ) -> list[Locator]:

@@ -6,7 +6,8 @@ The command does the work, and hosts only answer its requests. It goes through t
 2. `scope` finds the hosts and the deployment's `record`, and `survey` asks them what they run.
 3. `data` finds the volumes, `placement` gives each instance a host and ports, and `wiring` and
    `network` give it its links.
-4. `plan` compares that with what the hosts run, and `builds` and `images` bring them the images.
+4. `plan` compares that with what the hosts run, `relocation` checks the data that the user has to
+   copy, and `builds` and `images` bring the hosts the images.
 5. `rollout` makes the changes under a `lease`, notes each move of data in the `ledger`, and undoes
    everything if a change fails.
 6. `result` writes the file with the instances.
@@ -19,6 +20,7 @@ The parts, from top to bottom:
     on_hosts, on_fleet    deploy to hosts, or to a fleet cluster
     rollout               makes the changes, or undoes them
     scope                 finds the deployment and its hosts
+    relocation            checks the data that the user has to copy
     plan                  lists the steps, without I/O
     ledger                keeps the hosts' copies of the record up to date
     images                brings each host its images

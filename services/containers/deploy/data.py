@@ -33,12 +33,12 @@ class Transfer(NamedTuple):
 def may_use(wanted: Description, deployed: Description, volume: str) -> bool:
     """Return whether a description can mount a volume, before its instances are chosen."""
     owner = volume_owner(volume)
-    stem, _, number = owner.rpartition("-")
+    number = owner.rpartition("-")[2]
     known = {it.id for it in (*wanted.instances, *deployed.instances)}
     return any(
         any(volume == mount.source for mount in it.template.volumes)
         or (
-            stem == wanted.id_prefix + name
+            owner == wanted.instance_id(name, number)
             and (owner in known or (number.isdecimal() and int(number) <= it.count))
         )
         for name, it in wanted.components.items()
@@ -124,6 +124,16 @@ class Data:
             if volume in self.wanted.external_volumes and not homes:
                 message = f"{target.host} does not have the external volume {volume}"
                 raise Conflict(message, "create it", command=f"sudo podman volume create {volume}")
+            settings = self.wanted.components[instance.component].template.settings
+            if settings.options_of_volume(volume):
+                if homes and target.id not in homes and volume not in target.volumes:
+                    raise Conflict(
+                        f"cannot move {instance.id}: its volume {volume} is a mount of"
+                        " other storage",
+                        f"if {target.host} reaches that storage, create the volume there"
+                        " with the same options",
+                    )
+                continue
             if not self.is_written(volume):
                 sources = [key for key in was_on if key in homes and volume not in target.volumes]
                 found += (Transfer(volume, self.machines[key], False) for key in sources)
@@ -169,7 +179,7 @@ class Data:
                             f'{mount.path}"; or pass --allow-empty',
                         )
 
-    def warnings(self) -> Iterator[str]:
+    def warnings(self, *, allow_shared: bool = False) -> Iterator[str]:
         """Yield what the user should know about volumes. Raises Conflict for a second writer."""
         owned = self.record.containers
         for instance in self.wanted.instances:
@@ -177,12 +187,15 @@ class Data:
             for volume in filter(self.is_written, self.volumes_of(instance)):
                 yield from self._volume_warnings(volume, machine)
             image = self.wanted.components[instance.component].template.image
-            for mount in self._mounts(instance) if (machine.id, instance.id) not in owned else ():
+            old = machine.containers.get(instance.id)
+            had = old.container.mounts if old else ()
+            for mount in (it for it in self._mounts(instance) if it not in had):
                 for other in machine.mounts:
                     is_foreign = (machine.id, other.container) not in owned
                     if is_foreign and mount.shares_writes(Volume(*other[2:5])):
                         fact = f"{other.container} on {machine.host} also writes to {mount.source}"
-                        if other.is_declared and repository_of(other.image) == repository_of(image):
+                        is_alike = repository_of(other.image) == repository_of(image)
+                        if other.is_declared and is_alike and not allow_shared:
                             hint = "to replace its deployment, pass --name; or use another volume"
                             raise Conflict(f"cannot start {instance.id}: {fact}", hint)
                         yield fact
@@ -230,7 +243,7 @@ class Data:
                 f"the volume {volume} starts empty on {machine.host}; {self._labels(holders)} has"
                 " an outdated copy, which --use-outdated would have used"
             )
-        elif not homes:
+        elif not homes and (self.record.current or self.record.origin):  # It has been deployed.
             for key, name in sorted(self.record.homes):
                 if name == volume and key in self.machines:
                     yield f"the volume {volume} is gone from {self._labels([key])}"

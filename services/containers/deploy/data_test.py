@@ -242,3 +242,19 @@ def test_a_link_goes_to_a_bound_address_but_not_to_loopback(hosts):
     assert actions(hosts.deploy(file("10.0.0.1"), "one")) == {}
     with pytest.raises(Invalid, match="cannot reach its address"):
         hosts.deploy(file("127.0.0.1"), "one")
+
+
+def test_a_rename_is_rolled_back_although_the_old_host_is_gone(hosts):
+    hosts.deploy(named(component("web")), "one two")
+    hosts.deploy(named(component("web"), prefix="x-"), "two")
+    hosts.one.is_up = False
+    hosts.deploy(named(component("web")), "two", rollback=True, abandoned=[Host("one")])
+    assert hosts.names()[1] == ["web-1"]
+
+
+def test_a_container_that_is_renamed_after_its_removal_does_not_start_empty_unasked(hosts):
+    hosts.deploy(named(DB), "one")
+    hosts.one.volumes[VOLUME] = "rows"
+    hosts.deploy(named(DB), "one", remove=True)
+    with pytest.raises(Conflict, match=f"has its data in {VOLUME} on one"):
+        hosts.deploy(named(DB, prefix="x-"), "one")

@@ -14,6 +14,7 @@ from services.containers.model.container import (
     Port,
 )
 from services.containers.model.environment import Variables
+from services.containers.model.names import MAX_LENGTH, shortened
 
 DISTRIBUTE = "distribute"
 
@@ -77,9 +78,15 @@ class Component:
     secret_files: Mapping[str, str] = field(default_factory=dict)
     """The file from which each secret was read, by its path in the container."""
 
+    restarts_with: tuple[str, ...] = ()
+    """The components whose replacement restarts this one."""
     # These fields concern only one run, and are not stored.
     build: Build | None = None
     create_paths: tuple[str, ...] = ()
+    filled_paths: tuple[str, ...] = ()
+    """The project's directories that have files on the machine that runs the command."""
+    port_ranges: Mapping[int, range] = field(default_factory=dict)
+    """The external ports from which each instance gets one, by internal port."""
 
     @property
     def name(self) -> str:
@@ -126,6 +133,28 @@ class Description:
     """Whether all instances stay together."""
     external_volumes: frozenset[str] = frozenset()
     """The volumes that must exist already. This concerns only one run, and is not stored."""
+    inactive: frozenset[str] = frozenset()
+    """The services of other profiles, whose containers are left alone. This is not stored."""
+
+    def instance_id(self, component: str, suffix: object) -> str:
+        ending = f"-{suffix}"
+        stem = shortened(self.id_prefix + component, MAX_LENGTH - len(ending))
+        # Instances are recognized by the prefix, so a name that loses it must stay invalid.
+        return (stem if stem.startswith(self.id_prefix) else self.id_prefix + component) + ending
+
+    def fixed_addresses(self, network: str) -> set[str]:
+        joined = (one for it in self.components.values() for one in it.template.settings.networks)
+        return {address for it in joined if it.name == network for address in it.addresses}
+
+    def dependencies_of(self, component: str) -> set[str]:
+        """Return the components on which one depends, directly or through others."""
+        found: set[str] = set()
+        pending = list(self.components[component].depends_on)
+        while pending:
+            if (name := pending.pop()) not in found:
+                found.add(name)
+                pending += self.components[name].depends_on
+        return found
 
     def instances_of(self, component: str) -> list[Instance]:
         return [instance for instance in self.instances if instance.component == component]

@@ -31,6 +31,7 @@ from services.containers.model.link import LinkError, is_ipv4, links_from_json
 from services.containers.model.names import check_name
 
 MAX_INSTANCES = 1000
+HOST_ACCESS_HINT = "if you trust the image with the whole host, pass --allow-host-access"
 _AS_IN_INSTALL: Mapping[str, type] = {
     "Image": str,
     "HealthCheck": dict,
@@ -83,8 +84,21 @@ def checked(description: Description) -> Description:
         if unknown := [name for name in component.depends_on if name not in components]:
             message = f"{component.name} depends on {unknown[0]!r}, which is not in the deployment"
             raise Invalid(message, f"use {', '.join(components)}")
+    _check_addresses(components.values())
     description.start_order()
     return description
+
+
+def _check_addresses(components: Iterable[Component]) -> None:
+    seen = set()
+    for component in components:
+        for network in component.template.settings.networks:
+            for address in network.addresses:
+                if component.is_job:
+                    raise Invalid(f"{component.name} runs once, and cannot have a fixed address")
+                if component.count > 1 or (network.name, address) in seen:
+                    raise Invalid(f"several containers would have the address {address}")
+                seen.add((network.name, address))
 
 
 def newer_fields(description: Description) -> list[str]:
@@ -94,6 +108,12 @@ def newer_fields(description: Description) -> list[str]:
         found += [*documents.newer_fields(it.template), *_newer_json(it, stored=False)]
         found += ["PublicPorts"] if len(it.mapped_ports) < len(it.template.ports) else []
     return list(dict.fromkeys(found))
+
+
+def level_3_fields(description: Description) -> list[str]:
+    """Return the fields of a description that a gear of API level 2 would not obey."""
+    components = description.components.values()
+    return [name for it in components for name in settings.level_3_fields(it.template.settings)]
 
 
 def to_json(description: Description, *, stored: bool = False) -> dict[str, Any]:
@@ -152,7 +172,7 @@ def component_from_json(fields: Mapping[str, Any], files: Files | None = None) -
         secret_files,
     )
     for port in template.ports:
-        if port not in component.mapped_ports and not port.external:
+        if not port.external and port not in component.mapped_ports:
             if port.protocol == "tcp":
                 raise Invalid(f"the internal port {port.internal} is listed twice")
             raise Invalid(f"the UDP port {port.internal} needs a fixed external port")

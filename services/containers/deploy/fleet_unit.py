@@ -16,7 +16,7 @@ from services.containers.api.errors import ApiError, Invalid
 from services.containers.deploy import record as records
 from services.containers.deploy.description import Component, Description, Instance, PortMapping
 from services.containers.deploy.record import Record
-from services.containers.model import documents
+from services.containers.model import documents, settings
 from services.containers.model.container import Container
 from services.containers.model.environment import Variables
 from services.containers.model.link import podman_arguments
@@ -130,6 +130,7 @@ def _unsupported(component: Component) -> Iterator[str]:
         "Protocol",
     )
     yield from (name for name in documents.newer_fields(template) if name in refused)
+    yield from settings.level_3_fields(template.settings)
     flags = {
         "SocketActivation": template.socket_activated,
         "Once": component.is_job,

@@ -20,10 +20,9 @@ from hypothesis.stateful import (
 )
 
 from services.containers.api.errors import ApiError, Conflict, Invalid, NotFound, Unreachable
-from services.containers.client import Host, Outcome
+from services.containers.client import Host
 from services.containers.deploy import images, lease, rollout
-from services.containers.deploy.testkit import FakeHosts, component
-from services.lib.errors import StrakeError
+from services.containers.deploy.testkit import Killed, SerialHosts, component
 
 NAMES = ("one", "two", "three")
 HOSTS = st.lists(st.sampled_from(NAMES), min_size=1, max_size=3, unique=True)
@@ -33,23 +32,6 @@ FAULTS = (
     | st.just(("unhealthy", 0))
     | st.tuples(st.sampled_from(["interrupt", "kill", "outage"]), st.integers(1, 24))
 )
-
-
-class Killed(BaseException):
-    """The command has ended, so none of its further requests arrives."""
-
-
-class SerialHosts(FakeHosts):
-    """Without threads, an example runs the same way every time."""
-
-    def each(self, items, function):
-        outcomes = []
-        for item in items:
-            try:
-                outcomes.append(Outcome(item, function(item)))
-            except StrakeError as error:
-                outcomes.append(Outcome(item, error=error))
-        return outcomes
 
 
 class Deployments(RuleBasedStateMachine):
@@ -64,6 +46,8 @@ class Deployments(RuleBasedStateMachine):
         self.patch.setattr(lease, "held", lambda *_: nullcontext())
         self.all = {name: getattr(self.hosts, name) for name in NAMES}
         self.shared_storage = {}
+        for host in self.all.values():
+            host.directories = self.shared_storage
         self.confirmed = {"/data": "", "/up": ""}
         self.waived, self.lost, self.involved, self.broken = set(), set(), set(), []
         self.numbers = itertools.count(1)

@@ -13,6 +13,22 @@ from services.containers.model.settings import MAX_SECRET_BYTES
 from services.lib.text import textfile
 
 
+def read_text(path: Path, limit: int) -> str:
+    """Return a text file of at most `limit` bytes. Raises Invalid."""
+    return textfile.decode(_read_bytes(path, limit), str(path), Invalid)
+
+
+def _read_bytes(path: Path, limit: int, hint: str = "") -> bytes:
+    try:
+        with path.open("rb") as file:
+            data = file.read(limit + 1)
+    except OSError as error:
+        raise Invalid(f"{path}: cannot be read: {str(error.strerror).lower()}") from None
+    if len(data) > limit:
+        raise Invalid(f"{path} is larger than {limit} bytes", hint)
+    return data
+
+
 @dataclass
 class LocalFiles:
     directory: Path | None
@@ -29,8 +45,7 @@ class LocalFiles:
         return Path(os.path.normpath(self.directory / os.path.expanduser(name)))
 
     def text(self, name: str) -> str:
-        path, data = self._read(name, environment.MAX_TOTAL_BYTES)
-        return textfile.decode(data, path, Invalid)
+        return read_text(self.path(name), environment.MAX_TOTAL_BYTES)
 
     def variables(self, path: str) -> tuple[str, Variables]:
         full = str(self.path(path))
@@ -39,18 +54,8 @@ class LocalFiles:
         return full, variables
 
     def secret(self, path: str) -> tuple[str, bytes]:
-        return self._read(path, MAX_SECRET_BYTES)
-
-    def _read(self, name: str, limit: int) -> tuple[str, bytes]:
-        path = self.path(name)
-        try:
-            with path.open("rb") as file:
-                data = file.read(limit + 1)
-        except OSError as error:
-            raise Invalid(f"{path}: cannot be read: {str(error.strerror).lower()}") from None
-        if len(data) > limit:
-            raise Invalid(f"{path} is larger than {limit} bytes", "put it into a volume")
-        return str(path), data
+        full = self.path(path)
+        return str(full), _read_bytes(full, MAX_SECRET_BYTES, "put it into a volume")
 
 
 class Unread:

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 from services.containers.api.errors import ApiError, Conflict
 from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
+from services.containers.api.routes import MAX_DEPLOYMENT_BYTES, MAX_JSON_BYTES
 from services.containers.client import Client, Host
 from services.containers.deploy import builds, file_format, images, lease, placement, plan, wiring
 from services.containers.deploy import record as records
@@ -19,18 +22,20 @@ from services.containers.deploy.ledger import Ledger
 from services.containers.deploy.network import link_address
 from services.containers.deploy.plan import Action, Step
 from services.containers.deploy.record import Contact, Record, Revision
+from services.containers.deploy.relocation import Relocations, mounts_of
 from services.containers.deploy.request import DeployRequest, Report, explain_rollback
 from services.containers.deploy.rollout import Rollout
 from services.containers.deploy.scope import Scope, find_scope
-from services.containers.deploy.survey import SurveyedHost, each, volumes_of
+from services.containers.deploy.survey import SurveyedHost, contents_of, each, volumes_of
 from services.containers.lifecycle import guards
-from services.containers.model import documents
 from services.containers.model.link import is_ipv4
 from services.containers.model.names import volume_owner
 from services.lib.errors import StrakeError
 
 _Supplies = dict[tuple[str, str], ImageSource]
 """By machine and image name."""
+_SPARE_BYTES = 32 << 10
+"""Capacity in a record for the claims and volumes that a run adds."""
 
 
 def deploy(client: Client, order: DeployRequest, say: Progress) -> Report:
@@ -54,6 +59,7 @@ class _Deployment:
             (it.on, self._image_name(it)): self._supply(it) for it in self._wanted.instances
         }
         steps = self._steps(supplies)
+        self._check_size()
         warnings = list(dict.fromkeys(self._warnings(steps)))
         each(self._client, self._machines.values(), lambda machine: self._check(machine, steps))
         volumes = {name for step in steps for name in step.container.named_volumes}
@@ -64,6 +70,8 @@ class _Deployment:
             )
         if self._order.dry_run:
             return self._report(steps, [*warnings, *self._unknown_images(supplies)])
+        for warning in warnings:
+            self._say(f"warning: {warning}")
         serials = {
             machine.host: copy.serial if (copy := machine.record(self._record.name)) else 0
             for _, machine in sorted(self._machines.items())
@@ -78,15 +86,38 @@ class _Deployment:
 
     def _check_levels(self) -> None:
         """Refuse before any change if a host could not obey or store the deployment."""
-        needed = file_format.newer_fields(self._scope.wanted)
-        needed += ["--pull"] if self._order.pull else []
-        if not self._order.remove:
-            needed += records.newer_fields(self._record)
+        versions = [] if self._order.remove else [self._scope.wanted, *self._record.descriptions]
+        by_level = {
+            2: [name for it in versions for name in file_format.newer_fields(it)],
+            3: [name for it in versions for name in file_format.level_3_fields(it)],
+        }
+        if self._order.pull:
+            by_level[2].append("--pull")
         for machine in self._machines.values():
-            if needed and machine.level < documents.LEVEL:
-                what = "Compose files" if needed[0] == "OneHost" else needed[0]
-                message = f"gear on {machine.host} is too old for {what}"
-                raise Conflict(message, "update that host first")
+            for level, needed in by_level.items():
+                if needed and machine.level < level:
+                    what = "Compose files" if needed[0] == "OneHost" else needed[0]
+                    message = f"gear on {machine.host} is too old for {what}"
+                    raise Conflict(message, "update that host first")
+
+    def _check_size(self) -> None:
+        """Refuse a version whose record the hosts could not store, now or at its next update."""
+        if self._order.remove:
+            return
+        image_ids = {it.id: "0" * 64 for it in self._wanted.instances}
+        new = Revision(self._wanted, tuple(self._scope.sites), image_ids)
+        size = _SPARE_BYTES + max(
+            len(json.dumps(records.to_json(replace(self._record, current=new, previous=other))))
+            for other in (self._record.current, new)
+        )
+        for machine in self._machines.values():
+            limit = MAX_DEPLOYMENT_BYTES if machine.level >= 3 else MAX_JSON_BYTES
+            if size > limit:
+                raise Conflict(
+                    f"two versions of {self._record.name} take {size} bytes, but gear on"
+                    f" {machine.host} accepts {limit}",
+                    "put large files and variables into a volume, or split the deployment",
+                )
 
     def _image_name(self, instance: Instance) -> str:
         """Return the image of an instance. A rollback goes by ID, because tags move."""
@@ -169,14 +200,16 @@ class _Deployment:
                 locator = old[key].locator if key in old else str(own)
             contacts[key] = Contact(locator, address)
         homes = frozenset(it for it in self._record.homes if it[0] not in self._scope.lost)
-        self._record = replace(self._record, contacts=contacts, homes=homes)
+        mounts = frozenset(it for it in self._record.mounts if it.machine not in self._scope.lost)
+        self._record = replace(self._record, contacts=contacts, homes=homes, mounts=mounts)
 
     def _steps(self, supplies: _Supplies) -> list[Step]:
         ids = {it.id: supplies[it.on, self._image_name(it)].id for it in self._wanted.instances}
         runs_jobs = not self._order.rollback
-        return plan.steps(
+        steps = plan.steps(
             self._wanted, self._record, self._machines, ids, self._transfers, runs_jobs
         )
+        return [replace(step, allow_shared=self._order.allow_shared) for step in steps]
 
     def _warnings(self, steps: Sequence[Step]) -> Iterator[str]:
         """Yield the warnings about a plan. Raises Conflict if it would lose data."""
@@ -189,12 +222,26 @@ class _Deployment:
         yield from plan.check_moves(steps, requested)
         if not self._order.allow_empty:
             self._data.check_successors()
-        yield from self._data.warnings()
+        ask = partial(contents_of, self._client)
+        yield from Relocations(self._data, steps, self._order, ask).check()
+        yield from self._data.warnings(allow_shared=self._order.allow_shared)
+        for machine in dict.fromkeys(self._machines[it.on] for it in self._wanted.instances):
+            yield from plan.ambiguous_names(steps, machine)
+            if self._wanted.one_host and machine.level < 3:
+                yield (
+                    f"gear on {machine.host} is older: it does not look for other writers, keep"
+                    " addresses and host names, or follow depends_on at a reboot"
+                )
+        if any("stable address" in step.reasons for step in steps):
+            yield (
+                "the containers' addresses change for the last time; afterwards, restart any"
+                " proxy that keeps the old ones"
+            )
         yield from plan.lost_variables(steps, self._record)
         for step in steps:
             holder = step.source or step.machine
             # A newer host warns when it makes the change, and knows the volumes of the new image.
-            is_silent = self._order.dry_run or step.source or holder.level < documents.LEVEL
+            is_silent = self._order.dry_run or step.source or holder.level < 2
             if is_silent and step.action in (Action.UPDATE, Action.MOVE):
                 old = holder.containers[step.name].container
                 new = replace(step.container, image_volumes=old.image_volumes)
@@ -212,13 +259,22 @@ class _Deployment:
             if step.machine is machine and step.action not in (Action.KEEP, Action.DELETE)
         ]
         if bodies:
-            self._client.request(machine.host, "POST", "/deployments/check", {"Containers": bodies})
+            peers = {"Peers": sorted(machine.containers)} if machine.level >= 3 else {}
+            self._client.request(
+                machine.host, "POST", "/deployments/check", {"Containers": bodies, **peers}
+            )
 
     def _roll_out(self, steps: Sequence[Step]) -> list[str]:
         stored = self._scope.stored
         ledger = Ledger(self._client, self._machines, stored)
         rollout = Rollout(
-            self._client, ledger, stored.deployed, steps, self._say, self._order.rollback
+            self._client,
+            ledger,
+            stored.deployed,
+            self._wanted,
+            steps,
+            self._say,
+            self._order.rollback,
         )
         # If this command is killed, the next one must know its containers and volumes.
         claims = {(it.machine.id, it.name) for it in steps if not it.is_job} - stored.containers
@@ -227,9 +283,12 @@ class _Deployment:
         }
         settled = self._data.settled()
         pending = replace(settled, claims=stored.claims | claims, copies=settled.copies | arriving)
+        if stored.origin and not (self._order.allow_empty or self._order.use_outdated):
+            # The new places are full copies, so they have the newest data if this run fails.
+            pending = replace(pending, mounts=pending.mounts | mounts_of(steps))
         ledger.record = pending
         try:
-            if claims or arriving:
+            if claims or arriving or pending.mounts != stored.mounts:
                 ledger.save(pending)
             warnings = rollout.apply()
             after = self._finished(steps, self._with_new_volumes(ledger.record, steps))
@@ -302,7 +361,10 @@ class _Deployment:
         # Who moves a container has copied its directories, or has chosen to leave them.
         paths = {path for _, path in directories}
         homes = frozenset(directories | {it for it in record.homes if it[1] not in paths})
-        record = replace(record, claims=claims, homes=homes)
+        mounts = mounts_of(steps)
+        replaced = {(it.instance, it.path) for it in mounts}
+        mounts |= {it for it in record.mounts if (it.instance, it.path) not in replaced}
+        record = replace(record, claims=claims, homes=homes, mounts=mounts)
         if self._order.remove:
             former = record.former | records.component_names(record.deployed)
             return replace(record, current=None, previous=None, former=former)
@@ -340,6 +402,8 @@ def _placed(scope: Scope, record: Record, order: DeployRequest) -> Description:
         or deployed.components[it.component].template.volumes
         or deployed.components[it.component].is_job
     ]
+    if order.rollback:  # Only the previous version's own instances have an image to return to.
+        existing = [it for it in existing if it.id in record.rollback_target().image_ids]
     wanted = placement.choose_instances(scope.wanted, existing, sites)
     moves = dict(scope.moves)
     if wanted.one_host:  # The name of the project or of a service will do.

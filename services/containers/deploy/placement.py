@@ -20,6 +20,7 @@ from services.containers.deploy.description import (
     Instance,
     PortMapping,
 )
+from services.containers.lifecycle.allocation import DNS_PORT, DNS_PORT_HINT
 from services.containers.model.container import Port
 from services.containers.model.names import check_name
 
@@ -146,7 +147,7 @@ def assign_ports(
             if not (is_free or address or sites[instance.on].is_cluster):
                 user = f"the container {owner}" if owner else "another program"
                 message = f"port {external} on {sites[instance.on].label} is taken by {user}"
-                raise Conflict(message, f"give {instance.component} another External port, or 0")
+                raise Conflict(message, _port_hint(wanted, instance.component, external))
             take(instance, internal, external)
     open_ports = [
         (instance, port.internal)
@@ -158,14 +159,18 @@ def assign_ports(
         old = _mapping(instance, internal).external
         is_own = owners[instance.on].get(old, instance.id) == instance.id
         is_own |= sites[instance.on].is_cluster
-        if old and is_own and (instance.on, old) not in mine:
+        allowed = wanted.components[instance.component].port_ranges.get(internal, range(1, 65536))
+        if old in allowed and is_own and (instance.on, old) not in mine:
             take(instance, internal, old)
     for instance, internal in open_ports:
         if (instance.id, internal) not in chosen:
             pool = _CLUSTER_PORTS if sites[instance.on].is_cluster else _EXTERNAL_PORTS
+            pool = wanted.components[instance.component].port_ranges.get(internal, pool)
             free = next((port for port in pool if port not in owners[instance.on]), 0)
             if not free:
-                raise Conflict(f"{sites[instance.on].label} has no free port")
+                raise Conflict(
+                    f"{sites[instance.on].label} has no free port from {pool[0]} to {pool[-1]}"
+                )
             take(instance, internal, free)
 
     def with_ports(instance: Instance) -> Instance:
@@ -174,6 +179,17 @@ def assign_ports(
         return replace(instance, ports=tuple(ports))
 
     return replace(wanted, instances=tuple(map(with_ports, wanted.instances)))
+
+
+def _port_hint(wanted: Description, component: str, port: int) -> str:
+    if port == DNS_PORT:
+        return DNS_PORT_HINT
+    if wanted.one_host:
+        return (
+            f"publish {component} on another port of the host; if Compose still runs the"
+            " project, end it with `docker compose down`"
+        )
+    return f"give {component} another External port, or 0"
 
 
 def _rank(instance: Instance) -> tuple[int, str]:
@@ -189,7 +205,7 @@ def _own_variables(instance: Instance, component: Component) -> dict[str, str]:
 def _ids(description: Description, component: str) -> Iterator[str]:
     for number in count(1):
         suffix = os.urandom(4).hex() if description.randomize_ids else number
-        yield check_name(f"{description.id_prefix}{component}-{suffix}")
+        yield check_name(description.instance_id(component, suffix))
 
 
 def _surplus(
@@ -232,7 +248,7 @@ def _check_ports_of_groups(wanted: Description, tied: Mapping[str, Group]) -> No
                 raise Conflict(
                     f"{other} and {instance.id} both need port {port.external}, but must be on one"
                     f" host: they share {group.reason}",
-                    "let gear choose the external port, or run one instance",
+                    "leave out the host's port so that gear chooses one, or run one instance",
                 )
             seen += [(port, instance.id)] if port.external else []
 

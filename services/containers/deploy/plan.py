@@ -14,7 +14,7 @@ from services.containers.deploy.data import Transfer
 from services.containers.deploy.description import Description, Instance
 from services.containers.deploy.network import Network
 from services.containers.deploy.record import Record
-from services.containers.deploy.survey import Installed, SurveyedHost
+from services.containers.deploy.survey import Installed, NetworkMember, SurveyedHost
 from services.containers.model import documents, settings
 from services.containers.model.container import Container, Port
 from services.containers.model.environment import Variables
@@ -27,6 +27,7 @@ _SETTINGS = {
     "isolate": "isolation",
     "socket_activated": "socket activation",
     "environment_id": "environment",
+    "after": "start order",
 }
 
 
@@ -36,6 +37,7 @@ class Action(Enum):
     UPDATE = "update"
     RELINK = "relink"
     START = "start"
+    RESTART = "restart"
     MOVE = "move"
     DELETE = "delete"
     RUN = "run"
@@ -60,6 +62,7 @@ class Step:
     is_job: bool = False
     """Whether the container is a release step, which is not installed."""
     create_paths: Sequence[str] = ()
+    allow_shared: bool = False
 
     @property
     def name(self) -> str:
@@ -75,6 +78,14 @@ class Step:
         return self.machine.containers.get(self.name)
 
     @property
+    def upcoming(self) -> Container:
+        """The container, with the volumes that its image has declared so far."""
+        old = self.before or (self.source and self.source.containers[self.name])
+        if not old:
+            return self.container
+        return replace(self.container, image_volumes=old.container.image_volumes)
+
+    @property
     def is_new_version(self) -> bool:
         return self.action is Action.CREATE or (
             not self.is_job and bool(self.reasons) and self.action is not Action.DELETE
@@ -82,8 +93,13 @@ class Step:
 
     def body(self, exact: bool) -> dict[str, Any]:
         """Return the request that installs or runs the container."""
-        created = {"CreatePaths": list(self.create_paths)} if self.create_paths else {}
-        return request(self.container, self.variables, exact) | ({} if self.source else created)
+        body = request(self.container, self.variables, exact)
+        # An older host cannot say whether a directory that moves has been copied.
+        if self.create_paths and (self.machine.level >= 3 or not self.source):
+            body["CreatePaths"] = list(self.create_paths)
+        if self.allow_shared and self.machine.level >= 3:
+            body["AllowShared"] = True
+        return body
 
     def summary(self) -> dict[str, Any]:
         """Return the step for `--json`. It holds no values of variables."""
@@ -124,7 +140,11 @@ def definition(
     process = component.template.settings
     names = (component.name, instance.id)
     networks = (
-        it._replace(aliases=tuple(dict.fromkeys((*names, *it.aliases)))) for it in process.networks
+        it._replace(
+            aliases=tuple(dict.fromkeys((*names, *it.aliases))),
+            reserved=tuple(sorted(description.fixed_addresses(it.name).difference(it.addresses))),
+        )
+        for it in process.networks
     )
     container = replace(
         component.template,
@@ -163,7 +183,7 @@ def steps(
         for on, name in record.containers
         if on in machines and name in machines[on].names
     )
-    found = []
+    found: list[Step] = []
     for component in wanted.start_order():
         for instance in wanted.instances_of(component):
             machine = machines[instance.on]
@@ -175,6 +195,8 @@ def steps(
                 )
             container, variables = definition(wanted, instance, network.locate)
             container = replace(container, image_id=image_ids[instance.id])
+            if machine.level >= 3 and not own.is_job:
+                container = replace(container, after=_started_before(wanted, instance))
             targets = frozenset((*(rule.to for rule in own.links), *own.depends_on))
             step = Step(
                 Action.KEEP if own.is_job else Action.CREATE,
@@ -188,7 +210,14 @@ def steps(
                 create_paths=own.create_paths,
             )
             holders = [machines[on] for on, name in owned if name == instance.id and not own.is_job]
-            found.append(_compared(step, _holder(step, holders, record), network))
+            step = _compared(step, _holder(step, holders, record), network)
+            if component in wanted.inactive and step.before and not step.source:
+                step = replace(
+                    step, action=Action.KEEP, container=step.before.container, reasons=()
+                )
+            elif _must_restart(step, own.restarts_with, found):
+                step = replace(step, action=Action.RESTART)
+            found.append(step)
     has_new_version = any(step.is_new_version for step in found)
     for index, step in enumerate(found):
         if step.is_job and runs_jobs and (has_new_version or not _has_run(step, record)):
@@ -199,6 +228,49 @@ def steps(
         for on, name in owned
         if (on, name) not in staying
     ]
+
+
+def _started_before(wanted: Description, instance: Instance) -> tuple[str, ...]:
+    """Return the containers on an instance's host on which it depends."""
+    needed = {
+        it for it in wanted.dependencies_of(instance.component) if not wanted.components[it].is_job
+    }
+    return tuple(
+        sorted(it.id for it in wanted.instances if it.component in needed and it.on == instance.on)
+    )
+
+
+def _must_restart(step: Step, restarts_with: Collection[str], earlier: Sequence[Step]) -> bool:
+    if step.action is not Action.KEEP or not (step.before and step.before.running):
+        return False
+    return any(
+        it.component in restarts_with and it.action in (Action.UPDATE, Action.RESTART)
+        for it in earlier
+    )
+
+
+def ambiguous_names(found: Sequence[Step], machine: SurveyedHost) -> Iterator[str]:
+    """Warn of each name that a container finds both inside and outside of the deployment."""
+    own = [
+        NetworkMember(step.name, network.name, network.aliases)
+        for step in found
+        if step.machine is machine and step.action is not Action.DELETE and not step.is_job
+        for network in step.container.settings.networks
+    ]
+    foreign = [it for it in machine.members if it.container not in machine.containers]
+    members: dict[str, set[str]] = {}
+    for member in (*own, *foreign):
+        members.setdefault(member.network, set()).add(member.container)
+    for one in own:
+        for other in (it for it in foreign if it.network != one.network):
+            names = set(one.aliases).intersection(other.aliases)
+            clients = members[one.network] & members[other.network]
+            clients -= {one.container, other.container}
+            if names and clients:
+                yield (
+                    f"in {min(clients)}, the name {min(names)} leads to both {one.container} and"
+                    f" {other.container}; use these full names, or rename one of the services"
+                )
 
 
 def check_moves(found: Sequence[Step], requested: Collection[str]) -> Iterator[str]:
@@ -273,6 +345,8 @@ def _compared(step: Step, holder: SurveyedHost | None, network: Network) -> Step
         before, after = names if len(set(names)) == 2 else (old.image_id[:12], new.image_id[:12])
         reasons.insert(0, f"image {before} -> {after or new.image}")
     reasons += settings.differences(old.settings, new.settings)
+    if holder.level >= 3 and old.settings.networks and not old.has_identity:
+        reasons.append("stable address")
     if old_variables != step.variables:
         reasons.append("variables")
     reasons += (reason for reason in pending if running and reason not in reasons)
@@ -283,7 +357,7 @@ def _compared(step: Step, holder: SurveyedHost | None, network: Network) -> Step
         if relinked:
             reasons = [*reasons, "links"]
         return replace(step, action=Action.UPDATE, reasons=reasons)
-    if not (running and old.started):
+    if not (running and old.started) and not old.has_finished:
         return replace(step, action=Action.START)
     return replace(step, action=Action.RELINK if relinked else Action.KEEP)
 

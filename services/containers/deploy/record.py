@@ -18,8 +18,8 @@ from services.containers.deploy.description import Description
 from services.containers.model.names import repository_of
 from services.lib.errors import StrakeError
 
-FORMAT = 2
-"""Only a record that needs it has format 2, so that an older gear cannot drop its settings."""
+FORMAT = 3
+"""A record has the lowest format that has its settings, so that an older gear cannot drop them."""
 
 
 class Contact(NamedTuple):
@@ -29,6 +29,15 @@ class Contact(NamedTuple):
     """For gear."""
     address: str
     """For the links from other hosts."""
+
+
+class DataMount(NamedTuple):
+    """Where an instance has kept the data of one of its paths."""
+
+    instance: str
+    path: str
+    machine: str
+    source: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +73,8 @@ class Record:
     """The components that have left that data, if the deployment has no containers."""
     origin: str = ""
     """The file that was last deployed."""
+    mounts: frozenset[DataMount] = frozenset()
+    """They outlast their containers. A run that has failed may leave several for one path."""
 
     @property
     def deployed(self) -> Description:
@@ -73,6 +84,11 @@ class Record:
     def containers(self) -> set[tuple[str, str]]:
         """The machines and names of the containers that belong to the deployment."""
         return {*self.claims, *((it.on, it.id) for it in self.deployed.instances)}
+
+    @property
+    def descriptions(self) -> list[Description]:
+        """The current and the previous version."""
+        return [it.description for it in (self.current, self.previous) if it]
 
     def is_on(self, machine: str) -> bool:
         """Return whether a machine is one of the deployment's hosts."""
@@ -104,7 +120,7 @@ class Record:
 
 def to_json(record: Record) -> dict[str, Any]:
     return {
-        "Format": 2 if newer_fields(record) else 1,
+        "Format": _format(record),
         "Name": record.name,
         "Id": record.id,
         "Serial": record.serial,
@@ -116,12 +132,14 @@ def to_json(record: Record) -> dict[str, Any]:
         "Homes": sorted(map(list, record.homes)),
         "Former": sorted(record.former),
         "Origin": record.origin,
+        "Mounts": sorted(map(list, record.mounts)),
     }
 
 
-def newer_fields(record: Record) -> list[str]:
-    revisions = filter(None, (record.current, record.previous))
-    return [name for it in revisions for name in file_format.newer_fields(it.description)]
+def _format(record: Record) -> int:
+    if any(map(file_format.level_3_fields, record.descriptions)):
+        return 3
+    return 2 if any(map(file_format.newer_fields, record.descriptions)) else 1
 
 
 def from_json(document: Any) -> Record:
@@ -140,6 +158,7 @@ def from_json(document: Any) -> Record:
                 frozenset((machine, name) for machine, name in document.get("Homes", ())),
                 frozenset(document.get("Former", ())),
                 document.get("Origin", ""),
+                frozenset(DataMount(*fields) for fields in document.get("Mounts", ())),
             )
     except (LookupError, TypeError, ValueError, AttributeError, StrakeError) as error:
         raise ApiError("the record is damaged") from error
@@ -225,7 +244,11 @@ def _stored_components(record: Record) -> set[str]:
 
 
 def _revision_json(revision: Revision) -> dict[str, Any]:
+    components = revision.description.components.values()
+    restarts = {it.name: list(it.restarts_with) for it in components if it.restarts_with}
     return {
+        # An older gear passes over this field here, but would refuse it in the deployment.
+        **({"RestartsWith": restarts} if restarts else {}),
         "Deployment": file_format.to_json(revision.description, stored=True),
         "Machines": sorted(revision.machines),
         "ImageIds": dict(revision.image_ids),
@@ -234,4 +257,8 @@ def _revision_json(revision: Revision) -> dict[str, Any]:
 
 def _revision(document: Mapping[str, Any]) -> Revision:
     description = file_format.from_json(document["Deployment"])
+    components = dict(description.components)
+    for name, others in document.get("RestartsWith", {}).items():
+        components[name] = replace(components[name], restarts_with=tuple(others))
+    description = replace(description, components=components)
     return Revision(description, tuple(document["Machines"]), document["ImageIds"])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
@@ -36,9 +36,15 @@ class DeployRequest:
     """Whether a container may start without the data of the one that it replaces."""
     use_outdated: bool = False
     """Whether an outdated copy may take the place of a volume that is lost."""
+    allow_shared: bool = False
+    """Whether a container may start although something else writes to its data."""
 
-    def target(self, record: Record) -> Description:
-        """Return the description to deploy. Raises ApiError if there is nothing to go back to."""
+    def target(self, record: Record, installed: Collection[str] = ()) -> Description:
+        """Return the description to deploy. Raises ApiError if there is nothing to go back to.
+
+        Args:
+            installed: the hosts' containers. A service of an inactive profile stays if it has one.
+        """
         if (self.rollback or self.remove) and not (record.current or record.claims):
             raise records.unknown(record.name)
         if self.remove:
@@ -53,7 +59,15 @@ class DeployRequest:
             if self.isolate
             or (not it.states_isolation and name in old and old[name].template.isolate)
         )
-        return replace(self.description.isolated(isolated), name=record.name)
+        wanted = self.description.isolated(isolated)
+        kept = wanted.inactive & {
+            it.component for it in record.deployed.instances if it.id in installed
+        }
+        components = dict(wanted.components)
+        for name in sorted(kept):
+            needs = tuple(it for it in old[name].depends_on if it in components or it in kept)
+            components[name] = replace(old[name], depends_on=needs)
+        return replace(wanted, components=components, name=record.name)
 
     def ignored_images(self, record: Record) -> Iterator[str]:
         """Yield a warning for each instance whose `Image` seems to have been edited."""

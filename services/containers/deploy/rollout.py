@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
 from itertools import groupby
 from typing import Any
 
@@ -37,6 +37,7 @@ class Rollout:
     ledger: Ledger
     deployed: Description
     """What ran before."""
+    wanted: Description
     steps: Sequence[Step]
     say: Progress
     is_rollback: bool
@@ -53,37 +54,37 @@ class Rollout:
     """The components whose release step has begun."""
     _creating: dict[SurveyedHost, threading.Lock] = field(default_factory=dict, init=False)
     _has_failed: bool = field(default=False, init=False)
+    _unattended: list[Step] = field(default_factory=list, init=False)
+    """The steps whose containers were started, but have not been checked yet."""
 
     def apply(self) -> list[str]:
         """Make every change except the deletions, and return warnings. Raises StrakeError."""
         changes = [
             it for it in self.steps if it.transfers or it.action not in (Action.KEEP, Action.DELETE)
         ]
-        for _, group in groupby(changes, lambda step: step.component):
-            steps = list(group)
-            # New instances start together. The others serve clients, and change one at a time.
-            created = [step for step in steps if step.action is Action.CREATE]
-            for step in created:
-                self._make_way(step)
-            first = [step for step in created[:1] if step.container.settings.release]
-            for batch in (first, created[len(first) :]):
-                each(self.client, batch, self._create)
-            self._verify_started(created)
-            for step in steps:
-                if step.action is not Action.CREATE:
-                    self._make_way(step)
-                    self._change(step)
-                    self._verify_started(
-                        [] if step.action is Action.RELINK or step.is_job else [step]
-                    )
+        pending = {name: list(group) for name, group in groupby(changes, lambda it: it.component)}
+        needs = {name: self.wanted.dependencies_of(name) for name in pending}
+        warnings = []
+        while pending:
+            name = self._next(pending, needs)
+            steps = pending.pop(name)
+            warnings += self._attend(needs[name])
+            may_need_others = bool(self._unattended) or any(name not in needs[it] for it in pending)
+            self._unattended += (it for it in steps if self._is_checked_later(it, may_need_others))
+            self._change_component(steps)
+        warnings += self._attend(needs)
         changed = {it.component for it in changes if it.action is not Action.RELINK}
         affected, others = list[Step](), list[Step]()
         for step in self.steps:
-            if step.is_job or step.action is Action.DELETE:
+            if (
+                step.is_job
+                or step.action is Action.DELETE
+                or step.component in self.wanted.inactive
+            ):
                 continue
             is_affected = step.action is Action.KEEP and changed & step.links_to
             (affected if is_affected or step.action is Action.RELINK else others).append(step)
-        return self._verify(Affected=affected, Others=others)
+        return warnings + self._verify(Affected=affected, Others=others)
 
     def delete_leftovers(self) -> list[tuple[Step, StrakeError]]:
         """Delete the containers that are no longer wanted, and return those that failed."""
@@ -94,7 +95,10 @@ class Rollout:
                 self.say(plan.describe(step.summary()))
             self._call(step.machine, "DELETE", step.name)
 
-        outcomes = self.client.each((it for it in self.steps if it.action is Action.DELETE), delete)
+        leaving = [step for step in self.steps if step.action is Action.DELETE]
+        # `after` includes indirect dependencies, so clients come before what they depend on.
+        leaving.sort(key=lambda step: -len(step.container.after))
+        outcomes = self.client.each(leaving, delete)
         return [(outcome.item, outcome.error) for outcome in outcomes if outcome.error]
 
     def undo(self) -> list[StrakeError]:
@@ -141,9 +145,74 @@ class Rollout:
             )
             if not is_blocked:
                 attempt(self._restore, machine, name)
+        for step in self._changed:
+            self._name_copies_in_use(step)
         if self._released:
             self.say("undo: what a release step has done to the data stays")
         return errors
+
+    def _next(self, pending: Mapping[str, Sequence[Step]], needs: Mapping[str, set[str]]) -> str:
+        """Choose a component. As in Compose, a project's services that can start at once do so."""
+        busy = {*pending, *(step.component for step in self._unattended)}
+        # A new container may stop one that goes away, which must wait for the release steps.
+        is_held = any(it.action is Action.DELETE for it in self.steps) and any(
+            steps[0].is_job for steps in pending.values()
+        )
+        for name, steps in pending.items() if self.wanted.one_host and not is_held else ():
+            if busy.isdisjoint(needs[name]) and all(map(_is_first_start, steps)):
+                return name
+        return next(iter(pending))
+
+    def _is_checked_later(self, step: Step, may_need_others: bool) -> bool:
+        """Return whether a service may exit: until a peer is up, or because its work is done."""
+        if not self.wanted.one_host or step.machine.level < 3:
+            return False
+        if _is_first_start(step):
+            return may_need_others or step.container.may_finish
+        return step.action is Action.UPDATE and step.container.may_finish
+
+    def _attend(self, components: Collection[str]) -> list[str]:
+        """Check the unattended containers of these components, and return warnings."""
+        due = [step for step in self._unattended if step.component in components]
+        self._unattended = [step for step in self._unattended if step.component not in components]
+        if due:
+            self.say(f"wait for {', '.join(step.name for step in due)}")
+        try:
+            return self._verify_started(due, Unattended=due)
+        except ApiError as error:
+            if error.command:
+                error.advice = f"if it needs another service, add depends_on; or {error.advice}"
+            raise
+
+    def _change_component(self, steps: Sequence[Step]) -> None:
+        """Start new instances together. The others serve clients, and change one at a time."""
+        created = [step for step in steps if step.action is Action.CREATE]
+        for step in created:
+            self._make_way(step)
+        first = [step for step in created[:1] if step.container.settings.release]
+        for batch in (first, created[len(first) :]):
+            each(self.client, batch, self._create)
+        self._verify_started([step for step in created if step not in self._unattended])
+        for step in steps:
+            if step.action is not Action.CREATE:
+                self._make_way(step)
+                self._change(step)
+                if not (step.action is Action.RELINK or step.is_job or step in self._unattended):
+                    self._verify_started([step])
+
+    def _name_copies_in_use(self, step: Step) -> None:
+        """Say where an undone container may have written to a copy that the user has made."""
+        old = (step.source or step.machine).containers.get(step.name)
+        had = {it.path: it.source for it in old.container.mounts} if old else {}
+        for mount in step.container.mounts:
+            has_moved = step.source and mount.is_host_path
+            if not mount.read_only and (
+                has_moved or had.get(mount.path, mount.source) != mount.source
+            ):
+                self.say(
+                    f"warning: what {step.name} has written meanwhile stays in"
+                    f" {mount.source} on {step.host}"
+                )
 
     def _create(self, step: Step) -> None:
         with self._creating.setdefault(step.machine, threading.Lock()):
@@ -167,7 +236,7 @@ class Rollout:
                 self._out_of_use.add((other.machine, other.name))
                 self._call(other.machine, "DELETE", other.name)
             elif _shares_data(step, other.machine, old) and (
-                is_leaving or not _shares_data(step, other.machine, _upcoming(other))
+                is_leaving or not _shares_data(step, other.machine, other.upcoming)
             ):
                 self._stop(other.machine, other.name)
         for transfer in step.transfers:
@@ -211,6 +280,11 @@ class Rollout:
             body = {"Links": [{"Id": step.name, "NetworkLinks": links}]}
             self.client.request(step.host, "POST", "/containers/links", body, progress=_quiet)
             return
+        if step.action is Action.RESTART:
+            self._call(step.machine, "POST", f"{step.name}/restart")
+            return
+        if step in self._unattended:
+            body["NoWait"] = True
         if step.container.settings.release:
             is_due = step.is_new_version and not (
                 self.is_rollback or step.component in self._released
@@ -221,6 +295,15 @@ class Rollout:
 
     def _stop(self, machine: SurveyedHost, name: str) -> None:
         if (machine, name) not in self._out_of_use:
+            # Its clients need it for their last writes, if they are about to go as well.
+            for step in self.steps:
+                if (
+                    step.action is Action.DELETE
+                    and step.machine is machine
+                    and name in step.container.after
+                    and step.name not in machine.containers[name].container.after
+                ):
+                    self._stop(machine, step.name)
             self._touched[machine, name] = None
             self._out_of_use.add((machine, name))
             if machine.containers[name].running:
@@ -231,11 +314,12 @@ class Rollout:
         listed = self.client.request(machine.host, "GET", "/deployments").data["Containers"]
         return name not in listed
 
-    def _verify_started(self, steps: Sequence[Step]) -> None:
+    def _verify_started(self, steps: Sequence[Step], **more_roles: Sequence[Step]) -> list[str]:
         needed = {name for step in self.steps for name in step.links_to}
         # In a network, others connect to ports that are not published.
         awaited = [it for it in steps if it.component in needed and it.container.settings.networks]
-        self._verify(Started=[it for it in steps if it not in awaited], Needed=awaited)
+        started = [it for it in steps if it not in awaited]
+        return self._verify(Started=started, Needed=awaited, **more_roles)
 
     def _verify(self, **steps_by_role: Sequence[Step]) -> list[str]:
         """Have the hosts check containers, and return their warnings. See `verify_route`."""
@@ -254,10 +338,10 @@ class Rollout:
 
     def _has_taken_data(self, step: Step) -> bool:
         """Return whether a changed container uses data that must go back to another one."""
-        if any((step.machine, volume) in self._arrived for volume in _upcoming(step).named_volumes):
+        if any((step.machine, volume) in self._arrived for volume in step.upcoming.named_volumes):
             return True
         had = step.before.container.mounts if step.before and step.before.running else ()
-        gained = [it for it in _upcoming(step).mounts if not any(map(it.shares_writes, had))]
+        gained = [it for it in step.upcoming.mounts if not any(map(it.shares_writes, had))]
         return any(
             mount.shares_writes(it)
             for machine, name in self._touched
@@ -280,9 +364,7 @@ class Rollout:
         volume, source, _ = transfer
         self.say(f"undo: copy the volume {volume} back from {target.host} to {source.host}")
         try:
-            if any(
-                it.machine is target and volume in _upcoming(it).named_volumes for it in running
-            ):
+            if any(it.machine is target and volume in it.upcoming.named_volumes for it in running):
                 raise Conflict("its container there could not be stopped")
             copy_volume(self.client, target.host, source.host, volume, replace=True)
             self.ledger.moved(volume, target, source)
@@ -323,21 +405,15 @@ class Rollout:
         self.client.request(machine.host, method, f"/container/{path}", body, progress=forward)
 
 
-def _upcoming(step: Step) -> Container:
-    """Return a step's container, with the volumes that its image has declared so far."""
-    old = step.before or (step.source and step.source.containers[step.name])
-    return (
-        replace(step.container, image_volumes=old.container.image_volumes)
-        if old
-        else step.container
-    )
+def _is_first_start(step: Step) -> bool:
+    return step.action in (Action.CREATE, Action.START, Action.MOVE)
 
 
 def _shares_data(step: Step, machine: SurveyedHost, other: Container) -> bool:
     """A directory may be on storage that several hosts share, while a volume is on one."""
     return any(
         one.shares_writes(two) and (one.is_host_path or machine is step.machine)
-        for one in _upcoming(step).mounts
+        for one in step.upcoming.mounts
         for two in other.mounts
     )
 

@@ -6,8 +6,9 @@ import json
 import os
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -15,8 +16,16 @@ from services.containers.api.errors import Conflict, Invalid
 from services.containers.api.messages import Request, Response, known_fields
 from services.containers.deploy import record as records
 from services.containers.deploy.lease import LEASE_S
-from services.containers.host import local_images, paths, systemd
-from services.containers.lifecycle import holds, inventory, operations, store
+from services.containers.host import local_images, network, paths, storage, systemd
+from services.containers.lifecycle import (
+    allocation,
+    guards,
+    holds,
+    inventory,
+    operations,
+    single_writer,
+    store,
+)
 from services.containers.lifecycle.change import has_newer_variables, is_unfinished
 from services.containers.lifecycle.deployments import deployed_images
 from services.containers.links import runtime as links
@@ -58,7 +67,7 @@ def survey(request: Request) -> Response:
 
 def inspect(request: Request) -> Response:
     """Describe containers and images, and resolve host names. This changes nothing."""
-    fields = _lists(request, "Containers", "Images", "Names")
+    fields = _lists(request, "Containers", "Images", "Names", "Contents")
     found_records = {name: store.get(name) for name in fields["Containers"]}
     containers = [record.container for record in found_records.values()]
     units = {it.name: [it.service, *sockets.socket_names(it)] for it in containers}
@@ -84,19 +93,48 @@ def inspect(request: Request) -> Response:
                 for it, *_ in store.records()
                 for mount in it.mounts
             ],
+            "Aliases": [
+                [it.name, joined.name, joined.aliases]
+                for it, *_ in store.records()
+                for joined in it.settings.networks
+            ],
+            "Contents": {source: storage.contents(source) for source in fields["Contents"]},
+            "DockerVolumes": storage.docker_volumes(),
         }
     )
 
 
 def check(request: Request) -> Response:
-    """Check that the host has the slices, paths and programs that these containers need."""
-    for body in known_fields(request.json(), "the request", Containers=list).get("Containers", ()):
+    """Check that these containers could start: their slices, paths, ports, networks and data.
+
+    `Peers` names the deployment's present containers, whose ports and data they may take over.
+    """
+    fields = known_fields(request.json(), "the request", Containers=list, Peers=list)
+    for body in fields.get("Containers", ()):
         name = body.get("Id") if isinstance(body, dict) else None
         wanted = documents.install_request(str(name), body)
         operations.check_host(wanted.container, wanted.create_paths)
         if wanted.container.links:
             links.check_host()
+        if "Peers" in fields:
+            _check_start(wanted, list(map(str, fields["Peers"])))
     return Response()
+
+
+def _check_start(wanted: documents.InstallRequest, peers: Collection[str]) -> None:
+    image = local_images.find_image(wanted.container.image)
+    new = replace(wanted.container, image_volumes=image.volumes if image else ())
+    if new.named_volumes and (before := store.find(new.name)):
+        guards.require_volumes(before, new, inventory.all_volumes())
+    single_writer.admit(new, lambda line: None, allow_shared=wanted.allow_shared, peers=peers)
+    taken = [(port, it.name) for it, *_ in store.records() for port in it.ports]
+    for port in new.ports:
+        owner = next((name for other, name in taken if other.collides(port)), "")
+        if not owner:
+            allocation.require_free(port, network.is_port_free)
+        elif owner not in peers:
+            message = f"port {port.external}{port.suffix} is taken by the container {owner}"
+            raise Conflict(message, "publish another port of the host")
 
 
 def pull(request: Request) -> Response:

@@ -57,7 +57,7 @@ def find_scope(client: Client, order: DeployRequest) -> Scope:
         sites = [key for key in revision.machines if key not in lost]
         if not sites:
             raise Conflict(f"all hosts of {name} are abandoned", "name other hosts")
-    wanted = order.target(stored)
+    wanted = order.target(stored, {name for it in survey.machines.values() for name in it.names})
     on = {} if order.rollback else _listed_machines(survey, listed, stored, order)
     if not order.rollback:
         instances = (replace(it, on=on.get(it.id, "")) for it in wanted.instances)

@@ -12,9 +12,10 @@ from typing import Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
 from services.containers.api.errors import Invalid
+from services.containers.api.routes import MAX_DEPLOYMENT_BYTES
 from services.containers.deploy import file_format
 from services.containers.deploy.description import Description
-from services.containers.deploy.local_files import LocalFiles, Unread
+from services.containers.deploy.local_files import LocalFiles, Unread, read_text
 from services.lib.text import textfile
 from services.lib.text.redaction import shown_location
 
@@ -39,8 +40,13 @@ def read(
     *,
     name: str = "",
     env_files: Sequence[str] = (),
+    host_access: bool = False,
 ) -> Source:
-    """Read a deployment file or a Compose file, and the files that it names. Raises Invalid."""
+    """Read a deployment file or a Compose file, and the files that it names. Raises Invalid.
+
+    Args:
+        host_access: whether the file may give containers the host's network, devices or rights.
+    """
     text, where = _text(source, timeout, insecure), shown_location(source)
     path = None if source.startswith(_REMOTE) else Path(os.path.abspath(_path(source)))
     files, origin = LocalFiles(path and path.parent), str(path or where)
@@ -48,11 +54,17 @@ def read(
         if env_files:
             raise Invalid("--env-file is only for Compose files", "list it in EnvironmentFiles")
         wanted = _from_json(text, where, files)
+        for component in () if host_access else wanted.components.values():
+            if fields := ", ".join(component.template.settings.host_access):
+                message = f"{where}: container {component.name}: {fields} gives access to the host"
+                raise Invalid(message, file_format.HOST_ACCESS_HINT)
         return Source(replace(wanted, name=name or wanted.name), origin, files.warnings)
     from services.containers.deploy.compose import project  # YAML is slow to load.
 
     # A file from elsewhere must not read the secrets in the user's environment.
-    found = project.read(text, where, files, os.environ if path else {}, env_files, name)
+    found = project.read(
+        text, where, files, os.environ if path else {}, env_files, name, host_access
+    )
     return Source(found.description, origin, found.warnings, True, found.has_derived_name)
 
 
@@ -61,7 +73,8 @@ def load(source: str) -> Description:
     text = _text(source, 300, insecure=False)
     if _is_compose(source, text):
         raise Invalid(
-            f"{shown_location(source)} is a Compose file, which lists no deployed instances"
+            f"{shown_location(source)} is a Compose file, which lists no deployed instances",
+            "name the project instead, as [HOST/]PROJECT",
         )
     return _from_json(text, shown_location(source), Unread())
 
@@ -75,16 +88,22 @@ def _text(source: str, timeout: float, insecure: bool) -> str:
         raise Invalid(
             f"cannot read {shown_location(source)}", "use a path, or a file, http or https URL"
         )
-    text = textfile.read(_path(source), Invalid)
+    text = read_text(
+        _path(source), _MAX_BYTES if has_compose_name(source) else MAX_DEPLOYMENT_BYTES
+    )
     if _is_compose(source, text) and len(text) > _MAX_BYTES:
         raise Invalid(f"{source} is larger than {_MAX_BYTES} bytes")
     return text
 
 
+def has_compose_name(source: str) -> bool:
+    return _path(source).suffix in (".yaml", ".yml")
+
+
 def _is_compose(source: str, text: str) -> bool:
     if text.lstrip().startswith("{"):
         return False
-    return _path(source).suffix in (".yaml", ".yml") or bool(re.search("(?m)^services:", text))
+    return has_compose_name(source) or bool(re.search("(?m)^services:", text))
 
 
 def _from_json(text: str, where: str, files: file_format.Files) -> Description:

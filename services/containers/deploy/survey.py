@@ -11,6 +11,7 @@ from services.containers.api.errors import ApiError, Conflict
 from services.containers.client import Client, Host
 from services.containers.deploy import record as records
 from services.containers.deploy.record import Record
+from services.containers.host.storage import Contents
 from services.containers.model import documents
 from services.containers.model.container import Container
 from services.containers.model.environment import Variables
@@ -43,6 +44,14 @@ class Mount(NamedTuple):
     """Whether the image declares the path as a volume."""
 
 
+class NetworkMember(NamedTuple):
+    """Any container of a host in one of its networks."""
+
+    container: str
+    network: str
+    aliases: Sequence[str]
+
+
 class Image(NamedTuple):
     id: str
     created: int = 0
@@ -70,6 +79,8 @@ class SurveyedHost:
     resolved: Mapping[str, Sequence[str]] = field(default_factory=dict)
     volumes: frozenset[str] = frozenset()
     mounts: Sequence[Mount] = ()
+    members: Sequence[NetworkMember] = ()
+    docker_volumes: Sequence[str] = ()
 
     def record(self, name: str) -> Record | None:
         """Return the machine's copy of a record. Raises ApiError if it cannot be read."""
@@ -131,6 +142,8 @@ class Survey:
             machine.addresses = list(map(IPv4Interface, data["Addresses"]))
             machine.resolved, machine.volumes = data["Names"], frozenset(data["Volumes"])
             machine.mounts = [Mount(*fields) for fields in data.get("Mounts", ())]
+            machine.members = [NetworkMember(*fields) for fields in data.get("Aliases", ())]
+            machine.docker_volumes = data.get("DockerVolumes", ())
 
         each(self._client, self.machines.values(), ask)
 
@@ -140,6 +153,14 @@ def volumes_of(client: Client, machine: SurveyedHost) -> frozenset[str]:
     return frozenset(
         client.request(machine.host, "POST", "/deployments/inspect", {}).data["Volumes"]
     )
+
+
+def contents_of(client: Client, machine: SurveyedHost, source: str) -> Contents | None:
+    """Return what a volume or a directory has now, or None if the host is too old to say."""
+    if machine.level < 3:
+        return None
+    found = client.request(machine.host, "POST", "/deployments/inspect", {"Contents": [source]})
+    return Contents(*found.data["Contents"][source])
 
 
 def each(client: Client, items: Iterable[Item], function: Callable[[Item], Value]) -> list[Value]:

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from typing import Any
 
+from services.containers.api import routes
 from services.containers.api.errors import ApiError, Conflict, NotFound, Unreachable
 from services.containers.api.messages import Response
-from services.containers.client import Client, Host, parse_host
+from services.containers.client import Client, Host, Outcome, parse_host
 from services.containers.deploy import file_format, on_hosts
 from services.containers.deploy.request import DeployRequest, Report
 from services.containers.deploy.survey import Installed
 from services.containers.lifecycle.deployments import deployed_images
 from services.containers.model import documents
 from services.containers.model.link import links_from_json
+from services.lib.errors import StrakeError
 
 Json = dict[str, Any]
 
@@ -49,6 +51,10 @@ class FakeHost:
     """The containers whose variables have changed since they started."""
     ran: list[str] = field(default_factory=list)
     """The containers whose release step or one-off command has run."""
+    directories: dict[str, str] = field(default_factory=dict)
+    """As in `volumes`, the text stands for the files. A longer one has been written later."""
+    docker_volumes: list[str] = field(default_factory=list)
+    level: int = documents.LEVEL
     architecture: str = "x86_64"
     is_old: bool = False
     """Whether its gear knows only the first API level."""
@@ -90,6 +96,8 @@ class FakeHost:
                 if body["Image"] == "bad:1":
                     raise ApiError(f"{name} exited with status 1")
                 self.ran.append(name)
+            case "POST", ["container", name, "restart"]:
+                self._change(name, started=True)
             case "PUT", ["container", name, state]:
                 self._change(name, started=state == "started")
             case "DELETE", ["container", name]:
@@ -120,7 +128,7 @@ class FakeHost:
             **identity,
             **state,
             "Ports": self._ports(),
-            **({} if self.is_old else {"Level": 2}),
+            **({} if self.is_old else {"Level": self.level}),
         }
 
     def _inspect(self, body: Json) -> Json:
@@ -145,7 +153,21 @@ class FakeHost:
             "Names": {},
             "Addresses": [f"{self.address}/24"],
             "Volumes": list(self.volumes),
+            "DockerVolumes": self.docker_volumes,
+            "Contents": {source: self._contents(source) for source in body.get("Contents", ())},
+            "Aliases": [
+                [name, network.name, network.aliases]
+                for name, it in self.containers.items()
+                for network in it.container.settings.networks
+            ],
         }
+
+    def storage(self, source: str) -> dict[str, str]:
+        return self.directories if source.startswith("/") else self.volumes
+
+    def _contents(self, source: str) -> tuple[int, int, str]:
+        text = self.storage(source).get(source, "")
+        return (1, len(text), f"{id(self.storage(source))} {source}") if text else (0, 0, "")
 
     def _pull(self, name: str) -> str:
         if name == "unknown:1":
@@ -156,7 +178,8 @@ class FakeHost:
 
     def _install(self, name: str, body: Json) -> None:
         request = documents.install_request(name, body)
-        new = request.container
+        assert self.level >= 3 or body.keys().isdisjoint(("After", "NoWait", "AllowShared"))
+        new = replace(request.container, has_identity=self.level >= 3)
         if any(self._ports().get(port.external, name) != name for port in new.ports):
             raise Conflict("a port is taken")
         if new.image == "bad:1":
@@ -206,7 +229,11 @@ class FakeHosts(Client):
         self.before_request(line := f"{host} {method} {path}")
         if path.startswith("/container"):
             self.changes.append(line)
-        body = json.loads(json.dumps(body))
+        text = json.dumps(body)
+        assert len(text) <= routes.MAX_JSON_BYTES or (
+            self.named(host).level >= 3 and len(text) <= routes.find(method, path)[0].max_bytes
+        )
+        body = json.loads(text)
         data = self.named(host).answer(method, path.split("/")[1:], body, rest.get("query") or {})
         return Response(json.loads(json.dumps(data)))
 
@@ -246,3 +273,20 @@ class FakeHosts(Client):
 
     def names(self) -> list[list[str]]:
         return list(map(sorted, self.containers()))
+
+
+class Killed(BaseException):
+    """The command has ended, so none of its further requests arrives."""
+
+
+class SerialHosts(FakeHosts):
+    """Without threads, an example runs the same way every time."""
+
+    def each(self, items: Iterable[Any], function: Callable[[Any], Any]) -> list[Outcome[Any, Any]]:
+        outcomes: list[Outcome[Any, Any]] = []
+        for item in items:
+            try:
+                outcomes.append(Outcome(item, function(item)))
+            except StrakeError as error:
+                outcomes.append(Outcome(item, error=error))
+        return outcomes

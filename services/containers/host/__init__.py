@@ -5,6 +5,10 @@ The parts, from top to bottom:
     conntrack     deletes entries of the kernel's connection tracking, through its netlink interface
     files         what gear needs on a host besides its own code
     network       observes the host's ports, and the process and sockets of a running container
+    network_support
+                  the files that units need for their networks
+    storage       the directories and volumes that hold containers' data
+    writers       finds what can write to a directory
     paths         where gear keeps its files
     local_images  finds, pulls and keeps the images in this host's podman
     mounts        what the host's file systems can do

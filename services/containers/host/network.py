@@ -3,17 +3,35 @@
 from __future__ import annotations
 
 import errno
+import json
 import shutil
 import socket
 from collections.abc import Iterator
+from ipaddress import ip_network
 from pathlib import Path
+from typing import NamedTuple
 
 from services.containers.host import paths
+from services.containers.model.settings import Subnet
+from services.lib import proc
 from services.lib.machine import podman
 
 _LISTEN = "0A"
 _IN_USE = frozenset({"01", "03", "04", "08", "09"})
 """ESTABLISHED, SYN_RECV, FIN_WAIT1, CLOSE_WAIT and LAST_ACK: the server may have more to send."""
+
+
+class PodmanNetwork(NamedTuple):
+    """A network that exists on the host."""
+
+    bridge: str
+    """It is empty for another driver, such as macvlan."""
+    subnets: tuple[Subnet, ...]
+    mtu: int = 0
+
+    @property
+    def has_ipv6(self) -> bool:
+        return any(":" in subnet.prefix for subnet in self.subnets)
 
 
 def is_port_free(port: int, address: str = "", protocol: str = "tcp") -> bool:
@@ -88,6 +106,42 @@ def is_internal(name: str) -> bool | None:
     shown = podman.run("network", "inspect", "--format={{.Name}} {{.Internal}}", name, check=False)
     # podman also finds a network by the start of its ID.
     return {f"{name} true": True, f"{name} false": False}.get(shown.text.strip())
+
+
+def podman_networks() -> dict[str, PodmanNetwork]:
+    return {
+        it["name"]: PodmanNetwork(
+            it["network_interface"] if it["driver"] == "bridge" else "",
+            tuple(Subnet(one["subnet"], one.get("gateway", "")) for one in it.get("subnets") or ()),
+            int((it.get("options") or {}).get("mtu", 0)),
+        )
+        for it in json.loads(podman.run("network", "ls", "--format=json").stdout or "[]")
+    }
+
+
+def used_addresses(name: str) -> dict[str, str]:
+    """Return the running podman container that has each address of a network."""
+    ids = podman.run("ps", "--quiet", f"--filter=network={name}").text.split()
+    if not ids:
+        return {}
+    found = {}
+    for container in json.loads(
+        podman.run("container", "inspect", *ids, check=False).stdout or "[]"
+    ):
+        own = (container["NetworkSettings"].get("Networks") or {}).get(name, {})
+        for key in ("IPAddress", "GlobalIPv6Address"):
+            if address := own.get(key):
+                found[address] = container["Name"]
+    return found
+
+
+def interface_subnets() -> dict[str, str]:
+    """Return the network interface of each subnet in which the host has an address."""
+    return {
+        str(ip_network(f"{it['local']}/{it['prefixlen']}", strict=False)): interface["ifname"]
+        for interface in json.loads(proc.run(["ip", "-json", "address"]).stdout or "[]")
+        for it in interface.get("addr_info", ())
+    }
 
 
 def has_nftables() -> bool:

@@ -16,6 +16,8 @@ QUADLETS = PurePosixPath("/etc/containers/systemd")
 UNITS = PurePosixPath("/etc/systemd/system")
 RUNTIME_QUADLETS = PurePosixPath("/run/containers/systemd")
 LOCK = PurePosixPath("/run/gear.lock")
+DOCKER = PurePosixPath("/var/lib/docker")
+"""The state of Docker Engine, which gear only reads."""
 
 
 def pid_file(name: str) -> PurePosixPath:

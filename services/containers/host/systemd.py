@@ -57,6 +57,11 @@ def running(units: Sequence[str]) -> list[str]:
     ]
 
 
+def active_state(unit: str) -> str:
+    """Return a word such as `active`. A service that has exited is `inactive` or `failed`."""
+    return systemctl.run("is-active", unit, check=False).text.strip()
+
+
 def states(units: Sequence[str]) -> dict[str, UnitState]:
     """Return the states of units. This asks over D-Bus, because a read must take milliseconds."""
     if not units:

@@ -19,6 +19,9 @@ The parts, from top to bottom:
     holds         keeps podman's `prune` commands away from the images and volumes that containers
                   need
     guards        the checks that protect data
+    single_writer
+                  keeps a container from starting on data that something else writes to
+    addressing    gives a container stable addresses in its networks
     handover      restarts a socket-activated container without losing a request
     inventory     finds the files and volumes that belong to containers, whether or not those have a
                   record

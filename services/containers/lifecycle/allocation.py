@@ -16,6 +16,11 @@ IsFree = Callable[[int, str, str], bool]
 EXTERNAL_PORTS = range(4000, 30000)
 BACKEND_PORTS = range(30000, 32768)
 """Both ranges are below the ports that Linux gives to outgoing connections."""
+DNS_PORT = 53
+DNS_PORT_HINT = (
+    "the resolvers of the host and of podman have that port at their own addresses; put the host's"
+    " address in front of the published port, as in 192.0.2.7:53"
+)
 _RESERVED_PORTS = frozenset({4001, 7001})
 """etcd's legacy ports, which are free until etcd starts."""
 _FIRST_UIDS = range(0x70000000, 0x7FFD0000, UID_COUNT)
@@ -67,6 +72,8 @@ def assign_ports(
 def require_free(port: Port, is_free: IsFree) -> None:
     if not is_free(port.external, port.address, port.protocol):
         message = f"port {port.external}{port.suffix} is taken by another program"
+        if port.external == DNS_PORT and not port.address:
+            raise Conflict(message, DNS_PORT_HINT)
         command = f"sudo ss -l{port.protocol[0]}np sport = :{port.external}"
         raise Conflict(message, "find it", command=command)
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from services.containers import units
 from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
-from services.containers.host import network, paths, systemd
+from services.containers.host import network, network_support, paths, systemd
 from services.containers.host.files import provide
 from services.containers.lifecycle import allocation, guards, health, inventory, one_off, store
 from services.containers.lifecycle.store import Record
@@ -25,7 +25,16 @@ from services.lib.errors import StrakeError
 
 def definition(container: Container) -> Container:
     """Return a container without the settings that can change while it runs."""
-    return replace(container, image="", links=(), started=False)
+    return replace(
+        container,
+        image="",
+        links=(),
+        started=False,
+        after=(),
+        has_identity=False,
+        shared_sources=(),
+        has_finished=False,
+    )
 
 
 @dataclass
@@ -44,6 +53,8 @@ class Change:
     """Whether a first start without a health check must also keep running for a moment."""
     release: bool = False
     """Whether the release step runs first."""
+    no_wait: bool = False
+    """Whether the caller checks the container later, so that it may exit at first."""
 
     _files: Transaction = field(default_factory=Transaction, init=False)
     _was_up: Collection[str] = field(default=(), init=False)
@@ -101,6 +112,8 @@ class Change:
         settle = health.SETTLE_S if replaces or self.watch else 0
         if new.links:
             links.prepare()
+        if new.attachments:
+            network_support.provide()
         if self.release:
             replaces = self._release() or replaces
         if old and replaces and self._keeps_sockets(old):
@@ -115,8 +128,8 @@ class Change:
         if replaces or starts:
             self._launched = True
             with guards.stopping(old or new, self.progress):
-                health.launch(new)
-            if self.check_health and (replaces or gated):
+                health.launch(new, may_exit=self.no_wait)
+            if self.check_health and (replaces or gated) and not self.no_wait:
                 self.progress(f"Waiting for {new.name} to become healthy")
                 health.wait(new, ports, settle)
         elif old and old.links != new.links:

@@ -56,7 +56,7 @@ def test_an_interrupted_first_install_is_removed(host, command):
     assert not host.running
 
 
-@pytest.mark.parametrize(("text", "problem"), [("{", "is damaged"), ('{"Format": 3}', "newer")])
+@pytest.mark.parametrize(("text", "problem"), [("{", "is damaged"), ('{"Format": 99}', "newer")])
 def test_an_unreadable_record_affects_only_its_container(host, text, problem):
     host.gear("install web:1 a b --start")
     (host.root / "var/lib/gear/containers/a.json").write_text(text)

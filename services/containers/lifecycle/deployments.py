@@ -40,6 +40,19 @@ def outdated_copies(volumes: Collection[str]) -> dict[str, str]:
     return found
 
 
+def peers_of(name: str) -> set[str]:
+    """Return the containers of the deployments that have a container of this name."""
+    found: set[str] = set()
+    for document in _documents():
+        with suppress(*_UNREADABLE):
+            members = {claimed for _, claimed in document["Claims"]}
+            if document["Current"]:
+                members.update(it["Id"] for it in document["Current"]["Deployment"]["Instances"])
+            if name in members:
+                found |= members
+    return found
+
+
 def _documents() -> Iterator[Any]:
     for path in sorted(paths.real(paths.DEPLOYMENTS).glob("[!.]*.json")):
         with suppress(OSError, ValueError):

@@ -98,14 +98,15 @@ def canary(new: Container, variables: Variables, ports: Collection[int]) -> Iter
 
     Raises Unhealthy if it does not listen on `ports` or fails its check.
     """
+    anonymous = new.anonymous()
     copy = replace(
-        new,
+        anonymous,
         name=canary_name(new.name),
         ports=(),
         volumes=new.mounts,
         socket_activated=False,
         started=False,
-        settings=replace(new.settings.without_aliases(), auto_update=False),
+        settings=replace(anonymous.settings, auto_update=False),
     )
     files = units.variable_files(copy, variables)
     text = quadlet.text(copy, variables, "--stop-timeout=2")

@@ -23,26 +23,31 @@ class Unhealthy(ApiError):
     """A container did not start, has exited, or fails its check."""
 
 
-def launch(container: Container) -> None:
+def launch(container: Container, *, may_exit: bool = False) -> None:
     """Start or restart a container's service, and check that its process exists."""
     since = time.time()
     try:
         systemd.restart(container.service)
     except proc.ProgramFailed as error:
+        if may_exit:
+            return  # systemd also reports a failure if the process exits at once.
         reason = systemd.last_error(container.service, since) or error.tail.partition("\n")[0]
         raise _unhealthy(container, f"it did not start: {reason}") from error
-    if not network.process_of(container.name):
+    if not (may_exit or network.process_of(container.name)):
         raise _exited(container, since)
 
 
-def wait(container: Container, ports: Collection[int] = (), settle: float = 0) -> None:
+def wait(
+    container: Container, ports: Collection[int] = (), settle: float = 0, age: float = 1
+) -> None:
     """Wait until a running container passes its checks. Raises Unhealthy.
 
     Args:
         ports: internal ports on which it must also listen.
         settle: how long it must keep running, if it has no check.
+        age: how many seconds old its last output may be, to be quoted in the error.
     """
-    began, since = time.monotonic(), time.time() - 1
+    began, since = time.monotonic(), time.time() - age
     pid = network.process_of(container.name)
     address = network.address_of(container.podman_name) if container.health.port else ""
     while True:

@@ -12,7 +12,7 @@ from pathlib import Path
 from services.containers.api.errors import ApiError
 from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
-from services.containers.host import paths, systemd
+from services.containers.host import network_support, paths, systemd
 from services.containers.host.files import provide
 from services.containers.links import runtime as links
 from services.containers.model.container import Container
@@ -69,14 +69,16 @@ def prepared(
     neither the ports nor the names in those networks.
     """
     name = name or f"gear-run-{container.name}-{os.urandom(4).hex()}"
-    copy = replace(container, settings=container.settings.without_aliases())
+    copy = container.anonymous()
     hidden = secrets.of(replace(copy, name=name), variables)
     if provide("slices"):
+        systemd.reload()
+    if copy.attachments and network_support.provide():
         systemd.reload()
     if copy.links:
         links.prepare()
     for network in copy.settings.networks:
-        for argv in networks.commands(network):
+        for argv in networks.commands(network, copy.attachment(network.name)):
             proc.run(argv, base=podman.system_environment())
     paths.make_directory(paths.LOCK.parent)
     with ExitStack() as stack:

@@ -15,10 +15,11 @@ from services.containers import units
 from services.containers.api.errors import ApiError, Conflict, Invalid, NotFound
 from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
-from services.containers.host import local_images, network, paths, systemd
+from services.containers.host import local_images, network, paths, storage, systemd
 from services.containers.host.files import HOST_FILES, has_unit
 from services.containers.host.mounts import can_map_ids
 from services.containers.lifecycle import (
+    addressing,
     allocation,
     environments,
     guards,
@@ -26,6 +27,7 @@ from services.containers.lifecycle import (
     holds,
     inventory,
     one_off,
+    single_writer,
     store,
 )
 from services.containers.lifecycle.change import Change, definition
@@ -88,6 +90,8 @@ def install(request: InstallRequest, progress: Progress, *, watch: bool = False)
             watch=watch,
             release=not request.skip_release,
             history=request.history,
+            allow_shared=request.allow_shared,
+            no_wait=request.no_wait,
         )
 
 
@@ -101,6 +105,10 @@ def run(request: InstallRequest, progress: Progress) -> None:
         _create_paths(request.create_paths)
         others = [record.container for record in store.records()]
         new = _completed(replace(wanted, ports=()), image, None, others)
+        single_writer.admit(
+            new, progress, allow_shared=request.allow_shared, peers=[it.name for it in others]
+        )
+        storage.create_volumes(new)
         try:
             # What the image declares as a volume goes away with the container.
             one_off.release(
@@ -169,17 +177,23 @@ def roll_back(name: str, progress: Progress) -> Result:
         return result
 
 
-def start(name: str, progress: Progress, *, restart: bool = False) -> Result:
+def start(
+    name: str, progress: Progress, *, restart: bool = False, allow_shared: bool = False
+) -> Result:
     """Start a container, or its sockets, now and after every reboot."""
     with _changing(progress):
         before = store.get(name)
-        old, new = before.container, replace(before.container, started=True)
+        old = before.container
+        new = replace(old, started=True, has_finished=False)
         existing = inventory.all_volumes() if new.named_volumes else []
         guards.require_volumes(before, new, existing)
         for warning in guards.outdated_volumes(new, existing):
             progress(f"warning: {warning}")
         if not old.started and not local_images.find_image(new.image_id):
             raise NotFound(f"the image of {name}, {new.image}, is gone", f"install {name} again")
+        new = single_writer.admit(new, progress, allow_shared=allow_shared)
+        if restart or not network.process_of(name):
+            new = addressing.attached(new, old, _others(name))
         variables = store.find_variables(new.environment_id) or {}
         # Containers may be started before those that they need, so their health is not awaited.
         # Only connections that were diverted must wait for it.
@@ -210,6 +224,14 @@ def stop(name: str, progress: Progress, *, wait: bool = True) -> Container:
         return new
 
 
+def mark_finished(name: str, progress: Progress) -> None:
+    """Record that a container has done its work, so that a reboot does not run it again."""
+    with _changing(progress), uninterrupted():
+        before = store.get(name)
+        new = replace(before.container, started=False, has_finished=True)
+        _save_without_restart(before._replace(volumes=frozenset(before.used_volumes)), new)
+
+
 def interrupt(name: str, progress: Progress) -> Container:
     """Stop a container and its sockets, but let them start again at the next boot."""
     with store.locked(progress), uninterrupted():
@@ -228,6 +250,8 @@ def set_links(name: str, links: tuple[Link, ...], progress: Progress) -> Contain
     with store.locked(progress), uninterrupted():
         before = store.get(name)
         new = replace(before.container, links=links)
+        if links and new.settings.network_mode:
+            raise Invalid(f"{name} has no network of its own, so it cannot have links")
         if links:
             link_runtime.prepare()
         _save_without_restart(before, new)
@@ -293,11 +317,13 @@ def _install(
     release: bool = True,
     is_rollback: bool = False,
     history: Mapping[str, Any] | None = None,
+    allow_shared: bool = False,
+    no_wait: bool = False,
 ) -> Result:
     """Complete a definition and apply it. If `variables` is None, the stored ones stay."""
     old = before.container if before else None
     inventory.remove_leftovers([canary_name(wanted.name), *([] if old else [wanted.name])])
-    others = [it for it, *_ in store.records() if it.name != wanted.name]
+    others = _others(wanted.name)
     new = _completed(wanted, image, old, others)
     stored = store.find_variables(new.environment_id)
     if variables is None and stored is None and new.environment_id != new.name:
@@ -307,6 +333,8 @@ def _install(
     existing = inventory.all_volumes() if new.named_volumes or (old and old.named_volumes) else []
     if before and new.started:
         guards.require_volumes(before, new, existing)
+    if new.started or allow_shared or (release and new.settings.release):
+        new = single_writer.admit(new, progress, allow_shared=allow_shared)
     warnings = [
         *(
             f"{it} cannot be ID-mapped, so its files belong to nobody inside"
@@ -320,7 +348,9 @@ def _install(
     for warning in warnings:
         progress(f"warning: {warning}")
     record = before._replace(container=new) if before else Record(new)
-    differs = not old or definition(old) != definition(new) or variables != stored
+    # New addresses alone are no new version.
+    same = old and definition(replace(old, attachments=new.attachments)) == definition(new)
+    differs = not same or variables != stored
     if old and differs:
         overwrites = old.environment_id == new.environment_id and variables != stored
         record = Record(new, old, stored if overwrites else None)
@@ -331,7 +361,10 @@ def _install(
     created = {it for it in new.named_volumes if volume_owner(it)}.difference(existing)
     try:
         with local_images.pinning(image, progress):
-            change = Change(old, record, variables, progress, watch=watch, release=releases)
+            storage.create_volumes(new)
+            change = Change(
+                old, record, variables, progress, watch=watch, release=releases, no_wait=no_wait
+            )
             started = change.apply()
     except BaseException:
         with uninterrupted():
@@ -343,6 +376,10 @@ def _install(
     if history and record.previous and local_images.find_image(record.previous.image_id):
         local_images.pin(record.previous.image_id)
     return Result(new, started or record != before, started)
+
+
+def _others(name: str) -> list[Container]:
+    return [it for it, *_ in store.records() if it.name != name]
 
 
 def _with_volumes(record: Record, used: Collection[str]) -> Record:
@@ -389,13 +426,16 @@ def _completed(
         image_volumes=tuple(path for path in image.volumes if path not in in_memory),
         image_has_check=image.has_check and not process.no_health_check,
         has_controllers=bool(process.memory or process.cpus) and _has_controllers(),
+        shared_sources=old.shared_sources if old else (),
+        has_finished=wanted.has_finished and not wanted.started,
     )
     checked_volumes(new.mounts)
     sources = [it.source for it in new.volumes if new.isolate and it.source.startswith("/")]
     new = replace(new, unmapped_sources=tuple(filterfalse(can_map_ids, sources)))
     subordinate = "".join(str(read(PurePosixPath(f"/etc/sub{kind}id"))) for kind in "ug")
     new = allocation.assign_uids(new, old, others, subordinate)
-    return allocation.assign_ports(new, old, others, network.is_port_free)
+    new = allocation.assign_ports(new, old, others, network.is_port_free)
+    return addressing.attached(new, old, others)
 
 
 def _has_controllers() -> bool:
@@ -412,6 +452,12 @@ def check_host(container: Container, created: Collection[str] = ()) -> None:
         if port.address and not network.has_address(port.address):
             raise Invalid(f"this host does not have the address {port.address}")
     guards.check_networks(container)
+    installed = store.find(container.name)
+    addressing.check(container, installed.container if installed else None, _others(container.name))
+    storage.check_volume_options(container)
+    for device in (it.partition(":")[0] for it in container.settings.devices):
+        if not paths.real(PurePosixPath(device)).exists():
+            raise Invalid(f"the device {device} does not exist on the host")
     builtin = [PurePosixPath(file.path).stem for file in HOST_FILES["slices"]]
     if container.slice not in builtin and not has_unit(f"{container.slice}.slice"):
         hint = f"use {', '.join(builtin)}, or write {paths.UNITS}/{container.slice}.slice"
@@ -419,7 +465,8 @@ def check_host(container: Container, created: Collection[str] = ()) -> None:
     for volume in container.volumes:
         is_needed = volume.is_host_path and volume.source not in created
         if is_needed and not paths.real(PurePosixPath(volume.source)).exists():
-            raise Invalid(f"the volume {volume.source} does not exist on the host", "create it")
+            hint = "copy it to the host with its files; create it only if it should start empty"
+            raise Invalid(f"the volume {volume.source} does not exist on the host", hint)
     own = (quadlet.path(container.name), *(paths.UNITS / unit for unit in sockets.texts(container)))
     for path in (*own, paths.UNITS / container.service):
         if (text := read(path)) is not None and syntax.owner_of(str(text)) != container.name:

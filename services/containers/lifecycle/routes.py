@@ -32,12 +32,16 @@ def update(request: Request) -> Response:
 
 
 def start(request: Request) -> Response:
-    result = operations.start(request.params["id"], request.progress)
+    result = operations.start(
+        request.params["id"], request.progress, allow_shared=request.flag("shared")
+    )
     return _changed(result, _state(result))
 
 
 def restart(request: Request) -> Response:
-    result = operations.start(request.params["id"], request.progress, restart=True)
+    result = operations.start(
+        request.params["id"], request.progress, restart=True, allow_shared=request.flag("shared")
+    )
     return _changed(result, "is restarted")
 
 

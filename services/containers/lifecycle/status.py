@@ -104,6 +104,8 @@ def _warnings(container: Container, probe: bool) -> Iterator[str]:
 def _setting_rows(container: Container) -> Iterator[tuple[str, object]]:
     process = container.settings
     yield from (("Network", it.name) for it in process.networks)
+    yield from (("Address", address) for it in container.attachments for address in it.addresses)
+    yield from (("After", name) for name in container.after)
     yield from (("Secret", secret.path) for secret in process.secrets)
     for name, value in settings.to_json(process).items():
         if name not in ("Networks", "Secrets"):
@@ -135,6 +137,7 @@ def _text(record: Record, document: Mapping[str, Any], link_lines: list[str]) ->
     rows = [
         ("Active", f"{document['ActiveState']} ({document['SubState']})"),
         ("Health", ": ".join(verdict)),
+        ("Result", container.has_finished and "finished with status 0"),
         ("At boot", "started" if container.started else "stopped"),
         ("Process", document["Pid"]),
         ("Image", f"{container.image} ({container.image_id[:12]})"),

@@ -23,8 +23,10 @@ from services.containers.model.names import check_name
 from services.lib.errors import StrakeError
 from services.lib.runtime import locks
 
-FORMAT = 2
-"""Only a record that needs it has format 2, so that an older gear cannot drop its settings."""
+FORMAT = 3
+"""A record has the lowest format that has its settings, so that an older gear cannot drop them."""
+_PREVIOUS_KEYS = {1: "Previous", 2: "NewerPrevious", 3: "Previous3"}
+"""The field for a previous version, by the format that it needs."""
 _Value = TypeVar("_Value")
 _thread = threading.local()
 
@@ -114,7 +116,7 @@ def find_variables(identifier: str) -> Variables | None:
 
 def record_text(record: Record) -> str:
     return _text(
-        2 if documents.newer_fields(record.container) else 1,
+        documents.level_of(record.container),
         Container=documents.to_record(record.container),
         **history(record),
         **({"Volumes": sorted(record.volumes)} if record.volumes else {}),
@@ -124,7 +126,7 @@ def record_text(record: Record) -> str:
 def history(record: Record) -> dict[str, Any]:
     """Return a record's previous version. An older gear sees none, if it would misread it."""
     previous = record.previous
-    key = "NewerPrevious" if previous and documents.newer_fields(previous) else "Previous"
+    key = _PREVIOUS_KEYS[documents.level_of(previous) if previous else 1]
     return {
         "Previous": None,
         key: previous and documents.to_record(previous),
@@ -135,7 +137,9 @@ def history(record: Record) -> dict[str, Any]:
 def with_history(record: Record, document: Mapping[str, Any]) -> Record:
     """Return a record with the previous version from `history`. Raises Invalid."""
     try:
-        stored = document.get("NewerPrevious") or document["Previous"]
+        stored = next(
+            filter(None, map(document.get, _PREVIOUS_KEYS.values())), document["Previous"]
+        )
         previous = documents.from_record(stored) if stored else None
         variables = document["PreviousVariables"]
         variables = variables and environment.checked(variables)

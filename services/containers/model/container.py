@@ -6,13 +6,13 @@ import ipaddress
 import posixpath
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from services.containers.api.errors import Invalid
 from services.containers.model import names
 from services.containers.model.link import Link
-from services.containers.model.settings import DEFAULT, Settings
+from services.containers.model.settings import DEFAULT, Settings, Subnet
 
 DEFAULT_SLICE = "container-small"
 UNLIMITED_SLICE = "container"
@@ -46,12 +46,11 @@ class Port(NamedTuple):
 
     def collides(self, other: Port) -> bool:
         """Return whether two ports need the same socket of a host."""
+        if not self.external == other.external != 0 or self.protocol != other.protocol:
+            return False
         addresses = {self.address, other.address}
-        return (
-            self.external == other.external != 0
-            and self.protocol == other.protocol
-            and (len(addresses) == 1 or "" in addresses)
-        )
+        is_wildcard = "" in addresses or ("::" in addresses and all(":" in it for it in addresses))
+        return len(addresses) == 1 or is_wildcard
 
     def __str__(self) -> str:
         return f"{self.internal}:{self.host_side}{self.suffix}"
@@ -87,6 +86,15 @@ class Health(NamedTuple):
     timeout: int = DEFAULT_HEALTH_TIMEOUT_S
 
 
+class Attachment(NamedTuple):
+    """A container's place in one of its host's bridge networks."""
+
+    network: str
+    bridge: str
+    subnets: tuple[Subnet, ...]
+    addresses: tuple[str, ...] = ()
+
+
 @dataclass(frozen=True, slots=True)
 class Container:
     """Everything from which a container's units are derived, apart from its variables."""
@@ -107,6 +115,8 @@ class Container:
     image_id: str = ""
     """The image that runs. A request may set it, to ask for that one whatever `image` means now."""
     settings: Settings = DEFAULT
+    after: tuple[str, ...] = ()
+    """The containers that start before this one at boot, and stop after it at shutdown."""
 
     # The remaining fields are filled in when the container is installed.
     image_volumes: tuple[str, ...] = ()
@@ -118,6 +128,39 @@ class Container:
     """With `isolate`, the host paths whose file systems cannot map IDs."""
     has_controllers: bool = False
     """With limits, whether the host has the cgroup controllers without which podman fails."""
+    attachments: tuple[Attachment, ...] = ()
+    has_identity: bool = False
+    """Whether its host name and addresses are stable. An older gear left them to podman."""
+    shared_sources: tuple[str, ...] = ()
+    """The volumes and directories in which the user has allowed other writers."""
+    has_finished: bool = False
+    """Whether it is stopped because it has exited with status 0 during a deployment."""
+
+    def anonymous(self) -> Container:
+        """Return a temporary copy, which has neither the names nor the addresses of this one."""
+        networks = tuple(it._replace(aliases=(), addresses=()) for it in self.settings.networks)
+        return replace(
+            self,
+            settings=replace(self.settings, networks=networks),
+            attachments=tuple(it._replace(addresses=()) for it in self.attachments),
+            has_identity=False,
+        )
+
+    def attachment(self, network: str) -> Attachment | None:
+        return next((it for it in self.attachments if it.network == network), None)
+
+    @property
+    def hostname(self) -> str:
+        """The host name inside, or an empty string if podman chooses it."""
+        if self.settings.hostname or not self.has_identity or self.settings.network_mode == "host":
+            return self.settings.hostname
+        return names.host_name(self.name)
+
+    @property
+    def may_finish(self) -> bool:
+        """Whether nothing says that it is a server, so that exit status 0 is a success."""
+        has_check = self.health.command or self.health.port or self.settings.health_arguments
+        return self.settings.restart != "always" and not (self.ports or has_check)
 
     @property
     def service(self) -> str:
@@ -159,13 +202,16 @@ class Container:
 def checked_ports(ports: Iterable[Port]) -> tuple[Port, ...]:
     """Return the ports without repetitions. Raises Invalid."""
     distinct = tuple(dict.fromkeys(it._replace(address=_address(it.address)) for it in ports))
+    by_number: dict[int, list[Port]] = {}
     for port in distinct:
         if not (0 < port.internal < 65536 and 0 <= port.external < 65536):
             raise Invalid(f"the ports {port} are invalid: ports go from 1 to 65535", _PORT_FORM)
         if port.protocol not in ("tcp", "udp"):
             raise Invalid(f"the protocol {port.protocol!r} is not supported", "use tcp or udp")
-        if sum(map(port.collides, distinct)) > 1:
+        earlier = by_number.setdefault(port.external, [])
+        if any(map(port.collides, earlier)):
             raise Invalid(f"the external port {port.external} is given twice", _PORT_FORM)
+        earlier.append(port)
     return distinct
 
 

@@ -17,6 +17,7 @@ from services.containers.model import environment, settings
 from services.containers.model.container import (
     DEFAULT_SLICE,
     UNLIMITED_SLICE,
+    Attachment,
     Container,
     Health,
     Port,
@@ -48,10 +49,18 @@ _REQUEST_FIELDS: Mapping[str, type] = {
     "SkipRelease": bool,
     "History": dict,
     "CreatePaths": list,
+    "After": list,
+    "AllowShared": bool,
+    "NoWait": bool,
+    "Finished": bool,
     **settings.TYPES,
 }
-LEVEL = 2
-"""The level of this gear's API. A host that reports none has level 1, without `newer_fields`."""
+LEVEL = 3
+"""The level of this gear's API. A host that reports none has level 1.
+
+Level 2 adds `newer_fields`. Level 3 adds `settings.level_3_fields`, the fields `After`,
+`AllowShared` and `NoWait`, stable addresses, and reports about directories.
+"""
 
 
 class EnvironmentRequest(NamedTuple):
@@ -77,6 +86,10 @@ class InstallRequest(NamedTuple):
     """The previous version to keep, when a change is undone. See `store.history`."""
     create_paths: tuple[str, ...] = ()
     """Directories of the host that are created if they are missing."""
+    allow_shared: bool = False
+    """Whether the container may start although something else writes to its data."""
+    no_wait: bool = False
+    """Whether the caller checks the container later, so that it may exit at first."""
 
 
 def install_request(name: str, document: object) -> InstallRequest:
@@ -100,6 +113,8 @@ def install_request(name: str, document: object) -> InstallRequest:
         r"@|^localhost/|^(sha256:)?[0-9a-f]{64}$", fields["Image"]
     ):
         raise Invalid(f"{fields['Image']} is not a tag in a registry, so it cannot be followed")
+    if process.network_mode and (ports or process.networks or fields.get("NetworkLinks")):
+        raise Invalid("a container with a NetworkMode has no ports, networks or links")
     container = Container(
         name=check_name(name),
         image=check_image(fields["Image"]),
@@ -114,6 +129,8 @@ def install_request(name: str, document: object) -> InstallRequest:
         started=fields.get("Started", False),
         image_id=_image_id(fields.get("ImageId", "")),
         settings=process,
+        has_finished=fields.get("Finished", False),
+        after=tuple(check_name(str(other)) for other in fields.get("After", ())),
     )
     pull, simple = fields.get("Pull", False), fields.get("Simple", False)
     return InstallRequest(
@@ -125,6 +142,8 @@ def install_request(name: str, document: object) -> InstallRequest:
         fields.get("SkipRelease", False),
         fields.get("History"),
         tuple(it.source for it in container.volumes if it.source in fields.get("CreatePaths", ())),
+        fields.get("AllowShared", False),
+        fields.get("NoWait", False),
     )
 
 
@@ -138,6 +157,13 @@ def newer_fields(container: Container) -> list[str]:
     of_ports = {key for port in ports_to_json(container.ports) for key in port}
     own = settings.differences(container.settings, settings.DEFAULT)
     return [*own, *sorted(of_ports - {"Internal", "External"})]
+
+
+def level_of(container: Container) -> int:
+    """Return the lowest API level that obeys a container's settings."""
+    if settings.level_3_fields(container.settings):
+        return 3
+    return 2 if newer_fields(container) else 1
 
 
 def environment_request(document: object) -> EnvironmentRequest:
@@ -199,6 +225,8 @@ def to_request(container: Container) -> dict[str, Any]:
         "SocketActivation": container.socket_activated,
         "HealthCheck": {"Command": command, "Path": path, "Port": port, "Timeout": timeout},
         **settings.to_json(container.settings),
+        **({"Finished": True} if container.has_finished else {}),
+        **({"After": list(container.after)} if container.after else {}),
     }
 
 
@@ -210,8 +238,14 @@ def to_record(container: Container) -> dict[str, Any]:
         "FirstUid": container.first_uid,
         "UnmappedSources": list(container.unmapped_sources),
         "BackendPorts": [port.backend for port in container.ports],
-        **({"HasControllers": True} if container.has_controllers else {}),
     }
+    optional = {
+        "HasControllers": container.has_controllers,
+        "Attachments": container.attachments,
+        "HasIdentity": container.has_identity,
+        "SharedSources": container.shared_sources,
+    }
+    installed |= {name: value for name, value in optional.items() if value}
     return {**to_request(container), "Installed": installed}
 
 
@@ -229,6 +263,12 @@ def from_record(document: Mapping[str, Any]) -> Container:
         first_uid=installed["FirstUid"],
         unmapped_sources=tuple(installed["UnmappedSources"]),
         has_controllers=installed.get("HasControllers", False),
+        attachments=tuple(
+            Attachment(name, bridge, tuple(settings.Subnet(*it) for it in subnets), tuple(own))
+            for name, bridge, subnets, own in installed.get("Attachments", ())
+        ),
+        has_identity=installed.get("HasIdentity", False),
+        shared_sources=tuple(installed.get("SharedSources", ())),
     )
 
 

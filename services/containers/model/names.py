@@ -42,6 +42,18 @@ def podman_name(name: str) -> str:
     return f"{PREFIX}{name}"
 
 
+def host_name(name: str) -> str:
+    """Return a container's default host name. The prefix keeps it from hiding another host."""
+    return shortened(re.sub(r"[_.]", "-", podman_name(name)).rstrip("-"), MAX_LENGTH)
+
+
+def shortened(name: str, length: int) -> str:
+    """Return a name of at most this length. A checksum replaces the end of a longer one."""
+    if len(name) <= length:
+        return name
+    return f"{name[: length - 9]}-{zlib.crc32(name.encode()):08x}"
+
+
 def service_name(name: str) -> str:
     return f"{PREFIX}{name}.service"
 

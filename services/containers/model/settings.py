@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import base64
 import binascii
+import ipaddress
 import posixpath
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from services.containers.api.errors import Invalid
@@ -26,6 +27,15 @@ SECRETS_DIRECTORY = "/run/secrets"
 _MIN_MEMORY = 6 << 20
 
 
+class Subnet(NamedTuple):
+    """A range of a network's addresses."""
+
+    prefix: str
+    gateway: str = ""
+    dynamic_range: str = ""
+    """The part from which podman takes addresses for containers that have no fixed one."""
+
+
 class Network(NamedTuple):
     """A podman network, in which containers reach each other by name and on all ports."""
 
@@ -33,6 +43,14 @@ class Network(NamedTuple):
     aliases: tuple[str, ...] = ()
     internal: bool = False
     """Whether it has no route to other networks."""
+    ipv6: bool = False
+    subnets: tuple[Subnet, ...] = ()
+    """If there are none, podman chooses."""
+    mtu: int = 0
+    addresses: tuple[str, ...] = ()
+    """The container's addresses, if the user has chosen them."""
+    reserved: tuple[str, ...] = ()
+    """The addresses that the user has chosen for others, which may not be installed yet."""
 
 
 class Secret(NamedTuple):
@@ -79,10 +97,32 @@ class Settings:
     name_servers: tuple[str, ...] = ()
     sysctls: tuple[str, ...] = ()
     ulimits: tuple[str, ...] = ()
+    groups: tuple[str, ...] = ()
+    search_domains: tuple[str, ...] = ()
+    resolver_options: tuple[str, ...] = ()
+    mount_options: tuple[str, ...] = ()
+    """Each is `PATH:OPTION`, for the volume at that path."""
+    volume_options: tuple[str, ...] = ()
+    """Each is `VOLUME:NAME=VALUE`, for podman's driver `local`."""
+    network_mode: str = ""
+    devices: tuple[str, ...] = ()
+    privileged: bool = False
+    security_options: tuple[str, ...] = ()
 
-    def without_aliases(self) -> Settings:
-        """Return the settings for a temporary copy, which others must not find by name."""
-        return replace(self, networks=tuple(it._replace(aliases=()) for it in self.networks))
+    @property
+    def host_access(self) -> list[str]:
+        """The fields that weaken the container's separation from its host."""
+        fields = {
+            "NetworkMode": self.network_mode == "host",
+            "Devices": self.devices,
+            "Privileged": self.privileged,
+            "SecurityOptions": self.security_options,
+        }
+        return [name for name, value in fields.items() if value]
+
+    def options_of_volume(self, volume: str) -> dict[str, str]:
+        own = (it.partition(":")[2] for it in self.volume_options if it.startswith(f"{volume}:"))
+        return dict(option.split("=", 1) for option in own)
 
 
 def parse_size(value: object) -> int:
@@ -103,7 +143,10 @@ def secret_path(name: str) -> str:
 
 def _text(pattern: str, example: str) -> Callable[[Any], str]:
     def check(value: Any) -> str:
-        if not (isinstance(value, str) and value.isprintable() and re.fullmatch(pattern, value)):
+        if isinstance(value, str) and not value.isprintable():
+            odd = next(character for character in value if not character.isprintable())
+            raise Invalid(f"{value!r} is invalid: it has the character U+{ord(odd):04X}")
+        if not (isinstance(value, str) and re.fullmatch(pattern, value)):
             raise Invalid(f"{value!r} is invalid", f"write one like {example}")
         return value
 
@@ -117,6 +160,13 @@ def _texts(pattern: str, example: str) -> Callable[[Any], tuple[str, ...]]:
 def _words(values: Any) -> tuple[str, ...]:
     if any(not isinstance(it, str) or re.search("[\0\ud800-\udfff]", it) for it in values):
         raise Invalid("it must be a list of strings")
+    return tuple(values)
+
+
+def _labels(values: Any) -> tuple[str, ...]:
+    for label in _words(values):
+        if not re.match(r"[^=\s]+=", label):
+            raise Invalid(f"{label!r} is invalid", "write one like NAME=VALUE")
     return tuple(values)
 
 
@@ -142,7 +192,8 @@ def _networks(values: Any) -> tuple[Network, ...]:
     check, found = _text(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,199}", "backend"), {}
     for value in values:
         document = {"Name": value} if isinstance(value, str) else value
-        fields = known_fields(document, "a network", Name=str, Aliases=list, Internal=bool)
+        types = {"Ipv6": bool, "Subnets": list, "Mtu": int, "Addresses": list, "Reserved": list}
+        fields = known_fields(document, "a network", Name=str, Aliases=list, Internal=bool, **types)
         name = check(fields.get("Name", ""))
         if name in (
             "host",
@@ -156,8 +207,35 @@ def _networks(values: Any) -> tuple[Network, ...]:
         ):
             raise Invalid(f"the name {name} means something else to podman", "choose another")
         aliases = tuple(dict.fromkeys(map(check, fields.get("Aliases", ()))))
-        found[name] = Network(name, aliases, fields.get("Internal", False))
+        try:
+            subnets = tuple(map(_subnet, fields.get("Subnets", ())))
+            addresses = tuple(map(_ip_address, fields.get("Addresses", ())))
+            reserved = tuple(map(_ip_address, fields.get("Reserved", ())))
+        except ValueError as error:
+            raise Invalid(str(error)) from None
+        if (mtu := fields.get("Mtu", 0)) and not 68 <= mtu < 65536:
+            raise Invalid(f"the MTU {mtu} is not from 68 to 65535")
+        ipv6 = fields.get("Ipv6", False) or any(":" in subnet.prefix for subnet in subnets)
+        internal = fields.get("Internal", False)
+        found[name] = Network(name, aliases, internal, ipv6, subnets, mtu, addresses, reserved)
     return tuple(found.values())
+
+
+def _ip_address(value: object) -> str:
+    if "%" in str(value):
+        raise ValueError(f"the address {value!r} cannot have a zone")
+    return str(ipaddress.ip_address(str(value)))
+
+
+def _subnet(document: object) -> Subnet:
+    fields = known_fields(document, "a subnet", Prefix=str, Gateway=str, Range=str)
+    prefix = ipaddress.ip_network(fields.get("Prefix", ""), strict=False)
+    gateway = fields.get("Gateway", "") and _ip_address(fields["Gateway"])
+    dynamic = fields.get("Range", "") and str(ipaddress.ip_network(fields["Range"], strict=False))
+    for part in map(ipaddress.ip_network, filter(None, (gateway, dynamic))):
+        if part[0] not in prefix or part[-1] not in prefix:
+            raise ValueError(f"{part} is not in the subnet {prefix}")
+    return Subnet(str(prefix), gateway, dynamic)
 
 
 def _secrets(values: Any) -> tuple[Secret, ...]:
@@ -188,8 +266,25 @@ def _secrets(values: Any) -> tuple[Secret, ...]:
 
 def _networks_json(networks: tuple[Network, ...]) -> list[dict[str, Any]]:
     return [
-        {"Name": it.name, "Aliases": list(it.aliases), "Internal": it.internal} for it in networks
+        {"Name": it.name, "Aliases": list(it.aliases), "Internal": it.internal}
+        | _addressing_json(it)
+        for it in networks
     ]
+
+
+def _addressing_json(network: Network) -> dict[str, Any]:
+    subnets = [
+        {"Prefix": it.prefix, "Gateway": it.gateway, "Range": it.dynamic_range}
+        for it in network.subnets
+    ]
+    fields = {
+        "Ipv6": network.ipv6,
+        "Subnets": subnets,
+        "Mtu": network.mtu,
+        "Addresses": list(network.addresses),
+        "Reserved": list(network.reserved),
+    }
+    return {name: value for name, value in fields.items() if value}
 
 
 def _secrets_json(secrets: tuple[Secret, ...]) -> list[dict[str, Any]]:
@@ -213,6 +308,27 @@ class _Field(NamedTuple):
 
 
 _CAPABILITIES = _texts(r"[A-Za-z_]+", "NET_ADMIN")
+_SINCE_LEVEL_3: Mapping[str, _Field] = {
+    "Groups": _Field("groups", list, _texts(r"\w[\w.-]*", "video or 44")),
+    "SearchDomains": _Field("search_domains", list, _texts(r"[\w.-]+", "example.org")),
+    "ResolverOptions": _Field("resolver_options", list, _texts(r"[\w:-]+", "ndots:2")),
+    "MountOptions": _Field(
+        "mount_options", list, _texts(r"/[^:]+:(z|nocopy|r?(slave|shared|private))", "/mnt:rslave")
+    ),
+    "VolumeOptions": _Field(
+        "volume_options", list, _texts(r"[\w.-]+:(type|device|o)=.*", "media:type=nfs")
+    ),
+    "NetworkMode": _Field("network_mode", str, _text("|host|none", "host or none")),
+    "Devices": _Field("devices", list, _texts(r"/[^:,]+(:/[^:,]+)?(:[rwm]{1,3})?", "/dev/dri")),
+    "Privileged": _Field("privileged", bool),
+    "SecurityOptions": _Field(
+        "security_options",
+        list,
+        _texts(
+            "label=disable|(seccomp|apparmor)=unconfined", "label=disable or seccomp=unconfined"
+        ),
+    ),
+}
 FIELDS: Mapping[str, _Field] = {
     "Command": _Field("command", list, _words),
     "Entrypoint": _Field("entrypoint", list, _words),
@@ -237,11 +353,12 @@ FIELDS: Mapping[str, _Field] = {
     "AddCapabilities": _Field("add_capabilities", list, _CAPABILITIES),
     "DropCapabilities": _Field("drop_capabilities", list, _CAPABILITIES),
     "Tmpfs": _Field("tmpfs", list, _texts(r"/[^:]+(:[\w=,%]+)?", "/tmp:size=64m")),
-    "Labels": _Field("labels", list, _texts(r"[^=\s]+=.*", "NAME=VALUE")),
+    "Labels": _Field("labels", list, _labels),
     "ExtraHosts": _Field("extra_hosts", list, _texts(r"[\w.-]+:[\w.:-]+", "db:192.0.2.7")),
     "NameServers": _Field("name_servers", list, _texts(r"[0-9a-fA-F.:]+", "192.0.2.53")),
     "Sysctls": _Field("sysctls", list, _texts(r"[\w./-]+=[^,]*", "net.core.somaxconn=1024")),
     "Ulimits": _Field("ulimits", list, _texts(r"[a-z]+=-?\d+(:-?\d+)?", "nofile=1024:4096")),
+    **_SINCE_LEVEL_3,
 }
 TYPES: Mapping[str, type] = {name: it.kind for name, it in FIELDS.items()}
 DEFAULT = Settings()
@@ -262,6 +379,15 @@ def to_json(settings: Settings) -> dict[str, Any]:
     """Return the settings that differ from their defaults."""
     names = differences(settings, DEFAULT)
     return {it: FIELDS[it].write(getattr(settings, FIELDS[it].attribute)) for it in names}
+
+
+def level_3_fields(settings: Settings) -> list[str]:
+    """Return the fields that a gear of API level 2 would not obey."""
+    found = [name for name in differences(settings, DEFAULT) if name in _SINCE_LEVEL_3]
+    found += (name for network in settings.networks for name in _addressing_json(network))
+    if not all(label.isprintable() for label in settings.labels):
+        found.append("Labels with special characters")
+    return found
 
 
 def differences(one: Settings, other: Settings) -> list[str]:

@@ -12,7 +12,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from services.containers.api.errors import Conflict
+from services.containers.api.errors import Conflict, Forbidden
 from services.containers.api.messages import Progress, new_request_id
 from services.containers.build import builder, engine, sandbox, source
 from services.containers.build.spec import Pusher, Spec
@@ -128,7 +128,12 @@ def _check_out(objects: Sequence[Path], commit: str, steps: Steps, target: Path)
 def _deploy(record: Repository, image: str, say: Progress) -> Container:
     """Run the image in the repository's container, or leave the container as it was."""
     name = record.target
-    if store.find(name):
+    if installed := store.find(name):
+        if access := installed.container.settings.host_access:
+            raise Forbidden(
+                f"a push cannot deploy {name}, which has access to the host ({', '.join(access)})",
+                "ask the host's administrator to deploy it",
+            )
         return operations.replace_image(name, image, say, watch=True).container
     ports = parse_ports([record.ports] if record.ports else [])
     check = Health(port=ports[0].internal) if ports else Health()

@@ -10,7 +10,9 @@ from services.containers.api.errors import ApiError, Conflict, Forbidden, Invali
 from services.containers.build import sandbox
 from services.containers.build.testkit import FakeEngine, call, commit, git, write
 from services.containers.host import paths
-from services.containers.lifecycle import operations
+from services.containers.lifecycle import operations, store
+from services.containers.model.container import Container
+from services.containers.model.settings import Settings
 from services.containers.repositories import limits, push, repository, routes
 from services.containers.ssh.git import service_for
 from services.lib.machine import podman
@@ -179,3 +181,12 @@ def test_the_usual_urls_name_the_accounts_repository(path):
 def test_a_reader_can_only_read_its_repository(command, error):
     with pytest.raises(error):
         service_for("web", command, write=False)
+
+
+def test_a_push_gets_no_access_to_the_host(engine, tmp_path, monkeypatch):
+    call("PUT", "/repository/web")
+    privileged = Container("web", "web:1", settings=Settings(privileged=True))
+    monkeypatch.setattr(store, "find", lambda name: store.Record(privileged))
+    with pytest.raises(Forbidden, match="access to the host"):
+        receive(tmp_path, IMAGE)
+    assert "localhost/web:latest" not in engine.tags

@@ -1,4 +1,4 @@
-"""Save the volumes of a container to a file, and load them from it.
+"""Save the volumes and directories of containers to a file, and load them from it.
 
 A backup is a ZIP file with `manifest.json`, and a tar archive with a checksum for each volume. The
 client does the work with the routes for copies, so the file is on the user's machine.
@@ -13,25 +13,51 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager, nullcontext
 from pathlib import Path
 from typing import Any, NamedTuple
+from urllib.parse import quote
 
 from services.containers.api.errors import Conflict, Invalid, NotFound
 from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
-from services.containers.client import Client, Host, Locator
+from services.containers.client import Client, Host, Locator, projects
+from services.containers.model.container import Volume
 from services.containers.transfer import checksum
 from services.containers.transfer.lookup import check_volume
 from services.lib import files
 from services.lib.errors import StrakeError
 
-FORMAT = 1
+FORMAT = 2
+"""Only a backup with a directory of the host has format 2."""
 _MANIFEST = "manifest.json"
 _CHUNK_BYTES = 256 * 1024
 
 
 class Entry(NamedTuple):
     volume: str
+    """A volume's name, or a path of the host."""
     path: str = ""
-    """Where the container mounts it. It is empty if the user has named the volume itself."""
+    """Where the container mounts it, or `SERVICE-N:PATH` in a project.
+
+    It is empty if the user has named the volume itself."""
+
+    @property
+    def is_directory(self) -> bool:
+        return self.volume.startswith("/")
+
+    @property
+    def label(self) -> str:
+        return self.volume if self.is_directory else f"the volume {self.volume}"
+
+    @property
+    def member(self) -> str:
+        return f"{quote(self.volume, safe='')}.tar"
+
+    @property
+    def route(self) -> str:
+        return "/directory" if self.is_directory else f"/volume/{self.volume}"
+
+    def query(self, **flags: bool) -> dict[str, str]:
+        place = {"path": self.volume} if self.is_directory else {}
+        return place | {name: str(int(is_set)) for name, is_set in flags.items()}
 
 
 class Outcome(NamedTuple):
@@ -40,46 +66,79 @@ class Outcome(NamedTuple):
     """The containers that were stopped, and have been started again."""
 
 
-def save(client: Client, target: Locator, file: Path, say: Progress, *, live: bool) -> Outcome:
+def save(
+    client: Client,
+    target: Locator,
+    file: Path,
+    say: Progress,
+    *,
+    live: bool,
+    volumes_only: bool = False,
+) -> Outcome:
     """Write a backup. If that fails, an earlier file of that name stays as it was."""
     entries = [
-        it for it in _volumes(client, target, say) if _describe(client, target.host, it.volume)
+        it
+        for it in _volumes(client, target, volumes_only, say)
+        if _describe(client, target.host, it)
     ]
     if not entries:
         raise NotFound(f"{target} is neither a container with volumes, nor a volume")
     if file.exists() and not file.is_file():
         raise Invalid(f"{file} is not a regular file")
+    _require_outside(file, target.host, entries)
+    version = FORMAT if any(it.is_directory for it in entries) else 1
     paused = _stopped(client, target.host, [it.volume for it in entries], say, temporary=True)
     with files.atomic_writer(file, mode=0o600) as output, zipfile.ZipFile(output, "w") as archive:
         listed = [{"Volume": it.volume, "Path": it.path} for it in entries]
-        archive.writestr(_MANIFEST, json.dumps({"Format": FORMAT, "Volumes": listed}, indent=2))
+        archive.writestr(_MANIFEST, json.dumps({"Format": version, "Volumes": listed}, indent=2))
         with nullcontext(list[str]()) if live else paused as names:
-            for volume, _ in entries:
-                say(f"Saving the volume {volume}")
-                path, query = f"/volume/{volume}/archive", {"live": str(int(live))}
-                stream = client.request(target.host, "GET", path, query=query).stream
+            for entry in entries:
+                say(f"Saving {entry.label}")
+                path = f"{entry.route}/archive"
+                stream = client.request(
+                    target.host, "GET", path, query=entry.query(live=live)
+                ).stream
                 assert stream
                 with (
                     closing(stream),
-                    archive.open(f"{volume}.tar", "w", force_zip64=True) as member,
+                    archive.open(entry.member, "w", force_zip64=True) as member,
                 ):
                     for chunk in stream:
                         member.write(chunk)
     return Outcome(entries, names)
 
 
-def load(client: Client, target: Locator, file: Path, say: Progress, *, replace: bool) -> Outcome:
+def load(
+    client: Client,
+    target: Locator,
+    file: Path,
+    say: Progress,
+    *,
+    replace: bool,
+    volumes_only: bool = False,
+) -> Outcome:
     """Restore a backup. All checks come first."""
     with _opened(file) as (archive, saved):
-        pairs = _matched(saved, _volumes(client, target, say), target, say)
+        wanted = [it for it in saved if not (volumes_only and it.is_directory)]
+        if not wanted:
+            raise Invalid(f"{file} has only directories of the host", "leave out --volumes-only")
+        has_directories = any(it.is_directory for it in wanted)
+        pairs = _matched(wanted, _volumes(client, target, not has_directories, say), target, say)
+        _require_outside(file, target.host, [new for _, new in pairs])
         say(f"Checking {file}")
         for old, new in pairs:
             for _ in checksum.verified(_chunks(archive, old)):
                 pass
+            present = _describe(client, target.host, new)
+            if present.get("HasMounts"):
+                raise Conflict(
+                    f"cannot replace {new.volume}, because it is or has a mount point",
+                    f"unpack {old.member} from the backup there yourself, and pass --volumes-only",
+                )
             # An older host does not say, and refuses when it gets the archive.
-            if not replace and _describe(client, target.host, new.volume).get("HasFiles"):
+            if not replace and present.get("HasFiles"):
                 hint = "pass --replace to discard them; `gear backup` can save them first"
-                raise Conflict(f"the volume {new.volume} has files already", hint)
+                raise Conflict(f"{new.label} has files already", hint)
         sent: list[str] = []
 
         def upload(old: Entry, new: Entry) -> Iterator[bytes]:
@@ -90,8 +149,9 @@ def load(client: Client, target: Locator, file: Path, say: Progress, *, replace:
         volumes, is_atomic = [new.volume for _, new in pairs], len(pairs) == 1
         with _stopped(client, target.host, volumes, say, temporary=is_atomic) as names:
             for old, new in pairs:
-                say(f"Restoring the volume {new.volume}")
-                path, query = f"/volume/{new.volume}/archive", {"replace": str(int(replace))}
+                say(f"Restoring {new.label}")
+                path = f"{new.route}/archive"
+                query = new.query(replace=replace)
                 try:
                     client.request(target.host, "PUT", path, query=query, upload=upload(old, new))
                 except BaseException:
@@ -104,24 +164,52 @@ def load(client: Client, target: Locator, file: Path, say: Progress, *, replace:
     return Outcome([new for _, new in pairs], names)
 
 
-def _volumes(client: Client, target: Locator, say: Progress) -> list[Entry]:
-    """Return a container's volumes, or else the volume of that name."""
+def _volumes(client: Client, target: Locator, volumes_only: bool, say: Progress) -> list[Entry]:
+    """Return the data of a container or of a project, or else the volume of that name."""
+
+    def mounts_of(name: str) -> Any:
+        return client.request(target.host, "GET", f"/container/{name}").data["Mounts"]
+
     try:
-        mounts = client.request(target.host, "GET", f"/container/{target.name}").data["Mounts"]
+        by_prefix = {"": mounts_of(target.name)}
     except (NotFound, Invalid):
-        return [Entry(check_volume(target.name))]
+        names = sorted(member.name for member in projects.members(client, target))
+        if not names:
+            return [Entry(check_volume(target.name))]
+        by_prefix = {f"{it.removeprefix(f'{target.name}-')}:": mounts_of(it) for it in names}
     found: dict[str, Entry] = {}
-    for mount in mounts:
-        if not mount["Source"].startswith("/"):
-            found.setdefault(mount["Source"], Entry(mount["Source"], mount["Path"]))
-        elif not mount["ReadOnly"]:
-            say(f"warning: {mount['Source']} is a directory of the host, and is left out")
-    return list(found.values())
+    for prefix, mounts in by_prefix.items():
+        for mount in mounts:
+            entry = Entry(mount["Source"], prefix + mount["Path"])
+            if entry.is_directory and mount["ReadOnly"]:
+                continue
+            if entry.is_directory and (volumes_only or not _is_data(client, target.host, entry)):
+                say(f"warning: {entry.volume} belongs to the host, and is left out")
+            else:
+                found.setdefault(entry.volume, entry)
+    # A directory's archive has those below it.
+    return [
+        it for it in found.values() if not any(it.volume.startswith(f"{other}/") for other in found)
+    ]
 
 
-def _describe(client: Client, host: Host, volume: str) -> dict[str, Any]:
+def _is_data(client: Client, host: Host, directory: Entry) -> bool:
+    if not (found := _describe(client, host, directory)):
+        message = f"gear on {host} is too old to copy the directory {directory.volume}"
+        raise Conflict(message, "update that host, or pass --volumes-only")
+    return bool(found["IsData"])
+
+
+def _require_outside(file: Path, host: Host, entries: Sequence[Entry]) -> None:
+    for entry in entries if host.is_local else ():
+        if entry.is_directory and file.resolve().is_relative_to(Path(entry.volume).resolve()):
+            message = f"{file} is inside {entry.volume}, which is a part of the backup"
+            raise Invalid(message, "keep the file elsewhere")
+
+
+def _describe(client: Client, host: Host, entry: Entry) -> dict[str, Any]:
     try:
-        return dict(client.request(host, "GET", f"/volume/{volume}").data)
+        return dict(client.request(host, "GET", entry.route, query=entry.query()).data)
     except NotFound:
         return {}
 
@@ -156,18 +244,20 @@ def _opened(file: Path) -> Iterator[tuple[zipfile.ZipFile, list[Entry]]]:
                 if manifest["Format"] > FORMAT:
                     raise Invalid(f"{file} was written by a newer gear")
                 entries = [Entry(it["Volume"], it["Path"]) for it in manifest["Volumes"]]
-                members = [archive.getinfo(f"{it.volume}.tar") for it in entries]
-            except (ValueError, LookupError, TypeError):
+                members = [archive.getinfo(it.member) for it in entries]
+                for member in members:
+                    archive.open(member).close()
+            except (ValueError, LookupError, TypeError, RuntimeError, OSError):
                 raise damaged from None
             if not members:
                 raise damaged
             yield archive, entries
-    except (zipfile.BadZipFile, zlib.error, EOFError):
+    except (zipfile.BadZipFile, zlib.error, EOFError, NotImplementedError, UnicodeDecodeError):
         raise damaged from None
 
 
 def _chunks(archive: zipfile.ZipFile, entry: Entry) -> Iterator[bytes]:
-    with archive.open(f"{entry.volume}.tar") as member:
+    with archive.open(entry.member) as member:
         yield from iter(lambda: member.read(_CHUNK_BYTES), b"")
 
 
@@ -182,20 +272,34 @@ def _stopped(
     """
     names: list[str] = []
     try:
-        for row in client.request(host, "GET", "/containers").data["Containers"]:
-            if row["LoadState"] == "error":
-                continue
-            found = client.request(host, "GET", path := f"/container/{row['Id']}").data
-            if found["Started"] and any(it["Source"] in volumes for it in found["Mounts"]):
-                say(f"Stopping {row['Id']}")
-                names.append(row["Id"])
-                client.request(
-                    host, "PUT", f"{path}/stopped", query={"temporary": str(int(temporary))}
-                )
+        for name in _users(client, host, volumes):
+            say(f"Stopping {name}")
+            names.insert(0, name)
+            query = {"temporary": str(int(temporary))}
+            client.request(host, "PUT", f"/container/{name}/stopped", query=query)
         yield names
     finally:
         with uninterrupted():
             _start(client, host, names, say)
+
+
+def _users(client: Client, host: Host, sources: Collection[str]) -> list[str]:
+    """Return the started containers that use some data, each before those that it depends on."""
+
+    def is_affected(mount: dict[str, Any]) -> bool:
+        own = Volume(mount["Path"], mount["Source"], mount["ReadOnly"])
+        return any(
+            f"{own.source}/".startswith(f"{it}/") or own.shares_writes(Volume("", it))
+            for it in sources
+        )
+
+    dependencies = {}
+    for row in client.request(host, "GET", "/containers").data["Containers"]:
+        if row["LoadState"] != "error":
+            found = client.request(host, "GET", f"/container/{row['Id']}").data
+            if found["Started"] and any(map(is_affected, found["Mounts"])):
+                dependencies[row["Id"]] = len(found.get("After", ()))
+    return sorted(dependencies, key=lambda name: -dependencies[name])
 
 
 def _start(client: Client, host: Host, names: Sequence[str], say: Progress) -> None:

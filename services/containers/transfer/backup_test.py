@@ -1,3 +1,5 @@
+from contextlib import suppress
+
 import pytest
 
 from services.containers.api.errors import Conflict, Invalid, NotFound, Unreachable
@@ -100,3 +102,13 @@ def test_a_restore_whose_outcome_is_unknown_says_so(host, file):
     with pytest.raises(Unreachable):
         backup.load(host, parse_locator("db"), file, said.append, replace=True)
     assert "warning: rows may already have the backup's files" in said
+
+
+def test_a_flipped_bit_in_the_zip_directory_is_refused_or_harmless(host, file):
+    whole = file.read_bytes()
+    for at in range(whole.index(b"PK\x01\x02"), len(whole)):
+        for bit in (1, 8, 64, 128):
+            file.write_bytes(whole[:at] + bytes([whole[at] ^ bit]) + whole[at + 1 :])
+            with suppress(Invalid):
+                backup.load(host, parse_locator("db"), file, lambda line: None, replace=True)
+            assert host.volumes["rows"] == b"orders" * 1000

@@ -1,4 +1,4 @@
-"""The routes that send and receive podman's volumes.
+"""The routes that send and receive podman's volumes, and mounted directories of the host.
 
 They run GNU tar themselves, because `podman volume import` merges into the live directory, and
 loses the owner and the mode of the volume's root.
@@ -13,13 +13,14 @@ import shutil
 import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Any
 
 from services.containers.api.errors import ApiError, Conflict, Invalid, NotFound
 from services.containers.api.messages import Request, Response
 from services.containers.api.programs import feed, output_of
-from services.containers.host import paths
+from services.containers.host import paths, storage, writers
+from services.containers.model.container import normal_path
 from services.containers.transfer import checksum
 from services.containers.transfer.lookup import check_volume, inspect
 from services.lib import files, proc
@@ -35,6 +36,8 @@ _TAR = (
     "--xattrs-exclude=security.selinux",
     "--file=-",
 )
+_ONE_FILE = ".gear-mounted-file"
+"""The only member of the archive of a mounted file."""
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 
@@ -52,8 +55,14 @@ def send(request: Request) -> Response:
     directory = _directory(inspect("volume", name))
     if not request.flag("live"):
         _require_unused(name, "stop it first, or pass --live")
-    options = ["--create", "--sparse", "--format=posix", f"--directory={directory}", "."]
-    archive = output_of([*_TAR, *options])
+    return _archive(directory)
+
+
+def _archive(path: Path) -> Response:
+    options = [f"--directory={path}", "."]
+    if path.is_file():
+        options = [f"--transform=s/.*/{_ONE_FILE}/", f"--directory={path.parent}", f"./{path.name}"]
+    archive = output_of([*_TAR, "--create", "--sparse", "--format=posix", *options])
     return Response(stream=checksum.appended(archive), content_type="application/x-tar")
 
 
@@ -82,6 +91,79 @@ def receive(request: Request) -> Response:
             _exchange(incoming, directory)
         files.sync_directory(directory.parent)
     return Response()
+
+
+def describe_directory(request: Request) -> Response:
+    """Report whether a mounted path holds data, as opposed to a socket or a part of the system."""
+    path = _host_path(request)
+    is_data = not storage.is_system_path(request.query["path"]) and (
+        path.is_dir() or path.is_file() or not path.exists()
+    )
+    return Response(
+        {
+            "IsData": is_data,
+            "HasFiles": is_data and _has_files(path),
+            "HasMounts": _has_mounts(path),
+        }
+    )
+
+
+def send_directory(request: Request) -> Response:
+    path = _host_path(request)
+    if not path.exists():
+        raise NotFound(f"{path} does not exist")
+    if not request.flag("live"):
+        _require_no_writer(path, "stop it first, or pass --live")
+    return _archive(path)
+
+
+def receive_directory(request: Request) -> Response:
+    path = _host_path(request)
+    if not describe_directory(request).data["IsData"]:
+        raise Invalid(f"{path} is a part of the system, and not a container's data")
+    if _has_files(path) and not request.flag("replace"):
+        raise Conflict(f"{path} has files already", "pass --replace to overwrite them")
+    if _has_mounts(path):
+        raise Conflict(f"cannot replace {path}, because it is or has a mount point")
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(prefix=".gear-incoming-", dir=path.parent) as staging:
+        incoming = Path(staging, "data")
+        incoming.mkdir()
+        _unpack(request.upload, incoming)
+        _sync_file_system(incoming)
+        if os.listdir(incoming) == [_ONE_FILE]:
+            incoming /= _ONE_FILE
+        paths.make_directory(paths.LOCK.parent)
+        with locks.held(paths.real(paths.LOCK), create=0o600):
+            if path.exists():
+                _require_no_writer(path, "stop it first")
+                _exchange(incoming, path)
+            else:
+                incoming.rename(path)
+        files.sync_directory(path.parent)
+    return Response()
+
+
+def _host_path(request: Request) -> Path:
+    text = request.query.get("path", "")
+    if text != normal_path(text) or not text.isprintable():
+        raise Invalid(f"{text!r} is not a normalized absolute path")
+    return Path(os.path.realpath(paths.real(PurePosixPath(text))))
+
+
+def _has_files(path: Path) -> bool:
+    return path.stat().st_size > 0 if path.is_file() else any(path.glob("*"))
+
+
+def _has_mounts(path: Path) -> bool:
+    """A mount point cannot be exchanged, and one below would be emptied with the old files."""
+    return any(point.is_relative_to(path) for point in writers.mount_points())
+
+
+def _require_no_writer(path: Path, hint: str) -> None:
+    for writer in writers.find([str(path)]):
+        if writer.is_container and writer.is_exact and writer.is_running:
+            raise Conflict(f"{path} is in use by {writer.name}", hint)
 
 
 def _unpack(archive: Iterable[bytes], directory: Path) -> None:

@@ -7,8 +7,8 @@ The parts, from top to bottom:
     quadlet   a container's Quadlet file; see podman-systemd.unit(5)
     sockets   the units of socket activation
     updates   the timer with which a container follows its image's tag
-    networks  the commands that create a container's network, and keep other networks out of it
     options   the options of `podman run` that follow from a container's settings
+    networks  the commands that create a container's network, and keep other networks out of it
     secrets   secret files, and variables with line breaks, as podman's secrets
     syntax    writes text so that Quadlet, systemd and podman all take it literally
 """

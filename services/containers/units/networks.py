@@ -6,17 +6,66 @@ route to the subnet, and it blocks published ports between two networks that hav
 
 from __future__ import annotations
 
-from services.containers.model.settings import Network
+from collections.abc import Iterator, Sequence
+from ipaddress import ip_address, ip_network
+
+from services.containers.host import network_support
+from services.containers.model.container import Attachment, Container
+from services.containers.model.settings import Network, Subnet
 
 _TABLE = "inet gear_networks"
 
 
-def commands(network: Network) -> list[list[str]]:
+def commands(network: Network, attachment: Attachment | None = None) -> list[list[str]]:
     """Return the commands to run before a container joins a network. They may be repeated."""
-    bridge = _bridge(network.name)
-    options = ["--ignore", f"--interface-name={bridge}"]
+    if not attachment:
+        return [creation(network, network.subnets), ["nft", _firewall(_bridge(network.name))]]
+    # A bridge with another name is the owner's, and may lead to the local network.
+    bridge = attachment.bridge if attachment.bridge.startswith("podman") else _bridge(network.name)
+    isolate = ["sh", str(network_support.SCRIPT), "isolate", bridge, _firewall(bridge)]
+    return [creation(network, attachment.subnets, bridge), isolate]
+
+
+def creation(network: Network, subnets: Sequence[Subnet], bridge: str = "") -> list[str]:
+    """Return the command that creates a network unless it exists."""
+    options = ["--ignore", f"--interface-name={bridge or _bridge(network.name)}"]
     if network.internal:
         options.append("--internal")
+    if network.ipv6:
+        options.append("--ipv6")
+    if network.mtu:
+        options.append(f"--opt=mtu={network.mtu}")
+    for subnet in subnets:
+        # podman pairs these options by position, so each subnet needs all three.
+        options.append(f"--subnet={subnet.prefix}")
+        options.append(f"--gateway={gateway_of(subnet)}")
+        lower_half = next(ip_network(subnet.prefix).subnets())
+        options.append(f"--ip-range={subnet.dynamic_range or lower_half}")
+    return ["podman", "network", "create", *options, network.name]
+
+
+def gateway_of(subnet: Subnet) -> str:
+    return subnet.gateway or str(ip_network(subnet.prefix).network_address + 1)
+
+
+def run_options(container: Container) -> Iterator[str]:
+    """Yield the options of `podman run` with which a container joins its networks."""
+    if container.settings.network_mode:
+        yield f"--network={container.settings.network_mode}"
+    for network in container.settings.networks:
+        parts = [f"alias={alias}" for alias in network.aliases]
+        attachment = container.attachment(network.name)
+        addresses = attachment.addresses if attachment else network.addresses
+        parts += (f"ip={address}" for address in addresses)
+        if attachment and addresses:
+            # Peers remember which MAC address belongs to an IP address.
+            parts.append(f"mac=02:67:{ip_address(addresses[0]).packed[-4:].hex(':')}")
+            if container.hostname not in (container.podman_name, *network.aliases):
+                parts.append(f"alias={container.hostname}")
+        yield f"--network={network.name}:{','.join(parts)}".removesuffix(":")
+
+
+def _firewall(bridge: str) -> str:
     chain = f"{_TABLE} {bridge}"
     rules = (
         "ct state established,related accept",
@@ -31,7 +80,7 @@ def commands(network: Network) -> list[list[str]]:
         f"flush chain {chain}",
         *(f"add rule {chain} {rule}" for rule in rules),
     )
-    return [["podman", "network", "create", *options, network.name], ["nft", "; ".join(firewall)]]
+    return "; ".join(firewall)
 
 
 def _bridge(network: str) -> str:

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from services.containers.model.container import Container
 from services.containers.model.settings import DEFAULT_STOP_TIMEOUT_S
+from services.containers.units import networks
 
 UID_COUNT = 65536
 
@@ -23,6 +24,9 @@ def storage(container: Container) -> Iterator[str]:
         # With idmap, files have the same owners on disk as inside, with or without isolation.
         mapped = container.isolate and mount.source not in container.unmapped_sources
         options = ("ro" if mount.read_only else "rw") + (",idmap" if mapped else "")
+        for path, _, option in (it.partition(":") for it in container.settings.mount_options):
+            if path == mount.path:
+                options += f",{option}"
         yield f"--volume={mount.source}:{mount.path}:{options}"
 
 
@@ -47,7 +51,7 @@ def process(container: Container) -> Iterator[str]:
     values = {
         "user": it.user,
         "workdir": it.working_directory,
-        "hostname": it.hostname,
+        "hostname": container.hostname,
         "shm-size": it.shared_memory,
         "stop-signal": it.stop_signal,
         # Runtimes such as the JVM read the limits of their own cgroup, and not of its parents.
@@ -56,7 +60,8 @@ def process(container: Container) -> Iterator[str]:
         "security-opt": it.no_new_privileges and "no-new-privileges",
     }
     yield from (f"--{name}={value}" for name, value in values.items() if value)
-    yield from (name for name, on in (("--init", it.init), ("--read-only", it.read_only)) if on)
+    switches = {"--init": it.init, "--read-only": it.read_only, "--privileged": it.privileged}
+    yield from (name for name, is_on in switches.items() if is_on)
     lists = {
         "cap-drop": it.drop_capabilities,
         "cap-add": it.add_capabilities,
@@ -66,11 +71,14 @@ def process(container: Container) -> Iterator[str]:
         "dns": it.name_servers,
         "sysctl": it.sysctls,
         "ulimit": it.ulimits,
+        "group-add": it.groups,
+        "dns-search": it.search_domains,
+        "dns-option": it.resolver_options,
+        "device": it.devices,
+        "security-opt": it.security_options,
     }
     yield from (f"--{name}={item}" for name, items in lists.items() for item in items)
-    for network in it.networks:
-        aliases = ",".join(f"alias={alias}" for alias in network.aliases)
-        yield f"--network={network.name}{f':{aliases}' if aliases else ''}"
+    yield from networks.run_options(container)
 
 
 def limits(container: Container) -> Iterator[str]:

@@ -11,15 +11,16 @@ import shlex
 from collections.abc import Iterator
 from pathlib import PurePosixPath
 
-from services.containers.host import gear_command, paths
+from services.containers.host import gear_command, network_support, paths
 from services.containers.model.container import Container
 from services.containers.model.environment import Variables
 from services.containers.model.link import podman_arguments
-from services.containers.model.names import podman_name
+from services.containers.model.names import podman_name, service_name
 from services.containers.model.settings import DEFAULT_STOP_TIMEOUT_S
 from services.containers.units import networks, options, secrets, sockets, syntax, updates
 
 _STOP_MARGIN_S = 60
+_DEPENDENCY_WAIT_S = 180
 
 
 def path(name: str, directory: PurePosixPath = paths.QUADLETS) -> PurePosixPath:
@@ -52,6 +53,7 @@ def text(container: Container, variables: Variables | None = None, *more_options
             "StartLimitIntervalSec=0",
             *(f"Wants={timer}" for timer in updates.timer_names(container)),
             *(f"RequiresMountsFor={syntax.word(path)}" for path in (str(paths.STATE), *host_paths)),
+            *_dependencies(container),
         ],
         "Container": [
             f"ContainerName={container.podman_name}",
@@ -62,7 +64,7 @@ def text(container: Container, variables: Variables | None = None, *more_options
                 else f"PublishPort={port.host_side}:{port.internal}{port.suffix}"
                 for port in container.ports
             ),
-            *(f"PodmanArgs={syntax.argument(option)}" for option in arguments),
+            *(f"PodmanArgs={syntax.command_word(option)}" for option in arguments),
             *([f"Exec={_command(process.command)}"] if process.command else []),
         ],
         "Service": [
@@ -76,9 +78,7 @@ def text(container: Container, variables: Variables | None = None, *more_options
             "RestartSteps=5",
             "RestartMaxDelaySec=30",
             "TimeoutStartSec=5min",
-            # podman reports the signal that ended the container as 128 plus its number.
-            # With on-failure, a container that has run out of memory must count as failed.
-            f"SuccessExitStatus={'143' if process.restart == 'on-failure' else '137 143'}",
+            f"SuccessExitStatus={_clean_exits(container)}",
             f"ExecStopPost=-rm -f {paths.pid_file(container.name)}",
             *sockets.container_settings(container),
             *(
@@ -90,8 +90,10 @@ def text(container: Container, variables: Variables | None = None, *more_options
             *(
                 f"ExecStartPre={' '.join(map(syntax.argument, command))}"
                 for network in process.networks
-                for command in networks.commands(network)
+                for command in networks.commands(network, container.attachment(network.name))
             ),
+            *_health_waits(container),
+            *_hairpin_settings(container),
             *_udp_settings(container),
             *secrets.unit_settings(hidden),
         ],
@@ -109,6 +111,37 @@ def _options(container: Container) -> Iterator[str]:
     yield from options.health(container)
     yield from podman_arguments(container.links)
     yield from options.process(container)
+
+
+def _clean_exits(container: Container) -> str:
+    """Return the statuses that are no failure. podman reports a signal as 128 plus its number."""
+    # Where the result matters, a container that has run out of memory must count as failed.
+    is_job = container.has_identity and container.may_finish
+    return "143" if is_job or container.settings.restart == "on-failure" else "137 143"
+
+
+def _dependencies(container: Container) -> Iterator[str]:
+    if container.attachments:
+        yield f"Wants={network_support.SERVICE}"
+        yield f"After={network_support.SERVICE}"
+    yield from (f"After={service_name(other)}" for other in container.after)
+
+
+def _health_waits(container: Container) -> Iterator[str]:
+    """Wait for the dependencies that run, but fail their check. Only those give status 1."""
+    if container.after:
+        script = (
+            "for name; do while podman healthcheck run $name 2>&1; [ $? = 1 ]; do sleep 1;"
+            " done; done"
+        )
+        words = ("sh", "-c", script, "sh", *map(podman_name, container.after))
+        yield f"ExecStartPre=-timeout {_DEPENDENCY_WAIT_S} {_command(words)}"
+
+
+def _hairpin_settings(container: Container) -> Iterator[str]:
+    if container.has_identity and container.ports:
+        words = ("sh", "-c", network_support.HAIRPIN, "sh", str(paths.pid_file(container.name)))
+        yield f"ExecStartPost=-{_command(words)}"
 
 
 def _udp_settings(container: Container) -> Iterator[str]:

@@ -21,14 +21,16 @@ def backup_arguments(parser: ArgumentParser) -> None:
 
 
 def backup(args: Namespace, client: Client) -> int:
-    """Save the volumes of a container, or one volume, to a file on this machine.
+    """Save the data of a container or a Compose project, or one volume, to a file on this machine.
 
     The containers that use the volumes are stopped meanwhile. An earlier FILE is replaced only when
     the new one is complete.
     """
     target = parse_locator(args.name)
     try:
-        done = backups.save(client, target, Path(args.file), _say, live=args.live)
+        done = backups.save(
+            client, target, Path(args.file), _say, live=args.live, volumes_only=args.volumes_only
+        )
     except OSError as error:
         raise from_os_error(error) from None
     return _report(args, client, target, done, f"to {args.file}", "Saved")
@@ -36,25 +38,37 @@ def backup(args: Namespace, client: Client) -> int:
 
 def restore_arguments(parser: ArgumentParser) -> None:
     _add_arguments(parser)
-    parser.add_argument("--replace", action="store_true", help="discard the files in the volumes")
+    parser.add_argument("--replace", action="store_true", help="discard the present files")
 
 
 def restore(args: Namespace, client: Client) -> int:
-    """Load the volumes of a container, or one volume, from a file of `gear backup`.
+    """Load the data of a container or a Compose project, or one volume, from `gear backup`.
 
     The container may have another name and host than the one that was saved. The whole file is
     checked first, and the containers that use the volumes are stopped meanwhile.
     """
     target = parse_locator(args.name)
     try:
-        done = backups.load(client, target, Path(args.file), _say, replace=args.replace)
+        done = backups.load(
+            client,
+            target,
+            Path(args.file),
+            _say,
+            replace=args.replace,
+            volumes_only=args.volumes_only,
+        )
     except OSError as error:
         raise from_os_error(error) from None
     return _report(args, client, target, done, f"from {args.file}", "Restored")
 
 
 def _add_arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("name", metavar="[HOST/]NAME", help="a container, or else a volume")
+    parser.add_argument(
+        "name", metavar="[HOST/]NAME", help="a container, a project, or else a volume"
+    )
+    parser.add_argument(
+        "--volumes-only", action="store_true", help="leave out the mounted directories of the host"
+    )
     parser.add_argument("file", metavar="FILE")
 
 

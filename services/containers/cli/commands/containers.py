@@ -8,9 +8,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from services.containers.api.errors import Invalid
+from services.containers.api.errors import Invalid, NotFound
 from services.containers.api.messages import Response
-from services.containers.cli.names import add_names, locators
+from services.containers.cli.names import add_allow_shared, add_names, locators
 from services.containers.cli.output import print_json, print_stream, report_errors
 from services.containers.cli.parser import UsageError
 from services.containers.client import (
@@ -21,12 +21,13 @@ from services.containers.client import (
     Outcome,
     parse_host,
     parse_locator,
+    projects,
 )
 from services.containers.model import documents, environment
 from services.containers.model.names import check_name
 from services.lib.cli.table import format_table
 
-start_arguments = restart_arguments = rollback_arguments = status_arguments = add_names
+rollback_arguments = status_arguments = add_names
 
 _OUTCOMES = {
     "fixed": "Fixed",
@@ -37,9 +38,22 @@ _OUTCOMES = {
 }
 
 
+def start_arguments(parser: ArgumentParser) -> None:
+    add_names(parser)
+    add_allow_shared(parser)
+
+
+restart_arguments = start_arguments
+
+
 def start(args: Namespace, client: Client) -> int:
-    """Start containers, now and after every reboot."""
-    return show(_each(args, client, "PUT", "/started"), args)
+    """Start containers, now and after every reboot.
+
+    A NAME can also be a Compose project, here and for stop, restart and status.
+    """
+    return show(
+        _each(args, client, "PUT", "/started", query=_flags(shared=args.allow_shared)), args
+    )
 
 
 def stop_arguments(parser: ArgumentParser) -> None:
@@ -54,7 +68,9 @@ def stop(args: Namespace, client: Client) -> int:
 
 def restart(args: Namespace, client: Client) -> int:
     """Restart containers with their current variables. Stopped ones are started."""
-    return show(_each(args, client, "POST", "/restart"), args)
+    return show(
+        _each(args, client, "POST", "/restart", query=_flags(shared=args.allow_shared)), args
+    )
 
 
 def rollback(args: Namespace, client: Client) -> int:
@@ -252,10 +268,35 @@ def _each(
     body: object = None,
     query: Mapping[str, str] | None = None,
 ) -> list[Outcome[Locator, Response]]:
-    paths = {it: f"/container/{check_name(it.name)}{suffix}" for it in locators(args)}
-    return client.each(
-        paths, lambda it: client.request(it.host, method, paths[it], body, query=query)
-    )
+    def send(target: Locator) -> Response:
+        path = f"/container/{target.name}{suffix}"
+        return client.request(target.host, method, path, body, query=query)
+
+    targets = locators(args)
+    for target in targets:
+        check_name(target.name)
+    outcomes = []
+    for outcome in client.each(targets, send):
+        is_unknown = isinstance(outcome.error, NotFound)
+        members = _project_members(client, outcome.item, suffix) if is_unknown else []
+        outcomes += client.each(members, send) if members else [outcome]
+    return outcomes
+
+
+def _project_members(client: Client, project: Locator, suffix: str) -> list[Locator]:
+    """Return the containers that get a request in place of a Compose project, in order."""
+
+    def has_finished(member: Locator) -> bool:
+        return "Finished" in client.request(member.host, "GET", f"/container/{member.name}").data
+
+    match suffix:
+        case "/status":
+            return projects.members(client, project)
+        case "/stopped":
+            return projects.members(client, project)[::-1]
+        case "/started" | "/restart":
+            return [it for it in projects.members(client, project) if not has_finished(it)]
+    return []
 
 
 def _on_environments(

@@ -7,10 +7,13 @@ from argparse import ArgumentParser, Namespace
 from collections.abc import Iterable
 from contextlib import suppress
 
+from services.containers.api.errors import Invalid
 from services.containers.cli import output
+from services.containers.cli.names import add_allow_shared
 from services.containers.cli.parser import UsageError
 from services.containers.client import Client, Host, parse_host
 from services.containers.deploy import file_format, on_hosts, plan, result, source
+from services.containers.deploy.description import Description
 from services.containers.deploy.request import DeployRequest, Report
 from services.containers.model.names import check_name
 from services.lib.cli.table import format_table
@@ -30,12 +33,18 @@ def deploy_arguments(parser: ArgumentParser) -> None:
     add(
         "--allow-empty",
         action="store_true",
-        help="let a renamed container start without the volumes that it had",
+        help="let a container start without the data that it had under another name or path",
+    )
+    add_allow_shared(parser)
+    add(
+        "--allow-host-access",
+        action="store_true",
+        help="accept privileged containers, devices, and the host's network",
     )
     add(
         "--use-outdated",
         action="store_true",
-        help="if a volume is lost, go on with the copy that a move has left behind",
+        help="go on with an older copy of the data, such as one that a move has left behind",
     )
     add(
         "--env-file",
@@ -71,7 +80,10 @@ def deploy(args: Namespace, client: Client) -> int:
     for warning in file.warnings:
         _warn(warning)
 
+    said = set()
+
     def say(line: str) -> None:
+        said.add(line)
         with suppress(OSError):  # A closed terminal must not stop a rollback.
             if line.startswith("warning: "):
                 print(line, file=sys.stderr, flush=True)
@@ -89,7 +101,8 @@ def deploy(args: Namespace, client: Client) -> int:
             if component.fleet_options:
                 _warn(f"the field Fleet of {name} has no effect without --fleet")
     for warning in report.warnings:
-        _warn(warning)
+        if f"warning: {warning}" not in said:
+            _warn(warning)
     path = ""
     # A Compose file's directory is often a build's context, which a new file would change.
     if not (order.dry_run or order.remove or file.is_compose):
@@ -116,8 +129,7 @@ def _order(args: Namespace) -> tuple[DeployRequest, source.Source]:
     if args.timeout < 1 or "" in args.hosts:
         raise UsageError("a host is empty" if "" in args.hosts else "--timeout must be at least 1")
     moves = _moves(args.move or ())
-    name = args.name and check_name(args.name, "deployment name")
-    file = source.read(args.source, args.timeout, args.insecure, name=name, env_files=args.env_file)
+    file = _read(args)
     order = DeployRequest(
         file.description,
         source.default_name(args.source),
@@ -134,8 +146,34 @@ def _order(args: Namespace) -> tuple[DeployRequest, source.Source]:
         args.pull,
         args.allow_empty,
         args.use_outdated,
+        args.allow_shared,
     )
     return order, file
+
+
+def _read(args: Namespace) -> source.Source:
+    """Read the file. A rollback and a removal need only its name, so `--name` can stand in."""
+    name = args.name and check_name(args.name, "deployment name")
+    uses_record = args.rollback or args.remove
+    try:
+        file = source.read(
+            args.source,
+            args.timeout,
+            args.insecure,
+            name=name,
+            env_files=args.env_file,
+            host_access=args.allow_host_access or uses_record,
+        )
+    except Invalid as error:
+        if not uses_record:
+            raise
+        if not name:
+            raise Invalid(error.message, "to go on without the file, pass --name") from None
+        warnings = [f"going on without the file: {error.message}"]
+        return source.Source(
+            Description(name=name), "", warnings, source.has_compose_name(args.source)
+        )
+    return file._replace(warnings=()) if uses_record else file
 
 
 def _moves(values: Iterable[str]) -> dict[str, Host]:

@@ -11,6 +11,7 @@ from typing import Any
 from services.containers.api.errors import Conflict, Invalid
 from services.containers.api.messages import Response
 from services.containers.cli.commands.containers import add_env_file, read_variables, show
+from services.containers.cli.names import add_allow_shared
 from services.containers.cli.parser import Parser, UsageError
 from services.containers.client import Client, Locator, parse_locator
 from services.containers.model import documents, settings
@@ -46,6 +47,7 @@ def install_arguments(parser: Parser) -> None:
     add("--isolate", action="store_true", help="give it its own user namespace")
     add("--socket-activated", action="store_true", help="run it from its first connection on")
     add("--pull", action="store_true", help="pull the image even if the host has it")
+    add_allow_shared(parser)
     add("--auto-update", action="store_true", help="run `gear update` on it every day")
     add(
         "--network",
@@ -125,6 +127,8 @@ def install(args: Namespace, client: Client) -> int:
     body["Environment"] = {"Id": args.env_id, "Source": args.env_url}
     if variables or args.env_file:
         body["Environment"]["Variables"] = documents.variables_to_json(variables)
+    if args.allow_shared:
+        body["AllowShared"] = True
     if not args.net_links:
         del body["NetworkLinks"]
     # A mistake in the last name must not leave the first one installed.

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import io
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from difflib import get_close_matches
@@ -11,12 +12,17 @@ from difflib import get_close_matches
 import yaml
 
 from services.containers.api.errors import Invalid
-from services.containers.deploy.compose.variables import interpolate
+from services.containers.deploy.compose.variables import interpolate, names_in
 from services.lib.cli.durations import parse_duration
 
 _MAX_VALUES = 100_000
 """An alias counts each time it is read, so that a small file cannot stand for a huge one."""
+_MAX_CHARACTERS = 32 << 20
+"""The same for the values' text, with variables replaced."""
+_MAX_ERRORS = 100
 _MAX_MERGES = 20
+RESET = "!reset"
+OVERRIDE = "!override"
 _FLAGS = dict.fromkeys(("true", "yes", "y", "on"), True) | dict.fromkeys(
     ("false", "no", "n", "off"), False
 )
@@ -26,30 +32,64 @@ class Misplaced(Invalid):
     """An error whose message has its line already."""
 
 
+class TooLarge(Misplaced):
+    """A limit is reached, so the rest of the file is not read."""
+
+
+class Obstacles(Misplaced):
+    """All errors of a project's files."""
+
+    def __init__(self, errors: Sequence[Invalid]) -> None:
+        super().__init__("; ".join(error.message for error in errors), errors[0].advice)
+        self.errors = errors
+
+    def render(self) -> str:
+        return "\n".join(error.render() for error in self.errors)
+
+
 @dataclass
 class Document:
-    where: str
+    """What the values of a project's files share."""
+
     variables: dict[str, str]
-    warnings: dict[str, None] = field(default_factory=dict)
+    warnings: dict[str, str] = field(default_factory=dict)
+    errors: dict[str, Invalid] = field(default_factory=dict)
+    """Both are by line and problem, because many services may share a line through an anchor."""
     values_read: int = 0
+    characters_read: int = 0
 
     def warn(self, text: str) -> None:
-        self.warnings[text] = None
+        self.warnings.setdefault(_without_service(text), text)
 
-    def parse(self, text: str) -> Value:
+    def refuse(self, error: Invalid) -> None:
+        """Note an error, so that reading can go on and find the others."""
+        if len(self.errors) < _MAX_ERRORS:
+            self.errors.setdefault(_without_service(error.message), error)
+
+    def check(self) -> None:
+        """Raise the errors that have been noted."""
+        if self.errors:
+            raise Obstacles(list(self.errors.values()))
+
+    def parse(self, text: str, where: str) -> Value:
+        stream = io.StringIO(text)
+        stream.name = where
         try:
             # Scalars stay text, so `no` is no Boolean and `22:22` no number in base 60.
-            root = yaml.compose(text, yaml.BaseLoader)
+            root = yaml.compose(stream, yaml.BaseLoader)
         except yaml.MarkedYAMLError as error:
             line = error.problem_mark.line + 1 if error.problem_mark else 1
             hint = "indent with spaces, not with tabs" if "'\\t'" in str(error.problem) else ""
-            raise Invalid(f"{self.where}:{line}: not valid YAML: {error.problem}", hint) from None
+            raise Invalid(f"{where}:{line}: not valid YAML: {error.problem}", hint) from None
         except (yaml.YAMLError, RecursionError):
             message = "not valid YAML: it has a control character, or is nested too deeply"
-            raise Invalid(f"{self.where}: {message}") from None
-        if root is None:
-            raise Invalid(f"{self.where}: the file is empty")
-        return Value(self, root, "", 1)
+            raise Invalid(f"{where}: {message}") from None
+        mark = yaml.Mark(where, 0, 0, 0, None, 0)
+        return Value(self, root or yaml.ScalarNode("", "", mark), "", mark)
+
+
+def _without_service(message: str) -> str:
+    return re.sub(r"(:[0-9]+: )services\.[^.: ]+\.", r"\1", message, count=1)
 
 
 @dataclass(frozen=True)
@@ -57,7 +97,8 @@ class Value:
     document: Document
     node: yaml.Node
     path: str
-    line: int
+    mark: yaml.Mark
+    """The file and the line of the value, or of its key."""
 
     @property
     def is_null(self) -> bool:
@@ -88,19 +129,46 @@ class Value:
         except Invalid as error:
             raise self.error(error.message, error.advice) from None
 
+    def refuse(self, problem: str, hint: str = "") -> None:
+        self.document.refuse(self.error(problem, hint))
+
+    @contextmanager
+    def collected(self) -> Iterator[None]:
+        """Note the block's error with this value's place, and go on after the block."""
+        try:
+            with self.located():
+                yield
+        except TooLarge:
+            raise
+        except Invalid as error:
+            self.document.refuse(error)
+
+    def variables_used(self) -> list[str]:
+        """Return the variables whose values get into a value, or into its elements."""
+        parts = self.entries().values() if self.is_mapping else self.items()
+        texts = (it.node.value for it in parts if isinstance(it.node, yaml.ScalarNode))
+        return [
+            name for text in texts for name in names_in(text) if self.document.variables.get(name)
+        ]
+
     def text(self) -> str:
         if not isinstance(self.node, yaml.ScalarNode):
             raise self.error("it must be a single value")
 
         def on_unset(name: str) -> None:
-            self.warn(f"the variable {name} is not set, and counts as empty")
+            if re.search(rf"[^\s=]\${name}", self.node.value):  # It may be the end of a password.
+                self.warn("a variable is not set, and counts as empty; write $$ for a dollar sign")
+            else:
+                self.warn(f"the variable {name} is not set, and counts as empty")
 
+        if self.is_null:
+            return ""
         with self.located():
-            return (
-                ""
-                if self.is_null
-                else interpolate(self.node.value, self.document.variables, on_unset)
-            )
+            text = interpolate(self.node.value, self.document.variables, on_unset)
+        self.document.characters_read += max(len(text), len(self.node.value))
+        if self.document.characters_read > _MAX_CHARACTERS:
+            raise TooLarge(self._placed(f"the values have more than {_MAX_CHARACTERS} characters"))
+        return text
 
     def flag(self) -> bool:
         if (found := _FLAGS.get(self.text().lower())) is None:
@@ -124,13 +192,19 @@ class Value:
             raise self.error("it must be a list")
         if not self.is_list:
             return [] if self.is_null else [self]
-        return [self._child(node, self.path, node) for node in self.node.value]
+        return [self._child(node, self.path, node) for node in self.node.value if node.tag != RESET]
 
     def texts(self) -> list[str]:
         return [item.text() for item in self.items()]
 
-    def entries(self, depth: int = 0) -> dict[str, Value]:
+    def distinct_texts(self) -> list[str]:
+        return list(dict.fromkeys(self.texts()))
+
+    def entries(self) -> dict[str, Value]:
         """Return a mapping's entries, with those that `<<` merges into it."""
+        return {key: it for key, it in self.entries_and_resets().items() if it.node.tag != RESET}
+
+    def entries_and_resets(self, depth: int = 0) -> dict[str, Value]:
         if self.is_null:
             return {}
         if not self.is_mapping or depth > _MAX_MERGES:
@@ -143,11 +217,11 @@ class Value:
             if key.value == "<<":
                 value = self._child(node, self.path, key)
                 for source in value.items() if value.is_list else [value]:
-                    merged = source.entries(depth + 1) | merged
+                    merged = source.entries_and_resets(depth + 1) | merged
                 continue
             value = self._child(node, f"{self.path}.{key.value}".lstrip("."), key)
             if own.setdefault(key.value, value) is not value:
-                raise value.error("the key is given twice")
+                value.refuse("the key is given twice")
         return merged | own
 
     def fields(self, known: Collection[str], harmless: Collection[str] = ()) -> dict[str, Value]:
@@ -161,7 +235,7 @@ class Value:
             elif not key.startswith("x-"):
                 close = get_close_matches(key, sorted(known), 1, 0.8)
                 hint = f"did you mean {close[0]}?" if close else "remove it, or use Docker Compose"
-                raise value.error("gear does not support this key", hint)
+                value.refuse("gear does not support this key", hint)
         return found
 
     def pairs(self) -> dict[str, str | None]:
@@ -172,15 +246,14 @@ class Value:
         return {name: value[0] if value else None for name, *value in split}
 
     def _placed(self, problem: str) -> str:
-        return (
-            f"{self.document.where}:{self.line}: {f'{self.path}: ' if self.path else ''}{problem}"
-        )
+        place = f"{self.mark.name}:{self.mark.line + 1}"
+        return ": ".join(filter(None, (place, self.path, problem)))
 
     def _child(self, node: yaml.Node, path: str, start: yaml.Node) -> Value:
-        value = Value(self.document, node, path, start.start_mark.line + 1)
+        value = Value(self.document, node, path, start.start_mark)
         self.document.values_read += 1
         if self.document.values_read > _MAX_VALUES:
-            raise value.error(f"the file has more than {_MAX_VALUES} values")
-        if node.tag.startswith("!") and node.tag != "!":
-            raise value.error(f"gear does not support the tag {node.tag}")
+            raise TooLarge(value._placed(f"the file has more than {_MAX_VALUES} values"))
+        if node.tag.startswith("!") and node.tag not in ("!", RESET, OVERRIDE):
+            value.refuse(f"gear does not support the tag {node.tag}")
         return value

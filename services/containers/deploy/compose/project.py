@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import glob
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
 from typing import Any, NamedTuple
 
-from services.containers.api.errors import Invalid
 from services.containers.deploy import file_format
-from services.containers.deploy.compose import service, variables
-from services.containers.deploy.compose.document import Document, Value
-from services.containers.deploy.description import Description
+from services.containers.deploy.compose import inputs, networking, service
+from services.containers.deploy.compose.document import Value
+from services.containers.deploy.compose.storage import DeclaredVolume
+from services.containers.deploy.description import Component, Description
 from services.containers.deploy.local_files import LocalFiles
-from services.containers.model.names import check_name
-from services.lib.text import textfile
+from services.containers.model import settings
+from services.containers.model.names import MAX_LENGTH, check_name
 
 _TOP_LEVEL = ("version", "name", "services", "volumes", "networks", "secrets", "configs")
 
@@ -34,21 +32,18 @@ def read(
     environment: Mapping[str, str],
     env_files: Sequence[str] = (),
     name: str = "",
+    host_access: bool = False,
 ) -> Read:
-    """Return the deployment of a Compose file. Raises Invalid.
+    """Return the deployment of a Compose file. Raises Invalid, with all of its errors.
 
     Args:
         environment: the shell's variables, which take precedence over those from files.
         env_files: the files that take the place of the project's `.env`.
         name: the project's name, if the file should not decide it.
+        host_access: whether services may have the host's network, devices or rights.
     """
-    document = Document(where, dict(environment))
-    default = [files.directory / ".env"] if files.directory else []
-    for path in list(map(Path, env_files)) or [it for it in default if it.is_file()]:
-        contents = textfile.read(path, Invalid)
-        found = variables.parse_file(contents, str(path), document.variables, document.warn)
-        document.variables |= found | dict(environment)
-    root = document.parse(text)
+    root = inputs.load(text, where, files, environment, env_files)
+    document = root.document
     top = root.fields(_TOP_LEVEL)
     sections = {key: top[key].entries() if key in top else {} for key in _TOP_LEVEL[2:]}
     name = name or document.variables.get("COMPOSE_PROJECT_NAME", "")
@@ -60,81 +55,131 @@ def read(
         raise root.error("the project has no name", "add one to the file, or pass --name")
     with top.get("name", root).located():
         document.variables["COMPOSE_PROJECT_NAME"] = check_name(name, "project name")
-    volumes = {key: _volume(name, key, it) for key, it in sections["volumes"].items()}
-    networks: dict[str, Any] = {"default": {"Name": f"{name}_default"}}
-    networks |= {key: _network(name, key, it) for key, it in sections["networks"].items()}
-    names = {key: volume for key, (volume, _) in volumes.items()}
+    volumes = dict.fromkeys(sections["volumes"], DeclaredVolume("unreadable"))
+    for key, value in sections["volumes"].items():
+        with value.collected():
+            volumes[key] = _volume(name, key, value, files)
+    networks = {key: {"Name": f"{name}_{key}"} for key in ("default", *sections["networks"])}
+    for key, value in sections["networks"].items():
+        with value.collected():
+            networks[key] = _network(name, key, value)
     project = service.Project(
-        name, files, names, networks, sections["secrets"], sections["configs"]
+        name, files, volumes, networks, sections["secrets"], sections["configs"], host_access
     )
     description = _description(top.get("services", root), sections["services"], project)
-    external = frozenset(volume for volume, is_external in volumes.values() if is_external)
-    if files.directory:
-        stem = Path(where).stem
-        for other in sorted(files.directory.glob(f"{glob.escape(stem)}.override.y*ml")):
-            document.warn(f"gear reads one file, and ignores {other.name}")
-    description = replace(description, external_volumes=external)
-    return Read(description, list(document.warnings), has_derived_name)
+    return Read(description, list(document.warnings.values()), has_derived_name)
 
 
 def _description(
     place: Value, services: Mapping[str, Value], project: service.Project
 ) -> Description:
-    profiles = set(place.document.variables.get("COMPOSE_PROFILES", "").split(","))
-    active = {}
-    for name, value in services.items():
-        own = value.entries().get("profiles")
-        if not own or not own.texts() or profiles & {"*", *own.texts()}:
-            active[name] = service.fields_of(value)
-        else:
-            own.warn("the service does not run, because COMPOSE_PROFILES has none of its profiles")
-    if not active:
-        raise place.error("the file has no services", "to remove a deployment, pass --remove")
-    needs: dict[str, dict[str, None]] = {name: {} for name in active}
-    jobs = set()
-    for name, fields in active.items():
-        for other, condition, is_required, value in service.dependencies(fields):
-            if other in active:
-                needs[name][other] = None
-                jobs.update([other] if condition == service.COMPLETED else [])
-            elif is_required:
-                raise value.error(f"there is no service {other}, or its profile is not active")
-    images = {
-        name: service.image_of(name, services[name], it, project) for name, it in active.items()
-    }
-    # A service without a build may name the image that another one builds.
-    built = {
-        fields["image"].text(): images[name]
-        for name, fields in active.items()
-        if "build" in fields and "image" in fields
-    }
-    components = {
-        name: service.component(
-            name,
-            services[name],
-            fields,
-            project,
-            Image=built.get(images[name], images[name]),
-            DependsOn=list(needs[name]),
-            Once=name in jobs,
-        )
-        for name, fields in active.items()
-    }
+    active = _active(place, services)
+    components = _components(services, active, project)
+    description = Description(
+        {name: _with_ipv6(it, project.ipv6_networks) for name, it in components.items()},
+        id_prefix=f"{project.name}-",
+        name=project.name,
+        one_host=True,
+        external_volumes=frozenset(it.source for it in project.volumes.values() if it.is_external),
+        inactive=frozenset(services.keys() - active.keys()),
+    )
     first_builds: dict[str, object] = {}
     for name, it in components.items():
         if it.build and first_builds.setdefault(it.template.image, it.build) != it.build:
-            raise active[name]["build"].error(
-                f"another service builds {it.template.image} differently"
+            active[name]["build"].refuse(f"another service builds {it.template.image} differently")
+        if len(description.instance_id(name, it.count)) > MAX_LENGTH:
+            services[name].refuse(
+                "the project's name is too long for this service", "pass a shorter one with --name"
             )
-    with place.located():
-        prefix = f"{project.name}-"
-        return file_format.checked(
-            Description(components, (), prefix, name=project.name, one_host=True)
+    if len(components) == len(active):
+        with place.collected():
+            file_format.checked(description)
+    place.document.check()
+    needed = {name for it in components.values() for name in it.depends_on}
+    for name, fields in active.items():
+        is_undecided = fields.keys().isdisjoint(
+            ("restart", "deploy", "ports", "expose", "healthcheck")
         )
+        if is_undecided and name not in needed and fields.keys() & {"command", "entrypoint"}:
+            services[name].warn(
+                'gear restarts it whenever it exits; if it should run once, set restart: "no"'
+            )
+    return description
+
+
+def _active(place: Value, services: Mapping[str, Value]) -> dict[str, dict[str, Value]]:
+    """Return the keys of each service whose profile is active."""
+    profiles = {
+        it.strip() for it in place.document.variables.get("COMPOSE_PROFILES", "").split(",")
+    }
+    active = {}
+    for name, value in services.items():
+        with value.collected():
+            own = value.entries().get("profiles")
+            if not own or not own.texts() or profiles & {"*", *own.texts()}:
+                active[name] = service.fields_of(value)
+            else:
+                own.warn(
+                    "the service is left alone, because COMPOSE_PROFILES has none of its profiles"
+                )
+    if not (active or place.document.errors):
+        place.refuse("the file has no services", "to remove a deployment, pass --remove")
+    return active
+
+
+def _components(
+    services: Mapping[str, Value],
+    active: Mapping[str, Mapping[str, Value]],
+    project: service.Project,
+) -> dict[str, Component]:
+    """Return the components of the services that can be read."""
+    needs: dict[str, list[service.Dependency]] = {name: [] for name in active}
+    images = dict.fromkeys(active, "unreadable")
+    built = {}  # A service without a build may name the image that another one builds.
+    for name, fields in active.items():
+        with services[name].collected():
+            for need in service.dependencies(fields):
+                if need.service in active:
+                    needs[name].append(need)
+                elif need.is_required:
+                    need.place.refuse(
+                        f"there is no service {need.service}, or its profile is not active"
+                    )
+        with services[name].collected():
+            images[name] = service.image_of(name, services[name], fields, project)
+            if "build" in fields and "image" in fields:
+                built[fields["image"].text()] = images[name]
+    jobs = {it.service for own in needs.values() for it in own if it.condition == service.COMPLETED}
+    components = {}
+    for name, fields in active.items():
+        with services[name].collected():
+            component = service.component(
+                name,
+                services[name],
+                fields,
+                project,
+                Image=built.get(images[name], images[name]),
+                DependsOn=list(dict.fromkeys(need.service for need in needs[name])),
+                Once=name in jobs,
+            )
+            restarts_with = tuple(need.service for need in needs[name] if need.restarts)
+            components[name] = replace(component, restarts_with=restarts_with)
+    return components
+
+
+def _with_ipv6(component: Component, names: Collection[str]) -> Component:
+    """Turn IPv6 on in these networks, because any of their members may create them."""
+    process = component.template.settings
+    networks = tuple(it._replace(ipv6=it.ipv6 or it.name in names) for it in process.networks)
+    template = replace(component.template, settings=replace(process, networks=networks))
+    return replace(component, template=template)
 
 
 def _name(project: str, key: str, fields: Mapping[str, Value]) -> tuple[str, bool]:
     """Return podman's name for a volume or a network, and whether the project only uses it."""
+    if "external" in fields and fields["external"].is_mapping:
+        name = fields["external"].fields(("name",)).get("name") or fields.get("name")
+        return name.text() if name else key, True
     is_external = "external" in fields and fields["external"].flag()
     own = key if is_external else f"{project}_{key}"
     return fields["name"].text() if "name" in fields else own, is_external
@@ -142,23 +187,39 @@ def _name(project: str, key: str, fields: Mapping[str, Value]) -> tuple[str, boo
 
 def _check_driver(fields: Mapping[str, Value], supported: str) -> None:
     if "driver" in fields and fields["driver"].text() != supported:
-        raise fields["driver"].error(f"gear supports only the driver {supported}")
+        fields["driver"].refuse(f"gear supports only the driver {supported}")
 
 
-def _volume(project: str, key: str, value: Value) -> tuple[str, bool]:
-    fields = value.fields(("name", "external", "driver"), ("labels",))
+def _volume(project: str, key: str, value: Value, files: LocalFiles) -> DeclaredVolume:
+    fields = value.fields(("name", "external", "driver", "driver_opts"), ("labels",))
     _check_driver(fields, "local")
     name, is_external = _name(project, key, fields)
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9_.-]*", name):
         raise value.error(f"{name!r} is not a valid name for a volume")
-    return name, is_external
+    given = fields["driver_opts"].fields(("type", "device", "o")) if "driver_opts" in fields else {}
+    options = {option: it.text() for option, it in given.items()}
+    if set(options.get("o", "").split(",")) - {"rw"} == {"bind"} and (
+        path := options.get("device")
+    ):
+        value.warn("gear mounts the directory itself, and does not fill it from the image")
+        return DeclaredVolume(path if path.startswith("/") else str(files.path(path)))
+    if "pass" in options.get("o", ""):
+        given["o"].warn("a password here appears in gear's output; use an external volume")
+    return DeclaredVolume(name, is_external, tuple(map("=".join, options.items())))
 
 
 def _network(project: str, key: str, value: Value) -> dict[str, Any]:
-    fields = value.fields(("name", "external", "driver", "internal", "attachable"), ("labels",))
+    keys = ("name", "external", "driver", "internal", "attachable")
+    fields = value.fields((*keys, "enable_ipv4", "enable_ipv6", "ipam", "driver_opts"), ("labels",))
     _check_driver(fields, "bridge")
     name, is_external = _name(project, key, fields)
     internal = "internal" in fields and fields["internal"].flag()
     # A network cannot become internal, so that takes another one.
     is_own = internal and not is_external and "name" not in fields
-    return {"Name": f"{name}_internal" if is_own else name, "Internal": internal}
+    network = {
+        "Name": f"{name}_internal" if is_own else name,
+        "Internal": internal,
+        **networking.addressing(fields),
+    }
+    settings.from_json({"Networks": [network]})
+    return network

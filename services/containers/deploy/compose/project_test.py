@@ -1,4 +1,5 @@
 import json
+import os
 from dataclasses import replace
 
 import pytest
@@ -117,14 +118,16 @@ def test_a_project_runs_on_one_host_and_moves_as_a_whole(read, monkeypatch):
 @pytest.mark.parametrize(
     ("line", "problem"),
     [
-        ("network_mode: host", "network_mode: gear does not support this key"),
-        ("devices: [/dev/sda]", "devices: gear does not support"),
+        ("network_mode: host", "network_mode: this gives access to the host"),
+        ("network_mode: service:b", "only the modes host, none and bridge"),
+        ("security_opt: ['label:disable']", "this gives access to the host"),
+        ("devices: [/dev/sda]", "devices: this gives access to the host"),
         ("volumse: [a:/b]", "volumse: gear does not support"),
-        ("privileged: true", "no privileged containers"),
+        ("privileged: true", "privileged: this gives access to the host"),
         ("volumes: [rows:/data]", "'rows' is not among the volumes"),
-        ("volumes: [/a:/b:shared]", "the option 'shared'"),
+        ("volumes: [/a:/b:U]", "the option 'U'"),
         ("volumes: [{type: volume, target: /a, volume: {subpath: b}}]", "subpath: gear does not"),
-        ("networks: {default: {ipv4_address: 10.0.0.9}}", "ipv4_address: gear does not"),
+        ("networks: {default: {ipv4_address: 10.0.9}}", "'10.0.9' does not appear to be"),
         ("networks: [back]", "'back' is not among the networks"),
         ("ports: [99999]", "ports go from 1 to 65535"),
         ("ports: [1-3:1-2]", "the same length"),
@@ -136,7 +139,7 @@ def test_a_project_runs_on_one_host_and_moves_as_a_whole(read, monkeypatch):
         ("restart: sometimes", "'sometimes' is invalid"),
         ("command: echo 'a", "no closing quotation"),
         ("build: .", "Dockerfile does not exist"),
-        ("ports: !reset []", "the tag !reset"),
+        ("ports: !other []", "the tag !other"),
         ("\tuser: a", "not valid YAML"),
     ],
 )
@@ -152,10 +155,10 @@ def test_what_gear_passes_over_is_named(read):
     found = read(text, **{"compose.override.yaml": ""})
     assert list(found.description.components) == ["a"]
     expected = (
+        "merges compose.override.yaml",
         ":4: services.a.logging",
         ":6: services.b.profiles",
         "ABSENT is not set",
-        "override",
     )
     assert all(part in warning for part, warning in zip(expected, found.warnings, strict=True))
 
@@ -190,3 +193,53 @@ def test_a_deployment_file_names_its_secrets_and_its_result_repeats_only_the_nam
     assert "hidden" not in text and "Data" not in text
     (tmp_path / "result").write_text(text)
     assert source.read(str(tmp_path / "result")).description == wanted
+
+
+def test_all_obstacles_are_reported_at_once_with_their_files(read):
+    text = service("pid: host", "ports: [x, 99999]", "privileged: true", "volumes: [rows:/a]")
+    with pytest.raises(Invalid) as raised:
+        read(text, **{"compose.override.yml": "services:\n  a: {mem_limit: lots}\n  b: {}"})
+    lines = raised.value.render().splitlines()
+    places = [os.path.basename(it.split(": ")[1]) for it in lines if it.startswith("error: ")]
+    assert sorted(places) == [
+        "compose.override.yml:2",
+        "compose.override.yml:3",
+        *(f"compose.yaml:{line}" for line in (4, 5, 5, 6, 7)),
+    ]
+
+
+def test_a_key_in_an_anchor_gives_one_warning(read):
+    assert len(read("x-a: &a {image: a, tty: true}\nservices: {a: *a, b: {<<: *a}}").warnings) == 1
+
+
+def test_compose_file_chooses_the_files(read):
+    files = {"prod.yaml": "services: {a: {volumes: [/srv:/data]}}", "compose.override.yaml": "["}
+    found = read(service(), **files, **{".env": "COMPOSE_FILE=compose.yaml:prod.yaml"})
+    assert found.description.components["a"].template.volumes == (Volume("/data", "/srv"),)
+    with pytest.raises(Invalid, match="COMPOSE_FILE starts with"):
+        read(service(), **{".env": "COMPOSE_FILE=prod.yaml"})
+
+
+@pytest.mark.parametrize(
+    "line", ["command: serve ${PW}", "healthcheck: {test: ask $PW}", "labels: {a: $PW}"]
+)
+def test_a_variable_that_becomes_public_is_named(read, line):
+    (warning,) = read(service(line, "restart: always"), **{".env": "PW=hidden"}).warnings
+    assert "the value of PW appears" in warning and "hidden" not in warning
+
+
+def test_a_private_file_stays_private(read, tmp_path):
+    (tmp_path / "key").write_text("hidden")
+    (tmp_path / "key").chmod(0o600)
+    found = read(service("volumes: [../key:/key:ro]")).description
+    (secret,) = found.components["a"].template.settings.secrets
+    assert (secret.mode, secret.uid) == (0o600, os.getuid())
+
+
+@pytest.mark.parametrize("name", ["compose.yaml", ".env", "compose.override.yaml"])
+def test_a_huge_file_is_not_read(tmp_path, name):
+    (tmp_path / "compose.yaml").write_text(service())
+    with (tmp_path / name).open("w") as file:
+        file.truncate(3 << 30)
+    with pytest.raises(Invalid, match=f"{name} is larger than"):
+        source.read(str(tmp_path / "compose.yaml"))

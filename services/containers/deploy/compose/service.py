@@ -4,32 +4,26 @@ from __future__ import annotations
 
 import math
 import re
-import shlex
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, replace
-from typing import Any
+from dataclasses import dataclass, field, replace
+from typing import Any, NamedTuple
 
 from services.containers.build.spec import full_tag
 from services.containers.deploy import file_format
-from services.containers.deploy.compose import variables
+from services.containers.deploy.compose import networking, shell_words, variables
 from services.containers.deploy.compose.document import Value
-from services.containers.deploy.compose.storage import Storage
+from services.containers.deploy.compose.storage import DeclaredVolume, Storage, last_per_target
 from services.containers.deploy.description import Build, Component
 from services.containers.deploy.local_files import LocalFiles
 from services.containers.model import documents, settings
 from services.containers.model.container import (
     DEFAULT_HEALTH_TIMEOUT_S,
     UNLIMITED_SLICE,
-    checked_ports,
 )
 from services.containers.model.names import check_name
 
 _Fields = Mapping[str, Value]
-_PORT = re.compile(
-    r"(?:(?:(?P<address>\[[^\]]+\]|[0-9a-fA-F:.]+):)??(?P<published>[0-9-]*):)?"
-    r"(?P<target>[0-9-]+)(?:/(?P<protocol>\w+))?"
-)
-_MAX_PORTS = 200
+_SECRET_NAME = re.compile(r"PASS|PW|SECRET|TOKEN|KEY|AUTH|CREDENTIAL", re.IGNORECASE)
 COMPLETED = "service_completed_successfully"
 
 
@@ -39,17 +33,32 @@ class Project:
 
     name: str
     files: LocalFiles
-    volumes: Mapping[str, str]
+    volumes: Mapping[str, DeclaredVolume]
     networks: Mapping[str, Mapping[str, Any]]
     secrets: _Fields
     configs: _Fields
+    allows_host_access: bool
+    ipv6_networks: set[str] = field(default_factory=set)
+    """The networks that need IPv6, because a service in them publishes a port with it."""
+
+
+class Dependency(NamedTuple):
+    """An entry of `depends_on` or of `links`."""
+
+    service: str
+    place: Value
+    condition: str = ""
+    is_required: bool = True
+    restarts: bool = False
 
 
 def _words(value: Value) -> list[str]:
-    try:
-        return value.texts() if value.is_list else shlex.split(value.text())
-    except ValueError as error:
-        raise value.error(str(error).lower()) from None
+    if value.is_list:
+        return value.texts()
+    words, operator = shell_words.split(value.text())
+    if operator:
+        value.warn(f"as in Compose, the command ends at {operator}; quote it, or use sh -c")
+    return words
 
 
 def _number(value: Value) -> float:
@@ -73,7 +82,7 @@ def _assignments(value: Value) -> list[str]:
 
 def _hosts(value: Value) -> list[str]:
     texts = _assignments(value) if value.is_mapping else value.texts()
-    return [re.sub(r"[=:]\[?(.*?)\]?$", r":\1", text, count=1) for text in texts]
+    return list(dict.fromkeys(re.sub(r"[=:]\[?(.*?)\]?$", r":\1", text, count=1) for text in texts))
 
 
 def _ulimits(value: Value) -> list[str]:
@@ -86,11 +95,17 @@ def _ulimits(value: Value) -> list[str]:
     return found
 
 
-def _no_new_privileges(value: Value) -> bool:
-    for item in value.items():
-        if not re.fullmatch(r"no-new-privileges([:=]true)?", item.text()):
-            raise item.error(f"gear does not support {item.text()!r}")
-    return bool(value.items())
+def _security(value: Value) -> dict[str, Any]:
+    options = [text.replace(":", "=", 1) for text in value.distinct_texts()]
+    switches = [it for it in options if re.fullmatch(r"no-new-privileges(=true|=false)?", it)]
+    return {
+        "NoNewPrivileges": bool(switches) and not switches[-1].endswith("false"),
+        "SecurityOptions": [it for it in options if it not in switches],
+    }
+
+
+def _devices(value: Value) -> list[str]:
+    return list({text.split(":")[:2][-1]: text for text in value.texts()}.values())
 
 
 _SETTINGS: Mapping[str, tuple[str, Callable[[Value], Any]]] = {
@@ -107,13 +122,17 @@ _SETTINGS: Mapping[str, tuple[str, Callable[[Value], Any]]] = {
     "restart": ("Restart", _restart),
     "init": ("Init", Value.flag),
     "read_only": ("ReadOnly", Value.flag),
-    "security_opt": ("NoNewPrivileges", _no_new_privileges),
-    "cap_add": ("AddCapabilities", Value.texts),
-    "cap_drop": ("DropCapabilities", Value.texts),
-    "tmpfs": ("Tmpfs", Value.texts),
+    "cap_add": ("AddCapabilities", Value.distinct_texts),
+    "cap_drop": ("DropCapabilities", Value.distinct_texts),
+    "group_add": ("Groups", Value.distinct_texts),
+    "privileged": ("Privileged", Value.flag),
+    "devices": ("Devices", _devices),
+    "tmpfs": ("Tmpfs", Value.distinct_texts),
     "labels": ("Labels", _assignments),
     "extra_hosts": ("ExtraHosts", _hosts),
-    "dns": ("NameServers", Value.texts),
+    "dns": ("NameServers", Value.distinct_texts),
+    "dns_search": ("SearchDomains", Value.distinct_texts),
+    "dns_opt": ("ResolverOptions", Value.distinct_texts),
     "sysctls": ("Sysctls", _assignments),
     "ulimits": ("Ulimits", _ulimits),
 }
@@ -121,7 +140,8 @@ _KNOWN = (
     *_SETTINGS,
     *"image build ports expose volumes secrets configs networks environment env_file".split(),
     *"depends_on links healthcheck deploy scale profiles pull_policy container_name".split(),
-    "privileged",
+    "network_mode",
+    "security_opt",
 )
 _HARMLESS = (
     *"annotations attach blkio_config cpu_count cpu_percent cpu_period cpu_quota".split(),
@@ -136,23 +156,25 @@ def fields_of(value: Value) -> dict[str, Value]:
     return value.fields(_KNOWN, _HARMLESS)
 
 
-def dependencies(fields: _Fields) -> Iterator[tuple[str, str, bool, Value]]:
-    """Yield each service that one needs, the condition, whether it is required, and the place."""
+def dependencies(fields: _Fields) -> Iterator[Dependency]:
     for item in fields["links"].items() if "links" in fields else ():
-        if ":" in item.text():
-            raise item.error("gear does not support a link's alias", "use the aliases of a network")
-        yield item.text(), "", True, item
+        name, _, alias = item.text().partition(":")
+        if alias not in ("", name):
+            item.refuse("gear does not support a link's alias", "use the aliases of a network")
+        yield Dependency(name, item)
     if not (value := fields.get("depends_on")):
         return
     if not value.is_mapping:
-        yield from ((item.text(), "", True, item) for item in value.items())
+        yield from (Dependency(item.text(), item) for item in value.items())
         return
     for name, entry in value.entries().items():
-        options = entry.fields(("condition", "required"), ("restart",))
+        options = entry.fields(("condition", "required", "restart"))
         condition = options["condition"].text() if "condition" in options else "service_started"
         if condition not in ("service_started", "service_healthy", COMPLETED):
             raise entry.error(f"the condition {condition!r} is unknown")
-        yield name, condition, "required" not in options or options["required"].flag(), entry
+        is_required = "required" not in options or options["required"].flag()
+        restarts = "restart" in options and options["restart"].flag()
+        yield Dependency(name, entry, condition, is_required, restarts)
 
 
 def image_of(name: str, value: Value, fields: _Fields, project: Project) -> str:
@@ -171,37 +193,87 @@ def component(
     """Return a service's component. `given` has the fields that depend on other services."""
     found: dict[str, Any] = {"SystemdSlice": UNLIMITED_SLICE, **given}
 
-    def put(key: str, item: object, place: Value) -> None:
-        with place.located():
-            settings.from_json({key: item})
-        found[key] = item
+    def put(new: Mapping[str, object], place: Value) -> None:
+        with place.collected():
+            if settings.from_json(new).host_access and not project.allows_host_access:
+                raise place.error("this gives access to the host", file_format.HOST_ACCESS_HINT)
+            found.update(new)
 
-    for key in fields.keys() & _SETTINGS.keys():
-        put(_SETTINGS[key][0], _SETTINGS[key][1](fields[key]), fields[key])
-    if "privileged" in fields and fields["privileged"].flag():
-        raise fields["privileged"].error("gear runs no privileged containers", "use cap_add")
-    if "scale" in fields:
-        found["Count"] = fields["scale"].integer()
-    for key, item, place in _deploy(fields["deploy"]) if "deploy" in fields else ():
-        put(key, item, place)
-    if policy := fields.get("pull_policy"):
-        found["Pull"] = policy.text() == "always"
-        if policy.text() not in ("always", "missing", "if_not_present", "build"):
-            policy.warn("gear pulls an image if no host has it, or with --pull")
-    if "healthcheck" in fields:
-        found |= _health(fields["healthcheck"])
-    put("Networks", _networks(value, fields, project), fields.get("networks", value))
+    # `deploy` comes last, because it overrides other keys.
+    for key, entry in sorted(fields.items(), key=lambda it: it[0] == "deploy"):
+        with entry.collected():
+            for new, place in _translated(key, entry):
+                put(new, place)
+    ports = _ports(fields, found.get("NetworkMode", ""))
+    with fields.get("ports", value).collected():
+        found["PublicPorts"] = documents.ports_to_json(ports.distinct())
+    with value.collected():
+        put({"Networks": _networks(value, fields, project, ports)}, fields.get("networks", value))
     storage = _storage(fields, project)
-    found["Volumes"], found["Secrets"] = storage.volumes, storage.secrets
-    put("Tmpfs", [*found.get("Tmpfs", ()), *storage.tmpfs], fields.get("volumes", value))
-    ports = fields["ports"].items() if "ports" in fields else ()
-    found["PublicPorts"] = [port for item in ports for port in _ports(item)]
-    # They may come from files or from the shell, and so stay out of what gear prints.
-    found["FileVariables"] = documents.variables_to_json(_environment(fields, project))
-    build = _build(fields["build"], project) if "build" in fields else None
-    with value.located():
-        result = file_format.component_from_json({"Name": check_name(name), **found})
-    return replace(result, build=build, create_paths=tuple(storage.create_paths))
+    mounts = {
+        "Volumes": storage.volumes,
+        "Secrets": storage.secrets,
+        "Tmpfs": [*found.get("Tmpfs", ()), *storage.tmpfs],
+        "MountOptions": storage.mount_options,
+        "VolumeOptions": storage.volume_options,
+    }
+    put(mounts, fields.get("volumes", value))
+    with value.collected():
+        # They may come from files or from the shell, and so stay out of what gear prints.
+        found["FileVariables"] = documents.variables_to_json(_environment(fields, project))
+    build = None
+    with value.collected():
+        build = _build(fields["build"], project) if "build" in fields else None
+    return replace(
+        file_format.component_from_json({"Name": check_name(name, "service name"), **found}),
+        build=build,
+        create_paths=tuple(storage.create_paths),
+        filled_paths=tuple(storage.filled_paths),
+        port_ranges=ports.ranges,
+    )
+
+
+def _translated(key: str, value: Value) -> Iterator[tuple[dict[str, Any], Value]]:
+    """Yield the fields that follow from one key alone, with their places."""
+    if key in ("command", "entrypoint", "labels"):
+        _warn_of_secrets(value)
+    if key in _SETTINGS:
+        name, read = _SETTINGS[key]
+        yield {name: read(value)}, value
+    match key:
+        case "scale":
+            yield {"Count": value.integer()}, value
+        case "deploy":
+            yield from (({name: item}, place) for name, item, place in _deploy(value))
+        case "healthcheck":
+            yield _health(value), value
+        case "security_opt":
+            yield _security(value), value
+        case "pull_policy":
+            yield {"Pull": value.text() == "always"}, value
+            if value.text() not in ("always", "missing", "if_not_present", "build"):
+                value.warn("gear pulls an image if no host has it, or with --pull")
+        case "container_name":
+            value.warn("the name works in the networks, but gear names the container")
+        case "network_mode" if value.text() in ("host", "none"):
+            yield {"NetworkMode": value.text()}, value
+        case "network_mode" if value.text() not in ("", "bridge", "default"):
+            value.refuse(
+                "gear supports only the modes host, none and bridge",
+                "let the services share a network",
+            )
+
+
+def _warn_of_secrets(value: Value) -> None:
+    names = value.variables_used()
+    if value.path.endswith(".labels"):  # Labels for proxies usually have harmless variables.
+        names = list(filter(_SECRET_NAME.search, names))
+    if names:
+        value.warn(
+            f"the value of {', '.join(dict.fromkeys(names))} appears in gear's output, and"
+            " in a unit"
+            " that all users of the host can read; pass a secret in environment or secrets"
+        )
 
 
 def _deploy(value: Value) -> Iterator[tuple[str, object, Value]]:
@@ -236,7 +308,8 @@ def _health(value: Value) -> dict[str, Any]:
     check: dict[str, Any] = {
         "Timeout": min(max(math.ceil(seconds), DEFAULT_HEALTH_TIMEOUT_S), 3600)
     }
-    test = fields.get("test")
+    if test := fields.get("test"):
+        _warn_of_secrets(test)
     words = (test.texts() if test.is_list else ["CMD-SHELL", test.text()]) if test else []
     if words == ["NONE"] or ("disable" in fields and fields["disable"].flag()):
         return {"NoHealthCheck": True}
@@ -250,76 +323,45 @@ def _health(value: Value) -> dict[str, Any]:
     raise (test or value).error("a test's list starts with CMD or CMD-SHELL, and has a command")
 
 
-def _networks(service: Value, fields: _Fields, project: Project) -> list[dict[str, Any]]:
-    value, aliases = fields.get("networks"), dict[str, list[str]]()
-    if value and value.is_mapping:
-        for name, entry in value.entries().items():
-            aliases[name] = [
-                text for it in entry.fields(("aliases",)).values() for text in it.texts()
-            ]
-    elif value:
-        aliases = {name: [] for name in value.texts()}
-    if unknown := sorted(aliases.keys() - project.networks.keys()):
-        raise (value or service).error(
-            f"{unknown[0]!r} is not among the networks at the top of the file"
+def _networks(
+    service: Value, fields: _Fields, project: Project, ports: networking.PublishedPorts
+) -> list[dict[str, Any]]:
+    if (mode := fields.get("network_mode")) and mode.text():
+        if "networks" in fields:
+            mode.refuse("a service cannot have both network_mode and networks")
+        return []
+    networks = networking.joined(service, fields, project.networks)
+    if ports.has_ipv6:
+        fields["ports"].warn(
+            "the service must listen on IPv6 itself; in its networks, a port without an address or"
+            " with 0.0.0.0 is then open on IPv6 too"
         )
-    if "container_name" in fields:
-        fields["container_name"].warn(
-            "the name works in the networks, but gear names the container"
-        )
-    more = [fields[key].text() for key in ("container_name", "hostname") if key in fields]
-    return [
-        {**project.networks[name], "Aliases": [*own, *filter(None, more)]}
-        for name, own in (aliases or {"default": []}).items()
-    ]
+        routed = (it for it in networks if not it.get("Internal"))
+        project.ipv6_networks.update(it["Name"] for it in routed)
+    return networks
 
 
 def _storage(fields: _Fields, project: Project) -> Storage:
     storage = Storage(project.files, project.volumes)
-    for item in fields["volumes"].items() if "volumes" in fields else ():
-        storage.add_volume(item)
+    for item in last_per_target(fields["volumes"]) if "volumes" in fields else ():
+        with item.collected():
+            storage.add_volume(item)
     for kind, declared in (("secrets", project.secrets), ("configs", project.configs)):
         for item in fields[kind].items() if kind in fields else ():
-            storage.add_file(item, kind, declared)
+            with item.collected():
+                storage.add_file(item, kind, declared)
     return storage
 
 
-def _ports(value: Value) -> list[dict[str, Any]]:
-    if value.is_mapping:
-        names = {
-            "target": "target",
-            "published": "published",
-            "host_ip": "address",
-            "protocol": "protocol",
-        }
-        fields = value.fields((*names, "mode", "name", "app_protocol"))
-        parts = {names[key]: it.text() for key, it in fields.items() if key in names}
-    elif match := _PORT.fullmatch(value.text()):
-        parts = match.groupdict("")
-    else:
-        raise value.error(f"{value.text()!r} is not a port", "write [ADDRESS:]HOST:CONTAINER[/udp]")
-    targets = _range(value, parts.get("target", ""))
-    published = _range(value, parts["published"]) if parts.get("published") else [0] * len(targets)
-    if len(published) != len(targets):
-        raise value.error("the two ranges of ports must have the same length")
-    rest = {
-        "Address": parts.get("address", "").strip("[]"),
-        "Protocol": parts.get("protocol") or "tcp",
-    }
-    found = [
-        {"Internal": a, "External": b, **rest} for a, b in zip(targets, published, strict=True)
-    ]
-    with value.located():
-        checked_ports(map(documents.port_from_json, found))
-    return found
-
-
-def _range(value: Value, text: str) -> list[int]:
-    if not (match := re.fullmatch(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", text)):
-        raise value.error(f"{text!r} is not a port or a range of ports")
-    if not 0 < len(numbers := range(int(match[1]), int(match[2] or match[1]) + 1)) <= _MAX_PORTS:
-        raise value.error(f"a range must have from 1 to {_MAX_PORTS} ports")
-    return list(numbers)
+def _ports(fields: _Fields, network_mode: str) -> networking.PublishedPorts:
+    ports = networking.PublishedPorts()
+    if "ports" in fields and network_mode:
+        fields["ports"].warn(f"as in Compose, they have no effect with network_mode {network_mode}")
+    elif "ports" in fields:
+        for item in fields["ports"].items():
+            with item.collected():
+                ports.add(item)
+    return ports
 
 
 def _with_known_values(value: Value) -> dict[str, str]:
@@ -332,17 +374,29 @@ def _with_known_values(value: Value) -> dict[str, str]:
 
 
 def _environment(fields: _Fields, project: Project) -> dict[str, str]:
-    found: dict[str, str] = {}
+    own = fields.get("environment")
+    given = _with_known_values(own) if own else {}
+    files = {}
     for item in fields["env_file"].items() if "env_file" in fields else ():
-        options = item.fields(("path", "required")) if item.is_mapping else {"path": item}
-        with item.located():
-            path = project.files.path(options["path"].text() if "path" in options else "")
+        options = item.fields(("path", "required", "format")) if item.is_mapping else {"path": item}
+        files[options["path"].text() if "path" in options else ""] = item, options
+    found: dict[str, str] = {}
+    for name, (item, options) in files.items():
+        with item.collected():
+            path = project.files.path(name)
             if "required" in options and not options["required"].flag() and not path.exists():
                 continue
-            text = project.files.text(str(path))
-        document = item.document
-        found |= variables.parse_file(text, str(path), document.variables | found, document.warn)
-    return found | (_with_known_values(fields["environment"]) if "environment" in fields else {})
+            text = project.files.text(name)
+            known = given | item.document.variables
+            if "format" not in options:
+                found = variables.parse_file(text, str(path), known, item.document.warn, found)
+            elif options["format"].text() == "raw":
+                found |= variables.parse_raw_file(text, known)
+            else:
+                options["format"].refuse("the only format is raw")
+    # A name in `environment` that has no value anywhere also removes that of a file.
+    named = own.pairs() if own else {}
+    return {name: text for name, text in found.items() if name not in named} | given
 
 
 def _build(value: Value, project: Project) -> Build:

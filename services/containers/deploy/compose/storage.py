@@ -5,30 +5,64 @@ from __future__ import annotations
 import base64
 import os
 import re
-from collections.abc import Mapping
+import stat
+from collections.abc import Collection, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 from services.containers.api.errors import Invalid
 from services.containers.deploy.compose.document import Value
 from services.containers.deploy.local_files import LocalFiles
 from services.containers.model import settings
-from services.containers.model.container import parse_volumes
+from services.containers.model.container import normal_path, parse_volumes
 
 _MAX_CARRIED_BYTES = 64 * 1024
 
 
+_PROPAGATION = ("rslave", "slave", "rshared", "shared", "private")
+_WITHOUT_EFFECT = ("rw", "cached", "delegated", "consistent", "rprivate", "")
+
+
+class DeclaredVolume(NamedTuple):
+    """An entry of a project's `volumes`."""
+
+    source: str
+    """podman's name for it, or the directory that it stands for."""
+    is_external: bool = False
+    options: tuple[str, ...] = ()
+
+
+def last_per_target(volumes: Value) -> list[Value]:
+    """Return a service's volumes. As in Compose, a later one replaces another at its path."""
+    found: dict[str, Value] = {}
+    for item in volumes.items():
+        with item.collected():
+            if not item.is_mapping:
+                path = normal_path(item.text().split(":")[:2][-1])
+            elif target := item.entries().get("target"):
+                path = normal_path(target.text())
+            else:
+                raise item.error("the volume has no target")
+            if path in found and found[path].mark.name == item.mark.name:
+                item.warn(f"the file has two volumes at {path}, and gear mounts this one")
+            found[path] = item
+    return list(found.values())
+
+
 @dataclass
 class Storage:
-    """Collects the fields `Volumes`, `Tmpfs` and `Secrets` of one container."""
+    """Collects the mounts and the secret files of one container."""
 
     files: LocalFiles
-    declared: Mapping[str, str]
-    """podman's name for each volume of the project."""
+    declared: Mapping[str, DeclaredVolume]
     volumes: list[str] = field(default_factory=list)
     tmpfs: list[str] = field(default_factory=list)
     secrets: list[dict[str, Any]] = field(default_factory=list)
     create_paths: list[str] = field(default_factory=list)
+    filled_paths: list[str] = field(default_factory=list)
+    mount_options: list[str] = field(default_factory=list)
+    volume_options: list[str] = field(default_factory=list)
 
     def add_volume(self, value: Value) -> None:
         with value.located():
@@ -41,11 +75,9 @@ class Storage:
                 options = "".join(rest).split(",") if rest else options
                 if not source:
                     raise value.error("the volume has no source before its ':'")
-            for option in set(options) - {"ro", "rw", "cached", "delegated", "consistent"}:
-                if option != "z":
-                    raise value.error(f"gear does not support the option {option!r}")
-                value.warn("gear ignores the option z; your own data needs no SELinux label")
-            if source.startswith((".", "/", "~")):
+            is_bind = source.startswith((".", "/", "~"))
+            self._add_options(value, target, set(options) - {"ro"}, is_bind)
+            if is_bind:
                 self._bind(source, target, "ro" in options, create=True)
             else:
                 self._add(self._named(value, source), target, "ro" in options)
@@ -66,7 +98,28 @@ class Storage:
             if not re.fullmatch(r"0o?[0-7]{1,4}|[1-9][0-9]{0,2}", text := mode.text()):
                 raise mode.error(f"{text!r} is not a file mode", "write one like 0440")
             secret["Mode"] = int(text, 8 if text.startswith("0") else 10)
+        path = settings.secret_path(secret["Name"])
+        self.secrets = [it for it in self.secrets if settings.secret_path(it["Name"]) != path]
         self.secrets.append(secret)
+
+    def _add_options(
+        self, value: Value, target: str, options: Collection[str], is_bind: bool
+    ) -> None:
+        for option in sorted(set(options).difference(_WITHOUT_EFFECT)):
+            if option not in ("z", "Z", "nocopy", *_PROPAGATION):
+                value.refuse(
+                    f"gear does not support the option {option!r}",
+                    "use ro, z, Z, nocopy, or a propagation such as rslave",
+                )
+            elif option == "z" and is_bind:
+                value.warn("gear ignores the option z; your own data needs no SELinux label")
+            elif option == "Z" and is_bind:
+                # The files may have the private label of a container that Compose has run. With a
+                # new private one, `gear run` would lock the service out.
+                value.warn("gear labels these files as shared among containers, not as private")
+                self.mount_options.append(f"{normal_path(target)}:z")
+            elif option in (_PROPAGATION if is_bind else ("nocopy",)):
+                self.mount_options.append(f"{normal_path(target)}:{option}")
 
     def _content(self, value: Value) -> bytes:
         fields = value.fields(("file", "environment", "content"), ("name", "labels"))
@@ -86,7 +139,11 @@ class Storage:
         fields = value.fields(keys)
         kind, source, target = (fields[key].text() if key in fields else "" for key in keys[:3])
         read_only = "read_only" in fields and fields["read_only"].flag()
-        allowed = {"bind": ("create_host_path",), "volume": (), "tmpfs": ("size",)}
+        allowed = {
+            "bind": ("create_host_path", "propagation", "selinux"),
+            "volume": ("nocopy",),
+            "tmpfs": ("size",),
+        }
         if kind not in allowed:
             raise value.error(
                 f"gear does not support the type {kind!r}", "use volume, bind or tmpfs"
@@ -97,6 +154,10 @@ class Storage:
             if name in fields
             for key, it in fields[name].fields(allowed[name]).items()
         }
+        words = [options[key].text() for key in ("propagation", "selinux") if key in options]
+        if "nocopy" in options and options["nocopy"].flag():
+            words.append("nocopy")
+        self._add_options(value, target, words, kind == "bind")
         if kind == "tmpfs":
             size = (
                 [f"size={settings.parse_size(options['size'].text())}"] if "size" in options else []
@@ -113,7 +174,9 @@ class Storage:
     def _named(self, value: Value, name: str) -> str:
         if name and name not in self.declared:
             raise value.error(f"{name!r} is not among the volumes at the top of the file")
-        return self.declared.get(name, "")
+        volume = self.declared.get(name, DeclaredVolume(""))
+        self.volume_options += (f"{volume.source}:{option}" for option in volume.options)
+        return volume.source
 
     def _bind(self, source: str, target: str, read_only: bool, *, create: bool) -> None:
         is_own = not source.startswith("/")
@@ -124,12 +187,16 @@ class Storage:
         if read_only and is_small and re.fullmatch(r"/[\w./@+-]+", target):
             # gear carries the file, so that it reaches other hosts, and a change takes effect.
             data = base64.b64encode(self.files.secret(path)[1]).decode()
-            mode = 0o555 if os.stat(path).st_mode & 0o100 else 0o444
-            self.secrets.append({"Name": target, "Data": data, "Mode": mode})
+            self.secrets.append({"Name": target, "Data": data, **_permissions(path)})
             return
         # An empty directory on another host must not take the place of the project's files.
         if create and not (is_own and os.path.exists(path)) and not path.endswith(".sock"):
             self.create_paths.append(os.path.normpath(path))
+        with suppress(OSError):
+            if is_own and any(
+                entry.is_file(follow_symlinks=False) for entry in list(os.scandir(path))
+            ):
+                self.filled_paths.append(path)
         self._add(path, target, read_only)
 
     def _add(self, source: str, target: str, read_only: bool) -> None:
@@ -138,3 +205,11 @@ class Storage:
             raise Invalid(f"the volume {text!r} has a comma")
         parse_volumes([text])
         self.volumes.append(text)
+
+
+def _permissions(path: str) -> dict[str, int]:
+    """Return the mode and the owner with which the same users can read a file's copy."""
+    status = os.stat(path)
+    if status.st_mode & stat.S_IROTH:
+        return {"Mode": 0o555 if status.st_mode & stat.S_IXUSR else 0o444}
+    return {"Mode": status.st_mode & 0o777, "Uid": status.st_uid, "Gid": status.st_gid}

@@ -10,7 +10,7 @@ from services.containers.api.errors import Invalid
 
 _NAME = r"[A-Za-z_][A-Za-z0-9_]*"
 _REFERENCE = re.compile(rf"\$(?:(\$)|({_NAME})|\{{({_NAME})(?:(\}})|(:?[-?+]))|(\{{))")
-_BRACES = re.compile(r"\$\$|\$\{|\}")
+_BRACES = re.compile(r"[{}]")
 _ENTRY = re.compile(
     r"""(?:export[ \t]+)?(?P<name>[\w.\[\]-]+)[ \t]*
     (?:[=:](?:[ \t]*(?:'(?P<single>(?:[^'\\]|\\.)*+)'|"(?P<double>(?:[^"\\]|\\.)*+)")
@@ -19,7 +19,18 @@ _ENTRY = re.compile(
     re.VERBOSE | re.DOTALL | re.MULTILINE,
 )
 _SKIPPED = re.compile(r"(?:\s|#[^\n]*)*+")
-_ESCAPES = {"n": "\n", "r": "\r", "t": "\t", "\\": "\\", '"': '"', "$": "$$"}
+_ESCAPES = {
+    "a": "\a",
+    "b": "\b",
+    "f": "\f",
+    "v": "\v",
+    "n": "\n",
+    "r": "\r",
+    "t": "\t",
+    "\\": "\\",
+    '"': '"',
+    "$": "$$",
+}
 _MAX_DEPTH = 20
 _MAX_CHARACTERS = 1 << 20
 
@@ -58,12 +69,35 @@ def interpolate(
     return "".join(parts) + text[at:]
 
 
+def names_in(text: str) -> list[str]:
+    """Return the variables to which a text refers."""
+    return [name for match in _REFERENCE.finditer(text) if (name := match[2] or match[3])]
+
+
+def parse_raw_file(text: str, known: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables of a file with `format: raw`, in which quotes and `$` are text."""
+    found = {}
+    for line in text.split("\n"):
+        name, equals, value = line.lstrip().partition("=")
+        if not name.startswith("#") and (equals or name in known):
+            found[name] = value if equals else known[name]
+    return found
+
+
 def parse_file(
-    text: str, where: str, known: Mapping[str, str], warn: Callable[[str], None]
+    text: str,
+    where: str,
+    known: Mapping[str, str],
+    warn: Callable[[str], None],
+    earlier: Mapping[str, str] | None = None,
 ) -> dict[str, str]:
-    """Return the variables of a file such as `.env`. They may refer to `known` and earlier ones."""
-    found: dict[str, str] = {}
+    """Return the variables of a file such as `.env`, added to those of `earlier` files.
+
+    A reference takes its value from `known`, or else from the last line that has set it.
+    """
+    found = dict(earlier or {})
     visible = ChainMap(dict(known), found)
+    size = sum(map(len, found.values()))
     at, line = 0, 1
     while (skipped := _SKIPPED.match(text, at)) and skipped.end() < len(text):
         line += text.count("\n", at, skipped.end())
@@ -72,15 +106,21 @@ def parse_file(
             raise Invalid(f"{where}:{line}: the line is malformed", hint)
 
         def on_unset(name: str, line: int = line) -> None:
-            warn(f"{where}:{line}: the variable {name} is not set, and counts as empty")
+            # What looks like a name may be the end of a password.
+            warn(
+                f"{where}:{line}: a variable is not set, and counts as empty; to keep a $,"
+                " put the value in single quotes"
+            )
 
         name, template = entry["name"], None
         if entry["single"] is not None:
             found[name] = entry["single"].replace("\\'", "'")
         elif entry["double"] is not None:
-            template = re.sub(r"\\(.)", lambda it: _ESCAPES.get(it[1], it[0]), entry["double"])
+            template = re.sub(r"\\(0[0-3][0-7]{2}|.)", _unescaped, entry["double"])
         elif entry["bare"] is not None:
-            template = re.split(r"[ \t]#", entry["bare"], maxsplit=1)[0].strip()
+            template = entry["bare"].lstrip().partition(" #")[0].rstrip()
+            if re.match(r"[ \t]+#", entry["bare"]) or "\t#" in template:
+                warn(f"{where}:{line}: as in Compose, this # starts no comment; quote the value")
         elif name in known:
             found[name] = known[name]
         try:
@@ -88,14 +128,20 @@ def parse_file(
                 found[name] = interpolate(template, visible, on_unset)
         except Invalid as error:
             raise Invalid(f"{where}:{line}: {error.message}", error.advice) from None
+        if (size := size + len(found.get(name, ""))) > _MAX_CHARACTERS:
+            raise Invalid(f"{where}:{line}: the values have more than {_MAX_CHARACTERS} characters")
         at, line = entry.end(), line + entry[0].count("\n")
     return found
+
+
+def _unescaped(match: re.Match[str]) -> str:
+    return chr(int(match[1], 8)) if len(match[1]) > 1 else _ESCAPES.get(match[1], match[0])
 
 
 def _closing_brace(text: str, start: int) -> int:
     depth = 1
     for match in _BRACES.finditer(text, start):
-        depth += {"${": 1, "}": -1}.get(match[0], 0)
+        depth += 1 if match[0] == "{" else -1
         if not depth:
             return match.start()
     raise _malformed()

@@ -47,7 +47,14 @@ S2
         "S": "file",
         "F": "shell",
     }
-    assert warnings == [".env:9: the variable U is not set, and counts as empty"]
+    (warning,) = warnings
+    assert warning.startswith(".env:9: a variable is not set") and "U" not in warning
+
+
+def test_references_cannot_make_a_small_file_huge():
+    text = "A=x\n" + "A=$A$A\n" * 17 + "".join(f"B{number}=$A$A\n" for number in range(2500))
+    with pytest.raises(Invalid, match="more than 1048576 characters"):
+        parse_file(text, ".env", {}, print)
 
 
 @pytest.mark.parametrize("line", ['B="open', "B='a' b", "two words", "=a"])

@@ -1,0 +1,77 @@
+"""Find what Compose would read besides a project's main file: variables and further files."""
+
+from __future__ import annotations
+
+import glob
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from services.containers.api.errors import Invalid
+from services.containers.deploy.compose import merge, variables
+from services.containers.deploy.compose.document import Document, Value
+from services.containers.deploy.local_files import LocalFiles, read_text
+from services.containers.model.environment import MAX_TOTAL_BYTES
+
+_MAX_FILE_BYTES = 1 << 20
+_STEMS = ("compose", "docker-compose")
+_OVERRIDES = [f"{stem}.override.{suffix}" for stem in _STEMS for suffix in ("yml", "yaml")]
+
+
+def load(
+    text: str,
+    where: str,
+    files: LocalFiles,
+    environment: Mapping[str, str],
+    env_files: Sequence[str],
+) -> Value:
+    """Return the top level of a project's merged files. Raises Invalid."""
+    document = Document({})
+    found: dict[str, str] = {}
+    for path in _variable_files(files, environment, env_files):
+        contents = read_text(path, MAX_TOTAL_BYTES)
+        found = variables.parse_file(contents, str(path), environment, document.warn, found)
+    document.variables = found | dict(environment)
+    root = document.parse(text, where)
+    if root.is_null:
+        raise Invalid(f"{where}: the file is empty")
+    for path in (
+        _further_files(files.path(Path(where).name), files, document) if files.directory else ()
+    ):
+        root = merge.merged(root, document.parse(read_text(path, _MAX_FILE_BYTES), str(path)))
+    return root
+
+
+def _variable_files(
+    files: LocalFiles, environment: Mapping[str, str], named: Sequence[str]
+) -> list[Path]:
+    if names := named or list(filter(None, environment.get("COMPOSE_ENV_FILES", "").split(","))):
+        return list(map(Path, names))
+    if environment.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in ("1", "true"):
+        return []
+    return [files.path(".env")] if files.directory and files.path(".env").is_file() else []
+
+
+def _further_files(main: Path, files: LocalFiles, document: Document) -> list[Path]:
+    """A file with a default name stands for its directory, and any other for `--file`."""
+    if listed := document.variables.get("COMPOSE_FILE"):
+        separator = document.variables.get("COMPOSE_PATH_SEPARATOR") or ":"
+        first, *others = map(files.path, listed.split(separator))
+        if first.resolve() == main.resolve():
+            return others
+        raise Invalid(
+            f"COMPOSE_FILE starts with {first}, and not with {main.name}",
+            f"deploy that file, or set COMPOSE_FILE={main.name}",
+        )
+    present = [
+        path for path in map(files.path, _OVERRIDES) if main.stem in _STEMS and path.exists()
+    ]
+    for path in present[:1]:
+        document.warn(
+            f"gear merges {path.name}, as Compose does; set COMPOSE_FILE to choose the files"
+        )
+    alike = main.parent.glob(f"{glob.escape(main.stem)}.override.y*ml")
+    for path in sorted({*present, *alike}.difference(present[:1])):
+        document.warn(
+            f"gear ignores {path.name}, as Compose does; to merge it, list it in COMPOSE_FILE"
+        )
+    return present[:1]

@@ -1,0 +1,92 @@
+"""Join two Compose files, as the specification's chapter "Merge and override" says.
+
+Lists are only appended here. Their readers keep the last element for each name or target.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+import yaml
+
+from services.containers.deploy.compose.document import OVERRIDE, RESET, Value
+
+_REPLACED = ("command", "entrypoint", "healthcheck.test")
+_ASSIGNMENTS = ("environment", "labels", "sysctls", "build.args", "extra_hosts")
+_LISTS = ("dns", "dns_opt", "dns_search", "env_file", "tmpfs")
+_NAMED = ("depends_on", "networks", "build")
+_MAX_DEPTH = 10
+"""No key that gear reads is deeper, while an anchor can contain itself."""
+
+
+def merged(base: Value, override: Value, keys: Sequence[str] = ()) -> Value:
+    """Return a value with a later file's changes. `keys` leads to it from the top level."""
+    field = ".".join(keys[2:]) if keys and keys[0] == "services" else ""
+    if override.node.tag in (RESET, OVERRIDE) or field in _REPLACED or len(keys) > _MAX_DEPTH:
+        return override
+    if override.is_null:
+        return base
+    if field in _ASSIGNMENTS:
+        return _list(
+            override, [*_assignments(_without_resets(base, override)), *_assignments(override)]
+        )
+    if field in _LISTS or (base.is_list and override.is_list):
+        return _list(override, [*base.items(), *override.items()])
+    if field in _NAMED:
+        base = _long_form(base, field)
+        override = _long_form(override, field)
+    if not (base.is_mapping and override.is_mapping):
+        if base.is_list:
+            override.refuse("it must be a list, as in the earlier file")
+        return override
+    entries = base.entries()
+    for key, value in override.entries_and_resets().items():
+        entries[key] = merged(entries[key], value, (*keys, key)) if key in entries else value
+    return _mapping(base, entries)
+
+
+def _without_resets(base: Value, override: Value) -> Value:
+    if not override.is_mapping:
+        return base
+    names = override.entries_and_resets().keys() - override.entries().keys()
+    return _list(
+        base, [it for it in _assignments(base) if str(it.node.value).partition("=")[0] not in names]
+    )
+
+
+def _assignments(value: Value) -> list[Value]:
+    """Return a mapping as a list of `NAME=VALUE`."""
+    if not value.is_mapping:
+        return value.items()
+    found = []
+    for key, entry in value.entries().items():
+        name = key.replace("$", "$$")
+        if entry.is_list or entry.is_mapping:
+            entry.refuse("it must be a single value")
+        else:
+            found.append(_text(entry, name if entry.is_null else f"{name}={entry.node.value}"))
+    return found
+
+
+def _long_form(value: Value, field: str) -> Value:
+    if value.is_mapping or value.is_null:
+        return value
+    if field == "build":
+        return _mapping(value, {"context": value})
+    defaults = {"condition": "service_started", "required": "true"} if field == "depends_on" else {}
+    options = {key: _text(value, text) for key, text in defaults.items()}
+    return _mapping(value, {item.text(): _mapping(item, options) for item in value.items()})
+
+
+def _text(place: Value, text: str) -> Value:
+    return replace(place, node=yaml.ScalarNode("", text, place.mark, style='"'))
+
+
+def _list(place: Value, items: Sequence[Value]) -> Value:
+    return replace(place, node=yaml.SequenceNode("", [item.node for item in items], place.mark))
+
+
+def _mapping(place: Value, entries: Mapping[str, Value]) -> Value:
+    pairs = [(_text(value, key).node, value.node) for key, value in entries.items()]
+    return replace(place, node=yaml.MappingNode("", pairs, place.mark))

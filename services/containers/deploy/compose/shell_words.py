@@ -1,0 +1,40 @@
+"""Split a command into words as Compose does, which is not quite as a shell would."""
+
+from __future__ import annotations
+
+import re
+
+from services.containers.api.errors import Invalid
+
+_PART = re.compile(
+    r"""(?P<space>[ \t\r\n]+)
+    |'(?P<literal>[^']*)'
+    |"(?P<quoted>(?:[^"\\]|\\.)*+)"
+    |(?P<plain>`[^`'"\\]*`|\$\([^()`\\]*\)|\\.|[^'"`\\();&|<>])""",
+    re.VERBOSE | re.DOTALL,
+)
+_ESCAPES = {"n": "\n", "t": "\t"}
+_HINT = "write a list of words, or run the command with sh -c"
+
+
+def split(command: str) -> tuple[list[str], str]:
+    """Return the words, and the shell operator at which Compose drops the rest. Raises Invalid."""
+    words: list[list[str]] = [[]]
+    at = 0
+    while part := _PART.match(command, at):
+        at = part.end()
+        if part["space"]:
+            words.append([])
+        elif part["literal"] is not None:
+            words[-1].append(part["literal"])
+        else:
+            text = part["plain"] or part["quoted"]
+            words[-1].append(re.sub(r"(?s)\\(.)", lambda it: _ESCAPES.get(it[1], it[1]), text))
+    stop = command[at : at + 1]
+    if stop in ("'", '"'):
+        raise Invalid("no closing quotation")
+    if stop in ("`", "\\", "(", ")"):
+        raise Invalid(f"the command cannot be split into words at {stop}", _HINT)
+    if stop == ">" and "".join(words[-1]).isdecimal():  # The number of a file descriptor.
+        words.pop()
+    return ["".join(parts) for parts in words if parts], stop

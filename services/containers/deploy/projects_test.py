@@ -1,0 +1,180 @@
+"""Deployments of Compose projects: their directories, their order and their limits."""
+
+import json
+
+import pytest
+import yaml
+
+from services.containers.api.errors import ApiError, Conflict
+from services.containers.client import Host, parse_locator, projects
+from services.containers.deploy import (
+    images,
+    on_hosts,
+    relocation,
+    rollout,
+    source,
+    testkit_histories,
+)
+from services.containers.deploy.request import DeployRequest
+from services.containers.deploy.testkit import FakeHosts
+
+DATABASE = {"db": {"volumes": ["./data:/data"]}}
+TO_TWO = {"hosts": "one two", "moves": {"shop": Host("two")}}
+
+
+@pytest.fixture
+def hosts(monkeypatch):
+    fake = FakeHosts()
+    monkeypatch.setattr(images, "copy_image", fake.copy_image)
+    monkeypatch.setattr(rollout, "copy_volume", fake.copy_volume)
+    return fake
+
+
+@pytest.fixture
+def deploy(hosts, tmp_path):
+    client = hosts
+
+    def deploy(services, checkout="a", hosts="one", name="shop", **options):
+        document = {
+            "services": {key: {"image": "app:1", **it} for key, it in services.items()},
+            "volumes": {"rows": None},
+            "networks": {"edge": {"external": True}},
+        }
+        path = tmp_path / checkout / "compose.yaml"
+        path.parent.mkdir(exist_ok=True)
+        path.write_text(yaml.safe_dump(document, sort_keys=False))
+        file = source.read(str(path), name=name)
+        order = DeployRequest(
+            file.description, "", list(map(Host, hosts.split())), origin=file.origin, **options
+        )
+        client.changes.clear()
+        return on_hosts.deploy(client, order, client.said.append)
+
+    return deploy
+
+
+def test_a_directory_moves_only_as_a_current_copy(hosts, deploy, tmp_path):
+    deploy(DATABASE)
+    path = str(tmp_path / "a/data")
+    hosts.one.directories[path] = "1,2,"
+    for copy, problem in (("", "is empty"), ("1,", "is older")):
+        hosts.two.directories[path] = copy
+        with pytest.raises(Conflict, match=problem) as raised:
+            deploy(DATABASE, **TO_TWO)
+        assert "copy the data" in raised.value.hint and not hosts.changes
+    hosts.two.directories[path] = "1,2,"
+    deploy(DATABASE, **TO_TWO)
+    assert hosts.names()[1] == ["shop-db-1"]
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_second_checkout_starts_empty_only_on_request(hosts, deploy, tmp_path, is_removed):
+    deploy(DATABASE)
+    hosts.one.directories[str(tmp_path / "a/data")] = "1,"
+    deploy(DATABASE, remove=is_removed)
+    with pytest.raises(Conflict, match="b/data on one is empty"):
+        deploy(DATABASE, "b", dry_run=True)
+    deploy(DATABASE, "b", allow_empty=True)
+    assert hosts.changes == ["one PUT /container/shop-db-1"]
+
+
+def test_a_volume_of_docker_engine_is_not_passed_over(hosts, deploy):
+    hosts.one.docker_volumes = ["shop_rows"]
+    with pytest.raises(Conflict, match="without the files of shop_rows"):
+        deploy({"db": {"volumes": ["rows:/data"]}})
+    hosts.one.volumes["shop_rows"] = "1,"
+    deploy({"db": {"volumes": ["rows:/data"]}})
+
+
+def test_the_volume_of_a_failed_first_deployment_is_not_missed(hosts, deploy):
+    services = {"db": {"volumes": ["rows:/data"]}}
+    with pytest.raises(ApiError):
+        deploy(services | {"web": {"image": "bad:1"}})
+    del hosts.one.volumes["shop_rows"]
+    assert deploy(services).warnings == []
+
+
+def test_services_start_before_any_is_awaited_and_stop_in_reverse(hosts, deploy):
+    job = {"job": {"condition": "service_completed_successfully"}}
+    services = {"web": {"depends_on": job}, "job": {"depends_on": ["db"]}, "db": {}, "cache": {}}
+    deploy(services)
+    assert [line.split()[0] for line in hosts.said[:4]] == ["create", "create", "wait", "run"]
+    assert hosts.one.containers["shop-web-1"].container.after == ("shop-db-1",)
+    assert projects.members(hosts, parse_locator("one/shop"))[-1].name == "shop-web-1"
+    deploy(services, remove=True)
+    assert hosts.changes[0] == "one DELETE /container/shop-web-1"
+
+
+def test_a_dependent_restarts_on_request_also_in_a_rollback(hosts, deploy):
+    front = {"front": {"depends_on": {"app": {"restart": True}}}}
+    deploy({"app": {}, **front})
+    for rollback in (False, True):
+        deploy({"app": {"image": "app:2"}, **front}, rollback=rollback)
+        assert hosts.changes[1:] == ["one POST /container/shop-front-1/restart"]
+
+
+def test_the_containers_of_another_profile_are_left_alone(hosts, deploy, monkeypatch):
+    services = {"web": {}, "debug": {"profiles": ["two"]}}
+    monkeypatch.setenv("COMPOSE_PROFILES", "one, two")
+    deploy(services)
+    monkeypatch.delenv("COMPOSE_PROFILES")
+    deploy(services)
+    assert not hosts.changes and hosts.one.containers.pop("shop-debug-1")
+    assert list(deploy(services).deployed.components) == ["web"]
+
+
+def test_replicas_share_a_range_of_ports_and_long_names_are_shortened(hosts, deploy):
+    for _ in range(2):
+        deploy({"w" * 60: {"scale": 2, "ports": ["8081-8082:80"]}})
+    ports = [str(it.container.ports[0]) for it in hosts.one.containers.values()]
+    assert (ports, hosts.changes) == (["80:8081", "80:8082"], [])
+
+
+@pytest.mark.parametrize("order", [("a", "b"), ("b", "a")])
+def test_a_name_that_leads_to_two_projects_is_named(deploy, order):
+    files = {
+        "a": {"web": {"networks": ["default", "edge"]}, "api": {}},
+        "b": {"api": {"networks": ["edge"]}},
+    }
+    first, second = (deploy(files[name], name=name).warnings for name in order)
+    assert not first and second[0].startswith("in a-web-1, the name api leads to both")
+
+
+def test_what_can_be_deployed_can_be_updated(hosts, deploy, tmp_path):
+    (tmp_path / "conf").write_text("x" * 42_000)
+
+    def services(tag):
+        return {
+            f"s{n}": {"image": f"app:{tag}", "volumes": ["../conf:/conf:ro"]} for n in range(10)
+        }
+
+    hosts.two.level = 2
+    with pytest.raises(Conflict, match="two versions of shop take"):
+        deploy(services(1), hosts="two", dry_run=True)
+    for tag in (1, 2):
+        deploy(services(tag))
+    assert len(json.dumps(hosts.one.records["shop"])) > 1 << 20
+
+
+def test_an_older_host_gets_what_it_can_run_with_a_warning(hosts, deploy):
+    hosts.one.level = 2
+    (warning,) = deploy({"db": {}, "web": {"depends_on": ["db"]}, "cache": {}}).warnings
+    assert "is older" in warning and hosts.one.records["shop"]["Format"] == 2
+    with pytest.raises(Conflict, match="too old for Groups"):
+        deploy({"db": {"group_add": ["video"]}})
+
+
+def test_no_history_of_a_project_loses_a_row():
+    assert testkit_histories.search(range(12), 15).keys() == testkit_histories.EVENTS
+
+
+def test_the_histories_notice_when_directories_are_not_checked(monkeypatch):
+    monkeypatch.setattr(relocation.Relocations, "check", lambda self: ())
+    with pytest.raises(AssertionError, match="lacks confirmed rows"):
+        testkit_histories.search(range(12), 15)
+
+
+def test_a_fixed_address_is_kept_from_the_services_that_start_earlier(hosts, deploy):
+    deploy({"a": {}, "b": {"networks": {"default": {"ipv4_address": "10.9.0.250"}}}})
+    networks = [it.container.settings.networks[0] for it in hosts.one.containers.values()]
+    assert [network.reserved for network in networks] == [("10.9.0.250",), ()]

@@ -1,0 +1,154 @@
+"""Refuse a plan in which a container would find less data at a path than there was before.
+
+gear copies a volume to another host, but only the user copies data to another directory or volume.
+That is needed after a move, an edit of the file, or a deployment from another checkout. The hosts
+are asked what both places have, so shared storage and finished copies pass.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from services.containers.api.errors import Conflict
+from services.containers.deploy.data import Data
+from services.containers.deploy.plan import Action, Step
+from services.containers.deploy.record import DataMount
+from services.containers.deploy.request import DeployRequest
+from services.containers.deploy.survey import SurveyedHost
+from services.containers.host import paths
+from services.containers.host.storage import Contents, is_system_path
+from services.containers.model.container import Volume
+
+
+class DataPlace(NamedTuple):
+    """A volume or a directory on a machine."""
+
+    machine: str
+    source: str
+
+
+def mounts_of(steps: Iterable[Step]) -> frozenset[DataMount]:
+    """Return where the containers that stay keep their data."""
+    return frozenset(
+        DataMount(step.name, mount.path, step.machine.id, mount.source)
+        for step in steps
+        for mount in step.upcoming.mounts
+        if step.action is not Action.DELETE and not mount.read_only
+    )
+
+
+@dataclass
+class Relocations:
+    """The checks of one plan. Only `ask` does I/O."""
+
+    data: Data
+    steps: Sequence[Step]
+    order: DeployRequest
+    ask: Callable[[SurveyedHost, str], Contents | None]
+
+    def check(self) -> Iterator[str]:
+        """Yield a warning for each copy that cannot be checked. Raises Conflict."""
+        for step in self.steps:
+            if step.action in (Action.KEEP, Action.DELETE):
+                continue
+            for mount in step.upcoming.mounts:
+                if is_system_path(mount.source):
+                    continue
+                for place in () if mount.read_only else self._earlier_places(step, mount):
+                    yield from self._compare(step, mount, place)
+                is_new = not step.before or mount not in step.before.container.mounts
+                if is_new and not self.order.allow_empty:
+                    self._check_first_use(step, mount)
+
+    def _earlier_places(self, step: Step, mount: Volume) -> list[DataPlace]:
+        """Return where the data of a mount has been, unless it is in place or gear brings it."""
+        holder = step.source or step.machine
+        is_installed = step.name in holder.containers
+        if is_installed:
+            olds = [(holder, holder.containers[step.name].container)]
+        else:
+            olds = [(it.machine, it.container) for it in self.steps if it.action is Action.DELETE]
+        places = {
+            DataPlace(machine.id, it.source)
+            for machine, old in olds
+            for it in old.mounts
+            if it.path == mount.path and not it.read_only
+        }
+        here = DataPlace(step.machine.id, mount.source)
+        if here in places:
+            places = {here}
+        if not (is_installed and places and holder.containers[step.name].running):
+            places |= self._recorded_places(step, mount)
+        if mount.is_host_path and not places and here not in self.data.record.homes:
+            sources = (mount.source, self._in_last_checkout(mount.source))
+            places = {DataPlace(*it) for it in self.data.record.homes if it[1] in sources}
+        places.discard(here)
+        if not is_installed:  # Another instance may go on with that data.
+            places -= {DataPlace(it.machine, it.source) for it in mounts_of(self.steps)}
+        if not mount.is_host_path:
+            # A running deployment from a JSON file may change its volumes, with a warning.
+            is_strict = self.data.wanted.one_host or not self.data.record.current
+            places = {
+                it
+                for it in places
+                if it.source.startswith("/") or (is_strict and it.source != mount.source)
+            }
+        return sorted(places)
+
+    def _recorded_places(self, step: Step, mount: Volume) -> set[DataPlace]:
+        at_path = [it for it in self.data.record.mounts if it.path == mount.path]
+        own = [it for it in at_path if it.instance == step.name]
+        if not (own or self.data.record.current):  # It may have been renamed since its removal.
+            names = {it.id for it in self.data.wanted.instances}
+            own = [it for it in at_path if it.instance not in names]
+        return {DataPlace(it.machine, it.source) for it in own}
+
+    def _in_last_checkout(self, source: str) -> str:
+        now, last = map(posixpath.dirname, (self.order.origin, self.data.record.origin))
+        if not (now.startswith("/") and last.startswith("/")):
+            return source
+        return posixpath.normpath(posixpath.join(last, posixpath.relpath(source, now)))
+
+    def _compare(self, step: Step, mount: Volume, place: DataPlace) -> Iterator[str]:
+        machine = self.data.machines.get(place.machine)
+        old = self.ask(machine, place.source) if machine else None
+        if old and not old.files:
+            return
+        arriving = (it.source for it in step.transfers if it.volume == mount.source)
+        new = self.ask(next(arriving, step.machine), mount.source)
+        if old and new and old.identity == new.identity:
+            return
+        host = machine.host if machine else self.data.record.contacts[place.machine].locator
+        here = f"{mount.source} on {step.host}"
+        there = f"{place.source} on {host}"
+        copy = "stop the containers, and copy the data with its owners and times"
+        if new and new.files < (old.files if old else 1):
+            state = "has fewer files" if new.files else "is empty"
+            fact = f"{step.name} has its data in {there}, but {here} {state}"
+            if not (self.order.allow_empty or (new.files and self.order.use_outdated)):
+                raise Conflict(fact, f"{copy}; or pass --allow-empty to start without it")
+            yield fact
+        elif not (old and new and old.modified and new.modified):
+            yield f"gear cannot check that {here} is a current copy of {there}"
+        elif new.modified < old.modified:
+            fact = f"{step.name} has its data in {there}, and {here} is older"
+            if not self.order.use_outdated:
+                raise Conflict(fact, f"{copy}; or pass --use-outdated to go on with the older data")
+            yield fact
+
+    def _check_first_use(self, step: Step, mount: Volume) -> None:
+        """Refuse an empty place whose files are with the user or with Docker Engine."""
+        if mount.source in self.data.wanted.components[step.component].filled_paths:
+            original = "its files from this machine"
+        elif mount.source in step.machine.docker_volumes and not step.transfers:
+            original = f"Docker Engine's files from {paths.DOCKER}/volumes/{mount.source}/_data"
+        else:
+            return
+        if (found := self.ask(step.machine, mount.source)) and not found.files:
+            raise Conflict(
+                f"{step.name} would start without the files of {mount.source} on {step.host}",
+                f"copy {original}; or pass --allow-empty",
+            )

@@ -1,0 +1,171 @@
+"""Random histories of a Compose project on two hosts, against the rules that always hold.
+
+The owner deploys from two checkouts, switches between a directory and a volume, moves the project,
+and copies its data by hand, properly or not. A running database adds a row before every request.
+"""
+
+from __future__ import annotations
+
+import itertools
+import random
+from collections import Counter
+from contextlib import nullcontext
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+from services.containers.api.errors import ApiError, Conflict, NotFound
+from services.containers.client import Host
+from services.containers.deploy import images, lease, on_hosts, rollout
+from services.containers.deploy.compose import project
+from services.containers.deploy.description import Description
+from services.containers.deploy.local_files import LocalFiles
+from services.containers.deploy.request import DeployRequest
+from services.containers.deploy.testkit import Killed, SerialHosts
+
+EVENTS = frozenset(
+    (
+        "deploy",
+        "relocate",
+        "rollback",
+        "remove",
+        "copy",
+        "stale copy",
+        "refusal",
+        "row",
+        "order",
+        "unhealthy",
+        "interrupt",
+        "kill",
+    )
+)
+"""What a search must have done or checked at least once."""
+_DATABASE = "shop-db-1"
+_PLACES = list(
+    itertools.product(("one", "two"), ("/checkout/a", "/checkout/b"), ("./data", "rows"))
+)
+
+
+def search(seeds: range, steps: int) -> Counter[str]:
+    """Run a history for each seed, and count its `EVENTS`. Raises AssertionError."""
+    counts = Counter[str]()
+    for seed in seeds:
+        history = _History(seed, counts)
+        with (
+            patch.object(images, "copy_image", history.hosts.copy_image),
+            patch.object(rollout, "copy_volume", history.hosts.copy_volume),
+            patch.object(lease, "held", lambda *_: nullcontext()),
+        ):
+            history.run("deploy", history.place, "")
+            for _ in range(steps):
+                history.step()
+                assert not history.broken, "\n".join([*history.log, history.broken[0]])
+    return counts
+
+
+@cache
+def _description(checkout: str, data: str, image: str) -> Description:
+    text = f"""
+        name: shop
+        services:
+          web: {{image: "{image}", depends_on: [db]}}
+          db: {{image: db, volumes: ["{data}:/data"]}}
+        volumes: {{rows: }}
+    """
+    return project.read(text, "compose.yaml", LocalFiles(Path(checkout)), {}).description
+
+
+class _History:
+    def __init__(self, seed: int, counts: Counter[str]) -> None:
+        self.random = random.Random(seed)
+        self.counts = counts
+        self.hosts = SerialHosts()
+        self.place = self.random.choice(_PLACES)
+        self.confirmed = ""
+        self.log = [f"seed {seed}"]
+        self.broken: list[str] = []
+
+    def step(self) -> None:
+        operation = self.random.choice(("deploy", "relocate", "relocate", "rollback", "remove"))
+        place = self.random.choice(_PLACES) if operation == "relocate" else self.place
+        if operation == "relocate" and (kind := self.random.choice(("", "copy", "stale copy"))):
+            self._copy(kind, place)
+        self.run(
+            operation, place, self.random.choice(("", "", "", "unhealthy", "interrupt", "kill"))
+        )
+
+    def run(self, operation: str, place: tuple[str, str, str], fault: str) -> None:
+        host, checkout, data = place
+        image = "bad:1" if fault == "unhealthy" else f"web:{self.random.randint(1, 2)}"
+        options: dict[str, Any] = {"moves": {"shop": Host(host)}}
+        if operation in ("rollback", "remove"):
+            options = {operation: True}
+        order = DeployRequest(
+            _description(checkout, data, image),
+            "",
+            [Host("one"), Host("two")],
+            origin=f"{checkout}/compose.yaml",
+            **options,
+        )
+        self.log.append(f"{operation} {place} {fault}")
+        self.hosts.changes.clear()
+        self._inject("")
+        try:
+            on_hosts.deploy(self.hosts, replace(order, dry_run=True), self.log.append)
+        except (Conflict, NotFound) as error:
+            self.log.append(error.message)
+            self._check("refusal", not self.hosts.changes, "a refusal has changed a container")
+            return
+        self._inject(fault)
+        try:
+            on_hosts.deploy(self.hosts, order, self.log.append)
+        except (ApiError, KeyboardInterrupt, Killed) as error:
+            self._check(fault, bool(fault), f"the dry run has passed, but: {error}")
+        else:
+            self.counts[operation] += 1
+            self.place = place
+            for found in self.hosts.containers():
+                if web := found.get("shop-web-1"):
+                    self._check("order", _DATABASE in web.container.after, "web would outlive db")
+        self._write()
+
+    def _inject(self, fault: str) -> None:
+        requests = itertools.count(1)
+        at = self.random.randint(1, 10)
+
+        def before_request(line: str) -> None:
+            self._write()
+            if "/deployments" not in line or "verify" in line:
+                number = next(requests)
+                if fault == "interrupt" and number == at:
+                    raise KeyboardInterrupt
+                if fault == "kill" and number >= at:
+                    raise Killed
+
+        self.hosts.before_request = before_request
+
+    def _copy(self, kind: str, place: tuple[str, str, str]) -> None:
+        """A proper copy is made after `gear stop`, and a stale one while the database runs."""
+        for host in (self.hosts.one, self.hosts.two) if kind == "copy" else ():
+            for name in host.containers:
+                host.answer("PUT", ["container", name, "stopped"], None, {})
+        name, checkout, data = place
+        source = "shop_rows" if data == "rows" else f"{checkout}/data"
+        self.hosts.named(Host(name)).storage(source)[source] = self.confirmed
+        self.counts[kind] += 1
+        self.log.append(kind)
+
+    def _write(self) -> None:
+        for host in (self.hosts.one, self.hosts.two):
+            if (database := host.containers.get(_DATABASE)) and database.running:
+                source = database.container.mounts[0].source
+                rows = host.storage(source).get(source, "")
+                self._check("row", rows == self.confirmed, f"db lacks confirmed rows in {source}")
+                host.storage(source)[source] = self.confirmed = f"{rows}."
+
+    def _check(self, event: str, holds: bool, problem: str) -> None:
+        self.counts[event] += 1
+        if not holds:
+            self.broken.append(problem)

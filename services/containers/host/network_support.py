@@ -1,0 +1,90 @@
+"""The files that keep containers' networks working while gear does not run.
+
+They are in /etc, like the units that use them, so they outlast a rollback of the OS.
+"""
+
+from __future__ import annotations
+
+from pathlib import PurePosixPath
+
+from services.containers.host import paths
+from services.lib import files
+
+SCRIPT = PurePosixPath("/etc/containers/gear-networks.sh")
+SERVICE = "gear-networks.service"
+
+HAIRPIN = (
+    "for peer in $(nsenter -n -t $(cat $1) ip -o link show type veth | cut -d@ -f2 | cut -d: -f1);"
+    " do ip link set dev $peer type bridge_slave hairpin on; done"
+)
+"""A script that lets the container with the PID file $1 reach its own published ports.
+
+With br_netfilter, the bridge would drop those packets, because they leave through the port on which
+they arrived. `ip` calls the host's end of a veth pair `ifINDEX`, and accepts that as a name.
+"""
+_SCRIPT = r"""
+RULES=/run/gear-networks
+
+# Applies the rules $2 of the bridge $1, and keeps them for "watch".
+isolate() {
+    mkdir -p $RULES && echo "$2" >"$RULES/.$1.$$" && mv "$RULES/.$1.$$" "$RULES/$1" && nft "$2"
+}
+
+hairpin() {
+    @HAIRPIN@
+}
+
+# "flush ruleset" also removes podman's rules for published ports and outgoing connections.
+reconnect() {
+    for file in /run/ctr-*.pid; do
+        [ -e "$file" ] && podman network reload "$(basename "$file" .pid)" && hairpin "$file"
+    done
+}
+
+# Restores the rules whenever their table is deleted, or nft reports that it has lost events.
+watch() {
+    nft monitor tables | while read -r event; do
+        case $event in delete*gear_networks* | *ERROR*)
+            cat $RULES/* | nft -f -
+            flock $RULES sh "$0" reconnect >/dev/null &
+        esac
+    done
+}
+
+"$@"
+"""
+_SERVICE = f"""
+[Unit]
+Description=Firewall rules of gear's networks
+After=network.target
+StopWhenUnneeded=yes
+StartLimitIntervalSec=0
+
+[Service]
+Type=exec
+ExecStart=sh {SCRIPT} watch
+Restart=always
+RestartSec=1
+"""
+_SCOPES = f"""
+# podman starts its DNS server with systemd-run. At shutdown, that must outlast the containers.
+[Unit]
+Before={SERVICE}
+"""
+_FILES = {
+    SCRIPT: _SCRIPT.replace("@HAIRPIN@", HAIRPIN),
+    paths.UNITS / SERVICE: _SERVICE,
+    paths.UNITS / "run-.scope.d/gear-networks.conf": _SCOPES,
+}
+
+
+def provide() -> bool:
+    """Write the files that are missing or outdated, and return whether there were any."""
+    written = False
+    for path, text in _FILES.items():
+        data = f"# gear writes this file, and replaces edits.{text}".encode()
+        if not paths.real(path).exists() or paths.real(path).read_bytes() != data:
+            paths.make_directory(path.parent)
+            files.write(paths.real(path), data, mode=0o644)
+            written = True
+    return written

@@ -1,0 +1,97 @@
+"""The places of the host that hold containers' data: directories, files and podman's volumes."""
+
+from __future__ import annotations
+
+import json
+import os
+import stat
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path, PurePosixPath
+from typing import NamedTuple
+
+from services.containers.api.errors import Conflict
+from services.containers.host import paths
+from services.containers.model.container import Container
+from services.lib.machine import podman
+
+_MAX_FILES = 200_000
+_SYSTEM_TREES = ("/dev", "/proc", "/run", "/sys", "/usr", "/var/run", "/lib")
+_SYSTEM_PATHS = ("/", "/etc", "/etc/localtime", "/etc/timezone", "/tmp", "/var", "/var/log")
+
+
+class Contents(NamedTuple):
+    """Enough about a place to tell whether another one is a full and current copy of it."""
+
+    files: int = 0
+    modified: int = 0
+    """The Unix time of the last write to a file, or 0 if there are too many to tell."""
+    identity: str = ""
+    """It is equal on hosts that share the storage."""
+
+
+def is_system_path(source: str) -> bool:
+    """Return whether a mount gives access to the system, as opposed to an application's data."""
+    return source in _SYSTEM_PATHS or any(f"{source}/".startswith(f"{it}/") for it in _SYSTEM_TREES)
+
+
+def locate(source: str) -> Path | None:
+    """Return the directory or file with the data of a volume or a host path, if there is one."""
+    if is_system_path(source):
+        return None
+    if not source.startswith("/"):
+        shown = podman.run(
+            "volume", "inspect", "--format={{.Name}} {{.Mountpoint}}", source, check=False
+        )
+        # podman also finds a volume by the start of its name.
+        if not shown.text.startswith(f"{source} /"):
+            return None
+        source = shown.text.strip().partition(" ")[2]
+    path = Path(os.path.realpath(paths.real(PurePosixPath(source))))
+    return path if path.is_dir() or path.is_file() else None
+
+
+def contents(source: str) -> Contents:
+    if not (path := locate(source)):
+        return Contents()
+    below = (Path(parent, name) for parent, _, names in os.walk(path) for name in names)
+    found = [path] if path.is_file() else list(islice(below, _MAX_FILES))
+    top = path.stat()
+    identity = f"{top.st_ino} {top.st_ctime_ns}"
+    if len(found) == _MAX_FILES:
+        return Contents(_MAX_FILES, 0, identity)
+    times = []
+    for file in found:
+        with suppress(FileNotFoundError):
+            status = file.lstat()
+            if stat.S_ISREG(status.st_mode) and (status.st_size or file != path):
+                times.append(int(status.st_mtime))
+    return Contents(len(times), max(times, default=0), identity)
+
+
+def docker_volumes() -> list[str]:
+    """Return the volumes of Docker Engine that have files. podman does not see them."""
+    directories = paths.real(paths.DOCKER).glob("volumes/*/_data")
+    return sorted(it.parent.name for it in directories if any(it.glob("*")))
+
+
+def check_volume_options(container: Container) -> None:
+    """Raise Conflict if a volume exists, but is not the storage that the container asks for."""
+    for volume in sorted(container.named_volumes):
+        if wanted := container.settings.options_of_volume(volume):
+            for found in json.loads(
+                podman.run("volume", "inspect", volume, check=False).stdout or "[]"
+            ):
+                if found["Name"] == volume and not wanted.items() <= found["Options"].items():
+                    raise Conflict(
+                        f"the volume {volume} exists with other driver options",
+                        "give the volume another name",
+                    )
+
+
+def create_volumes(container: Container) -> None:
+    """Create the volumes that have driver options. podman creates the others by itself."""
+    for volume in sorted(container.named_volumes):
+        if wanted := container.settings.options_of_volume(volume):
+            options = (f"--opt={name}={value}" for name, value in wanted.items())
+            podman.run("volume", "create", "--ignore", *options, volume)

@@ -1,0 +1,157 @@
+"""Find what can write to a directory of the host.
+
+The kernel's tables (proc_pid_mountinfo(5) and proc_pid_fd(5)) show the containers of every engine
+and user, whatever link or volume they name the directory by.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import stat
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from pathlib import Path, PurePosixPath
+from typing import NamedTuple
+
+from services.containers.host import paths
+from services.lib.machine import podman
+
+_PROC = PurePosixPath("/proc")
+_CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
+
+
+class Writer(NamedTuple):
+    """A container or a process that can write to a directory."""
+
+    directory: str
+    name: str
+    image: str = ""
+    is_container: bool = True
+    is_exact: bool = True
+    """Whether it mounts the directory itself, as opposed to one above or below it."""
+    is_running: bool = True
+    """If it is not, its engine starts it at the next boot."""
+
+
+class _KernelMount(NamedTuple):
+    device: str
+    root: PurePosixPath
+    """What is mounted, as a path in its file system."""
+    point: PurePosixPath
+    is_writable: bool
+
+
+def find(directories: Collection[str]) -> list[Writer]:
+    """Return the writers of directories or files, whose paths have no symbolic links."""
+    if not directories:
+        return []
+    return list(dict.fromkeys((*_running(directories), *_started_at_boot(directories))))
+
+
+def mount_points() -> list[PurePosixPath]:
+    return [mount.point for mount in _mounts(Path(_PROC, "self"))]
+
+
+def _running(directories: Collection[str]) -> Iterator[Writer]:
+    proc = paths.real(_PROC)
+    views = set()
+    for process in proc.glob("[0-9]*"):
+        with suppress(OSError):  # A process may end at any moment.
+            if (process / "root").samefile(proc / "self/root"):
+                yield from _with_open_files(process, directories)
+                continue
+            # After chroot(2), a process sees only some mounts of its namespace.
+            view = (os.readlink(process / "ns/mnt"), (process / "root").stat().st_ino)
+            if view not in views:
+                yield from _with_mounts(process, directories)
+                views.add(view)
+
+
+def _with_open_files(process: Path, directories: Collection[str]) -> Iterator[Writer]:
+    for link in (process / "fd").iterdir():
+        with suppress(OSError):
+            target = os.readlink(link)
+            for directory in directories:
+                is_inside = f"{target}/".startswith(f"{directory}/")
+                if is_inside and link.lstat().st_mode & stat.S_IWUSR and link.is_file():
+                    yield Writer(directory, _process_name(process), is_container=False)
+
+
+def _with_mounts(process: Path, directories: Collection[str]) -> Iterator[Writer]:
+    mounts = _mounts(process)
+    own_mounts = _mounts(process.parent / "self")
+    for directory in directories:
+        path = PurePosixPath(directory)
+        above = [it for it in reversed(own_mounts) if path.is_relative_to(it.point)]
+        holder = max(above, key=lambda it: len(it.point.parts))
+        place = holder.root / path.relative_to(holder.point)
+        roots = [it.root for it in mounts if it.is_writable and it.device == holder.device]
+        if any(_overlap(root, place) for root in roots):
+            name, image = _identity(process, mounts)
+            yield Writer(directory, name, image, is_exact=place in roots)
+
+
+def _mounts(process: Path) -> list[_KernelMount]:
+    def path(text: str) -> PurePosixPath:
+        return PurePosixPath(re.sub(r"\\([0-7]{3})", lambda it: chr(int(it[1], 8)), text))
+
+    rows = (
+        os.fsdecode(it).split(" ") for it in (process / "mountinfo").read_bytes().split(b"\n") if it
+    )
+    return [
+        _KernelMount(row[2], path(row[3]), path(row[4]), row[5].startswith("rw")) for row in rows
+    ]
+
+
+def _identity(process: Path, mounts: Collection[_KernelMount]) -> tuple[str, str]:
+    """Return a container's name and image. Its cgroup and its engine's files have its ID."""
+    texts = [str(it.root) for it in mounts if str(it.point) == "/etc/hostname"]
+    texts.append((process / "cgroup").read_text())
+    for identifier in dict.fromkeys(_CONTAINER_ID.findall(" ".join(texts))):
+        with suppress(OSError, ValueError, LookupError):
+            file = paths.real(paths.DOCKER / "containers" / identifier / "config.v2.json")
+            config = json.loads(file.read_bytes())
+            return f"Docker's {config['Name'].lstrip('/')}", config["Config"]["Image"]
+        template = "--format={{.Name}} {{.ImageName}}"
+        shown = podman.run("container", "inspect", template, identifier, check=False)
+        name, _, image = shown.text.strip().partition(" ")
+        if name:
+            return name, image
+    return _process_name(process), ""
+
+
+def _process_name(process: Path) -> str:
+    return f"the process {process.name} ({(process / 'comm').read_text(errors='replace').strip()})"
+
+
+def _started_at_boot(directories: Collection[str]) -> Iterator[Writer]:
+    """Yield the stopped containers with the restart policy `always`, as `compose stop` leaves."""
+    ids = podman.run("ps", "--quiet", "--all", "--filter=restart-policy=always").text.split()
+    shown = podman.run("container", "inspect", *ids, check=False).stdout if ids else b""
+    stopped = [
+        (it["Name"], it["ImageName"], it["Mounts"])
+        for it in json.loads(shown or "[]")
+        if not it["State"]["Running"]
+    ]
+    for folder in paths.real(paths.DOCKER).glob("containers/*"):
+        with suppress(OSError, ValueError, LookupError):
+            config = json.loads((folder / "config.v2.json").read_bytes())
+            policy = json.loads((folder / "hostconfig.json").read_bytes())["RestartPolicy"]["Name"]
+            if policy == "always" and not config["State"]["Running"]:
+                name = f"Docker's {config['Name'].lstrip('/')}"
+                stopped.append((name, config["Config"]["Image"], config["MountPoints"].values()))
+    for name, image, mounts in stopped:
+        for source in (
+            os.path.realpath(it["Source"]) for it in mounts if it["RW"] and it["Source"]
+        ):
+            for directory in directories:
+                if _overlap(PurePosixPath(source), PurePosixPath(directory)):
+                    yield Writer(
+                        directory, name, image, is_exact=source == directory, is_running=False
+                    )
+
+
+def _overlap(one: PurePosixPath, other: PurePosixPath) -> bool:
+    return one.is_relative_to(other) or other.is_relative_to(one)

@@ -1,0 +1,156 @@
+"""Give a container an address in each of its networks, which it keeps when it is replaced.
+
+Many programs resolve a peer's name only once, and podman gives every new container the next free
+address. So gear takes addresses from the upper half of a subnet, and leaves podman the lower one.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from ipaddress import ip_address, ip_network
+from itertools import chain
+
+from services.containers.api.errors import Conflict, Invalid
+from services.containers.host import network as host_network
+from services.containers.host.network import PodmanNetwork
+from services.containers.model.container import Attachment, Container
+from services.containers.model.settings import Network, Subnet
+from services.containers.units import networks
+from services.lib import proc
+from services.lib.machine import podman
+
+
+def attached(wanted: Container, old: Container | None, others: Sequence[Container]) -> Container:
+    """Return a container with its addresses, and create its networks. The caller holds the lock."""
+    attachments = []
+    for network in wanted.settings.networks:
+        found = host_network.podman_networks().get(network.name) or _create(network)
+        if not (found and found.bridge and found.subnets):
+            continue  # Another driver or a DHCP server owns the addresses.
+        owners = _owners(network.name, wanted, others)
+        _require_free(network, owners)
+        before = old.attachment(network.name) if old else None
+        preferred = (*network.addresses, *(before.addresses if before else ()))
+        ranges = {it.prefix: it.dynamic_range for it in network.subnets}
+        subnets = tuple(
+            it._replace(dynamic_range=ranges.get(it.prefix, "")) for it in found.subnets
+        )
+        taken = {*owners, *network.reserved}
+        addresses = tuple(choose(wanted.name, it, preferred, taken) for it in subnets)
+        attachments.append(Attachment(network.name, found.bridge, subnets, addresses))
+    return replace(wanted, attachments=tuple(attachments), has_identity=True)
+
+
+def choose(name: str, subnet: Subnet, preferred: Sequence[str], taken: Collection[str]) -> str:
+    """Return a free address. It follows from the name, so a deleted container gets it back."""
+    prefix = ip_network(subnet.prefix)
+    pool = ip_network(subnet.dynamic_range or subnet.prefix)
+    last = pool.num_addresses - 2
+    middle = pool.num_addresses // 2
+    first = middle + zlib.crc32(name.encode()) % max(last - middle + 1, 1)
+    numbers = chain(range(first, last + 1), range(first - 1, 0, -1))
+    for address in chain(preferred, (str(pool[number]) for number in numbers)):
+        if ip_address(address) in prefix and address != subnet.gateway and address not in taken:
+            return address
+    raise Conflict(f"the subnet {prefix} has no free address for {name}", "use a larger subnet")
+
+
+def check(container: Container, installed: Container | None, others: Sequence[Container]) -> None:
+    """Refuse the subnets, addresses and IPv6 ports that cannot work on this host."""
+    known = installed.ports if installed else ()
+    ipv6_ports = [it for it in container.ports if ":" in it.address and it not in known]
+    wanted = container.settings.networks
+    if not ipv6_ports and not any(it.ipv6 or it.subnets or it.mtu or it.addresses for it in wanted):
+        return
+    existing = host_network.podman_networks()
+    for network in wanted:
+        if found := existing.get(network.name):
+            _check_existing(network, found)
+            _require_free(network, _owners(network.name, container, others))
+        else:
+            _check_new(network, existing)
+        _check_addresses(network, found.subnets if found else network.subnets)
+    has_ipv6 = any(
+        it.ipv6 or (it.name in existing and existing[it.name].has_ipv6)
+        for it in wanted or [Network("podman")]
+    )
+    for port in () if container.socket_activated else ipv6_ports:
+        if port.address == "::1":
+            raise Invalid(f"podman cannot publish {port.host_side}", "use 127.0.0.1")
+        if not has_ipv6:
+            raise Invalid(
+                f"{container.name} cannot publish {port.host_side}: none of its networks has IPv6",
+                "let it join one that has",
+                command="sudo podman network create --ipv6 NAME",
+            )
+
+
+def _create(network: Network) -> PodmanNetwork | None:
+    def create(subnets: Sequence[Subnet]) -> PodmanNetwork | None:
+        proc.run(networks.creation(network, subnets), base=podman.system_environment())
+        return host_network.podman_networks().get(network.name)
+
+    found = create(network.subnets)
+    if found and not network.subnets:
+        # Only podman knows the host's pool of subnets, but it takes a range only with a subnet.
+        podman.run("network", "rm", network.name, check=False)
+        return create(found.subnets)
+    return found
+
+
+def _owners(network: str, container: Container, others: Sequence[Container]) -> dict[str, str]:
+    """Return who else has each address of a network. A stopped container keeps its own."""
+    running = host_network.used_addresses(network).items()
+    owners = {address: name for address, name in running if name != container.podman_name}
+    for other in others:
+        if attachment := other.attachment(network):
+            owners |= dict.fromkeys(attachment.addresses, other.name)
+    return owners
+
+
+def _require_free(network: Network, owners: Mapping[str, str]) -> None:
+    for address in network.addresses:
+        if address in owners:
+            message = f"the address {address} in {network.name} belongs to {owners[address]}"
+            raise Conflict(message, "choose another, or delete that container first")
+
+
+def _check_existing(network: Network, found: PodmanNetwork) -> None:
+    gateways = {it.prefix: it.gateway for it in found.subnets}
+    lacking = [f"the subnet {it.prefix}" for it in network.subnets if it.prefix not in gateways]
+    lacking += (
+        f"the gateway {it.gateway}"
+        for it in network.subnets
+        if it.gateway not in ("", gateways.get(it.prefix))
+    )
+    if network.ipv6 and not found.has_ipv6:
+        lacking.append("IPv6")
+    if network.mtu not in (0, found.mtu):
+        lacking.append(f"the MTU {network.mtu}")
+    if lacking:
+        raise Conflict(
+            f"the network {network.name} exists without {lacking[0]}, and podman cannot change it",
+            "give the network another name, or stop its containers and remove it",
+            command=f"sudo podman network rm {network.name}",
+        )
+
+
+def _check_new(network: Network, existing: Mapping[str, PodmanNetwork]) -> None:
+    used = host_network.interface_subnets()
+    used |= {subnet.prefix: name for name, it in existing.items() for subnet in it.subnets}
+    for subnet in network.subnets:
+        for prefix, user in used.items():
+            if ip_network(subnet.prefix).overlaps(ip_network(prefix)):
+                message = f"the subnet {subnet.prefix} of {network.name} overlaps that of {user}"
+                raise Conflict(message, "choose another subnet")
+
+
+def _check_addresses(network: Network, subnets: Sequence[Subnet]) -> None:
+    for address in network.addresses:
+        if not any(ip_address(address) in ip_network(it.prefix) for it in subnets):
+            message = f"the address {address} is in no subnet of {network.name}"
+            raise Invalid(message, "give the network a subnet that has it")
+        if address in map(networks.gateway_of, subnets):
+            raise Invalid(f"the address {address} is the gateway of {network.name}")

@@ -1,0 +1,73 @@
+"""Keep a container from starting on data that something else writes to.
+
+Two database servers on one directory both look healthy, and lose rows. Their own lock files do not
+help, because each container has its own process IDs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from services.containers.api.errors import Conflict
+from services.containers.api.messages import Progress
+from services.containers.host import storage, writers
+from services.containers.host.writers import Writer
+from services.containers.lifecycle import deployments, store
+from services.containers.model.container import Container, Volume
+from services.containers.model.names import repository_of
+
+
+def admit(
+    new: Container, progress: Progress, *, allow_shared: bool = False, peers: Collection[str] = ()
+) -> Container:
+    """Return a container with the sources that it may share. Raises Conflict for another writer.
+
+    Args:
+        peers: containers with which it may share data, besides those of its deployment.
+    """
+    places = {
+        str(path): it
+        for it in new.mounts
+        if not it.read_only and (path := storage.locate(it.source))
+    }
+    if not places:
+        return new
+    installed = {it.podman_name: it for it, *_ in store.records()}
+    old = installed.get(new.podman_name)
+    shared = set(old.shared_sources if old else ())
+    in_use = old.mounts if old and old.started else ()
+    related = {new.name, *peers, *deployments.peers_of(new.name)}
+    for writer in writers.find(places):
+        mount = places[writer.directory]
+        if mount.source in shared or writer.name.startswith(("gear-run-", "gear-release-")):
+            continue
+        other = installed.get(writer.name)
+        if other and (other.name in related or not _is_twin(new, mount, other, writer)):
+            continue
+        verb = "also writes" if writer.is_running else "starts at the next boot, and then writes"
+        fact = f"{other.name if other else writer.name} {verb} to {mount.source}"
+        if allow_shared:
+            shared.add(mount.source)
+        elif _is_rival(new, mount, writer) and not (other and mount in in_use):
+            raise Conflict(
+                f"cannot start {new.name}: {fact}",
+                "stop that first, and remove a Compose project with `docker compose down`; if both"
+                " can safely write there, pass --allow-shared",
+            )
+        progress(f"warning: {fact}")
+    return replace(new, shared_sources=tuple(sorted(shared)))
+
+
+def _is_twin(new: Container, mount: Volume, other: Container, writer: Writer) -> bool:
+    """Return whether another of gear's containers runs the same program on its data directory."""
+    is_alike = repository_of(new.image) == repository_of(other.image)
+    is_allowed = mount.source in other.shared_sources
+    return is_alike and writer.is_exact and mount.path in new.image_volumes and not is_allowed
+
+
+def _is_rival(new: Container, mount: Volume, writer: Writer) -> bool:
+    """Tell a second server from a tool that sees many directories, such as a backup agent."""
+    if writer.is_container:
+        return writer.is_exact or repository_of(writer.image) == repository_of(new.image)
+    return not mount.is_host_path or mount.path in new.image_volumes

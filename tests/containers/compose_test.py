@@ -1,0 +1,258 @@
+"""Compose projects on a real podman and systemd, under Docker Compose and under gear."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.containers import compose_probe
+from tests.containers.gear_application import BUILDER_IMAGE, PODMAN_SETUP
+from tests.harness.compose import docker_compose
+from tests.harness.scenario.shell import fail, output, retry, succeed
+from tools.lab import Lab
+from tools.workspace import repo_root
+
+pytestmark = pytest.mark.time_limit(1800)
+
+PROBE = """\
+x-probe: &probe
+  image: localhost/python
+  entrypoint: [python3, -S, /log/probe.py]
+  restart: always
+  stop_grace_period: 1m
+  volumes: ["./log:/log"]
+x-check: &check
+  test: [CMD, python3, -Sc, "__import__('_socket').socket().connect(('127.0.0.1',80))"]
+  interval: 5s
+  retries: 30
+"""
+SHOP = r"""
+services:
+  front:
+    <<: *probe
+    command: front app
+    ports: ["8080:80"]
+    depends_on: {app: {condition: service_healthy}}
+  app:
+    <<: *probe
+    command: app db "a \$$X" '' 100%
+    environment: {APP_VERSION: "${VERSION:-1}", APP_TEXT: "two\nlines"}
+    env_file: [a.env, b.env]
+    group_add: ["44"]
+    working_dir: /tmp
+    healthcheck: *check
+    depends_on: {db: {condition: service_healthy}}
+  db:
+    <<: *probe
+    command: db -
+    stop_signal: SIGINT
+    healthcheck: *check
+"""
+SHOP_FILES = {
+    "compose.override.yaml": """
+services:
+  db: {volumes: ["rows:/data"]}
+  app: {volumes: ["./key.conf:/key.conf:ro"]}
+volumes: {rows: }
+""",
+    "a.env": "APP_HOST=localhost",
+    "b.env": "APP_HOST=db\nAPP_URL=pg://${APP_HOST}/x",
+    "key.conf": "private",
+}
+
+
+@pytest.fixture(scope="module")
+def system(way):
+    with Lab(way) as lab:
+        system = lab.start("one")
+        succeed(system, f"{PODMAN_SETUP}\n{BUILDER_IMAGE}")
+        system.run(
+            "install -D /dev/stdin /opt/bin/docker-compose", stdin=docker_compose().read_bytes()
+        )
+        yield system
+
+
+class Project:
+    def __init__(self, system, name, services, files=None):
+        self.system = system
+        self.start = f"PATH=$PATH:/opt/bin; mkdir -p /srv/{name}/log; cd /srv/{name}\n"
+        probe = Path(compose_probe.__file__).read_text()
+        for path, text in {
+            "compose.yaml": PROBE + services,
+            "log/probe.py": probe,
+            **(files or {}),
+        }.items():
+            succeed(system, f"{self.start}umask 77; cat >{path}", text)
+
+    def run(self, script):
+        return succeed(self.system, self.start + script)
+
+    def refused(self, script, reason):
+        fail(self.system, self.start + script, reason=reason)
+
+    def get(self, path, port=8080):
+        return retry(self.system, f"curl -fsS -m 30 http://{self.system.address}:{port}{path}", 120)
+
+    def events(self):
+        """Return what has happened since the last call."""
+        return self.run("cat log/events; : >log/events").splitlines()
+
+    def observed(self):
+        return [json.loads(self.get(path)) for path in ("/", "/peer/", "/peer/peer/")]
+
+
+def connection(container, address, port):
+    program = f'import socket; socket.create_connection(("{address}", {port}), 5)'
+    return f"podman exec ctr-{container} python3 -c '{program}'"
+
+
+def test_a_project_changes_over_from_compose_behaves_alike_and_goes_back(system):
+    page = (repo_root() / "docs/migrate/compose.md").read_text()
+    change_over, go_back = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
+    shop = Project(system, "shop", SHOP, SHOP_FILES)
+    rows = []
+
+    def add_row(row):
+        rows.append(row)
+        assert shop.get(f"/peer/peer/add/{row}").split() == rows
+
+    def identities():
+        return [shop.get(f"{peers}/identity") for peers in ("", "/peer", "/peer/peer")]
+
+    shop.run("docker-compose up --detach")
+    add_row("compose")
+    first = shop.observed()
+    starts = shop.events()
+    shop.run("docker-compose stop")
+    stops = shop.events()
+    assert (len(starts), len(stops)) == (6, 3)
+    shop.refused("gear deploy compose.yaml", "starts at the next boot, and then writes")
+
+    shop.run(change_over)
+    add_row("gear")
+    assert (shop.observed(), shop.events()) == (first, starts)
+    before = identities()
+    assert "Nothing to change" in shop.run("gear deploy compose.yaml")
+
+    shop.run("VERSION=2 gear deploy compose.yaml")
+    add_row("updated")
+    second = shop.observed()
+    shop.run("echo [ >broken.yaml; gear deploy --rollback --name shop broken.yaml")
+    add_row("rolled-back")
+    assert shop.observed() == first != second
+    shop.run("gear restart shop-db-1")
+    retry(system, connection("shop-app-1", "db", 80))
+    add_row("restarted")
+
+    shop.events()
+    system.reboot()
+    add_row("rebooted")
+    assert (shop.events(), identities()) == (stops + starts, before)
+
+    shop.run(f"export VERSION=2\n{go_back}")
+    add_row("back")
+    assert (shop.observed(), shop.events()) == (second, stops + starts)
+    shop.run("docker-compose down")
+
+
+def test_data_has_one_writer_and_directories_are_protected(system):
+    services = """
+name: blog
+services:
+  db:
+    <<: *probe
+    command: db -
+    ports: ["8081:80"]
+    volumes: ["./log:/log", "./data:/data:Z", "./state:/state", "files:/files"]
+volumes: {files: }
+"""
+    blog = Project(system, "blog", services, {"state": "old"})
+    rival = "podman run -d --replace --stop-timeout 0 --name rival -v {}:/x python sleep 9999"
+    blog.run(rival.format("blog_files"))
+    blog.refused("gear deploy --dry-run compose.yaml", "rival also writes to blog_files")
+    blog.run("podman rm -f rival; gear deploy compose.yaml")
+    blog.get("/add/saved", 8081)
+    Project(system, "second", services).refused("gear deploy compose.yaml", "data.* is empty")
+
+    blog.run("gear backup blog all.zip; echo new >state")
+    blog.get("/add/dropped", 8081)
+    blog.refused("gear restore blog all.zip", "has files already")
+    blog.run("gear restore --replace blog all.zip")
+    assert (blog.get("/add/next", 8081).split(), blog.run("cat state")) == (
+        ["saved", "next"],
+        "old",
+    )
+
+    blog.run("gear stop blog; ln -s data link")
+    file = "/var/lib/containers/storage/volumes/blog_files/_data/open"
+    blog.refused(f"exec 7>{file}; gear start blog 7>&-; true", r"the process \d+ .* also writes")
+    blog.run(rival.format("/srv/blog/link"))
+    blog.refused("gear start blog", "rival also writes to .*/blog/data")
+    blog.run("gear start --allow-shared blog; gear restart blog")
+    blog.run("podman rm -f rival; gear deploy --remove compose.yaml")
+
+
+def test_services_may_wait_for_each_other_or_finish(system):
+    services = """
+services:
+  app: {<<: *probe, command: app cache, stop_signal: SIGKILL}
+  cache: {<<: *probe, command: cache -}
+  quick: {image: python, restart: "no", command: "sh -c 'exit ${STATUS:-0}'"}
+  slow: {<<: *probe, restart: "no", entrypoint: "sh -c 'sleep 8; echo ran >>/log/runs'"}
+"""
+    jobs = Project(system, "jobs", services)
+    jobs.run("gear deploy compose.yaml")
+    assert "At boot: stopped" in jobs.run("gear status jobs-slow-1")
+    jobs.refused("STATUS=3 gear deploy compose.yaml", "jobs-quick-1 .*exited.*rolled back")
+    assert "Nothing to change" in jobs.run("gear deploy compose.yaml")
+    assert jobs.run("cat log/runs") == "ran"
+    jobs.run("gear deploy --remove compose.yaml")
+
+
+def test_networks_ports_and_access_to_the_host(system):
+    services = r"""
+services:
+  web:
+    <<: *probe
+    entrypoint: []
+    command: python3 /log/probe.py web -
+    ports: ["0.0.0.0:88:80", "[::]:88:80", "[::]:89:80", "9000-9300:9000-9300/udp"]
+    networks: {default: {ipv4_address: 172.30.0.9}}
+    labels: {text: "a\tb\u00a0c\n"}
+    dns_search: example.org
+    dns_opt: ["ndots:2"]
+    volumes: ["./log:/log:rslave", "memory:/memory:nocopy"]
+  other: {<<: *probe, command: other -, networks: [apart], devices: ["/dev/zero:/dev/mine"]}
+  agent: {<<: *probe, command: agent -, network_mode: host, security_opt: ["label:disable"]}
+networks:
+  apart:
+  default:
+    ipam: {config: [{subnet: 172.30.0.0/24}]}
+    driver_opts: {com.docker.network.driver.mtu: 1400}
+volumes:
+  memory: {driver_opts: {type: tmpfs, device: tmpfs, o: size=1m}}
+"""
+    net = Project(system, "net", services)
+    net.refused("gear deploy compose.yaml", "--allow-host-access")
+    net.run("gear deploy --allow-host-access compose.yaml")
+    assert net.get("/identity", 88) == "ctr-net-web-1 172.30.0.9"
+    assert "agent" in net.get("/", 80)
+    net.run("ip address add fd77::1/128 dev lo; podman exec ctr-net-other-1 ls /dev/mine")
+    for port in (88, 89):
+        retry(system, f"curl -fsS -m 5 http://[fd77::1]:{port}/", 30)
+    (web,) = json.loads(output(system, "podman inspect ctr-net-web-1"))
+    assert web["Config"]["Labels"]["text"] == "a\tb\u00a0c\n"
+    inside = net.run(
+        "gear run net-web-1 -- cat /sys/class/net/eth0/mtu /etc/resolv.conf /proc/mounts"
+    )
+    assert all(text in inside for text in ("1400", "example.org", "ndots:2", "/memory tmpfs"))
+    net.refused("gear install python six -p 80:[::]:90", "none of its networks has IPv6")
+
+    for command in ("true", "nft flush ruleset"):
+        net.run(command)
+        net.get("/", 88)
+        retry(system, connection("net-web-1", system.address, 88), 60)
+        retry(system, connection("net-other-1", system.address, 88), 60)
+        net.refused(connection("net-other-1", "172.30.0.9", 80), "timed out")
+    net.run("gear deploy --remove compose.yaml")
