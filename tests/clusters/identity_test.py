@@ -1,6 +1,6 @@
 """One identity has one holder, also after a clone or a restore.
 
-The tests share a cluster of one member, and run in order.
+The tests share a cluster of one member and one worker, and run in order.
 """
 
 import pytest
@@ -29,7 +29,7 @@ def lab(way):
 
 @pytest.fixture(scope="module")
 def cluster(lab):
-    return provisioned.start(lab, members=1, workers=0, agent_ttl=60)
+    return provisioned.start(lab, members=1, workers=1, agent_ttl=60)
 
 
 def until(machine, script):
@@ -44,6 +44,7 @@ def copy(source, target, paths):
 def test_fleet_restarts_while_etcd_waits(cluster):
     [member] = cluster.members
     until(member, "journalctl -u fleet-join | grep 'joined the cluster lab as a member$'")
+    until(cluster.workers[0], "journalctl -u fleet-join | grep 'cluster lab as a worker$'")
     until(member, "! systemctl is-active fleet-without-quorum")
     directory = "/run/systemd/system/etcd.service.d"
     wait = "[Service]\nExecStartPre=+/bin/sh -c 'until test -e /run/go; do sleep 1; done'\n"
