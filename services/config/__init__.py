@@ -18,6 +18,7 @@ The layers, from top to bottom:
     read                               passes user data to the parser of its format
     butane, cloudconfig                the YAML formats
     ignition                           the JSON format
+    foreign_networks                   adapts NetworkManager's key files, and names such as eth0
     afterburn, imported_keys           metadata files; SSH keys from URLs
     sources                            gets user data and metadata from the platform
     apply                              compares the desired state with the machine, and changes it

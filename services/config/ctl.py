@@ -11,7 +11,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from services.config import addresses, fetching, limits, userdata
+from services.config import addresses, fetching, foreign_networks, limits, userdata
 from services.config.apply import record
 from services.config.apply.plan import plan
 from services.config.apply.record import Outcome, Report
@@ -25,6 +25,7 @@ from services.config.predict.check import predict
 from services.config.predict.installation import NewInstallation
 from services.config.predict.simulation import LowerLayer
 from services.config.read import MAX_FINDINGS, fetch_remote_content, read
+from services.config.sources.system import System
 from services.lib.cli.exits import report_errors
 from services.lib.text.plural import counted
 
@@ -135,9 +136,10 @@ def _of_rejected(parsed: ParseResult, machine: LowerLayer, source: str) -> tuple
         rest = parsed.remainder()
     except limits.LimitError as error:
         return (*parsed.findings, Finding(Level.ERROR, error.line, error.message))
+    desired, network_notices = foreign_networks.adapt(rest.desired, ())
     predicted = [
         notice.locate(source, parsed.lines)
-        for notice in predict(rest.desired, machine).notices
+        for notice in (*network_notices, *predict(desired, machine).notices)
         if rest.omitted.isdisjoint(re.findall(r'[^\s,:="]+', notice.text))
     ]
     findings = dict.fromkeys((*parsed.findings, *rest.findings[:MAX_FINDINGS], *predicted))
@@ -172,7 +174,7 @@ def _fetch(remote: Remote) -> bytes:
 
 def _check(args: argparse.Namespace) -> int:
     known = addresses.UNSUBSTITUTED | addresses.load_saved()
-    context = Context(addresses=known, cmdline=_CMDLINE.read_text())
+    context = Context(addresses=known, cmdline=_CMDLINE.read_text(), macs=System().renamed_macs)
     machine: LowerLayer = LocalMachine()
     if args.for_install:
         machine = NewInstallation(machine)

@@ -399,6 +399,8 @@ class DesiredState:
     scripts: tuple[Script, ...] = ()
     default_user: str | None = None
     """A user who gets the platform's SSH keys, in addition to `core`."""
+    renumber_core: bool = False
+    """On a new machine, give `core` the IDs that it has on Flatcar."""
     instance: Instance = Instance()
     """It is set by the machine, not by the config."""
 
@@ -470,3 +472,5 @@ class Context:
     """The known values of `private_ipv4`, `public_ipv4`, `private_ipv6` and `public_ipv6`."""
     cmdline: str = ""
     """The kernel command line. `kernelArguments` cannot remove its signed part."""
+    macs: tuple[str, ...] = ()
+    """The MAC addresses of the interfaces that configs call eth0, eth1, …, and udev does not."""

@@ -42,6 +42,7 @@ from services.config.machine import MachineView
 from services.config.predict import intent
 from services.config.read import is_first_boot_only, merge_states, read
 from services.config.sources.metadata import Metadata
+from services.config.sources.system import System
 from services.etcmerge import client as etc
 from services.lib.text.redaction import redact
 
@@ -137,7 +138,8 @@ class Provisioner:
 
         All downloads precede the first write, unless there is a `bootcmd` or a server is down.
         """
-        context = Context(metadata.hostname, metadata.addresses, self._cmdline)
+        macs = System(str(self._root)).renamed_macs
+        context = Context(metadata.hostname, metadata.addresses, self._cmdline, macs)
         provided = [data for data in (metadata.vendor_data, metadata.user_data) if data]
         was_applied = self._machine.node(str(record.APPLIED)) is not None
         pending = [data for data in provided if not (was_applied and is_first_boot_only(data))]

@@ -8,7 +8,7 @@ from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any
 
-from services.config import addresses, downloads, userdata
+from services.config import addresses, downloads, foreign_networks, userdata
 from services.config.desired import (
     DEFAULT_USER,
     Context,
@@ -52,7 +52,12 @@ def read(data: bytes, context: Context, fetch: Fetch, files: Path | None = None)
         result = _read(user_data, context, fetch, files, Budget())
     except LimitError as error:
         return ParseResult(None, (Finding(Level.ERROR, error.line, error.message),))
-    return replace(result, findings=_abridged((*user_data.findings, *result.findings)))
+    findings = (*user_data.findings, *result.findings)
+    if result.desired:
+        desired, notices = foreign_networks.adapt(result.desired, context.macs)
+        result = replace(result, desired=desired)
+        findings += tuple(notice.locate(user_data.text, result.lines) for notice in notices)
+    return replace(result, findings=_abridged(findings))
 
 
 def _abridged(findings: tuple[Finding, ...]) -> tuple[Finding, ...]:

@@ -37,6 +37,9 @@ _DEFAULT_ADVICE = (
 SELINUX = "/etc/selinux"
 """A read-only mount. Entries below it get a warning and are not written."""
 
+KEY_FILES = "/etc/NetworkManager/system-connections"
+"""A config's files in this directory are translated for systemd-networkd."""
+
 _NETWORKD = "systemd-networkd manages the network: use /etc/systemd/network/NAME.network"
 _NO_PACKAGES = "there is no package manager"
 _IGNORED_PATHS = {
@@ -98,6 +101,8 @@ def why_ignored(path: str, *, has_modules: bool = False) -> str:
     """Return why a writable file has no effect on this system, or "" if no reason is known."""
     if not has_modules and any(within(path, prefix) for prefix in _MODULE_PATHS):
         return "the kernel has no modules, except in the metal flavor"
+    if path.rpartition("/")[0] == KEY_FILES:
+        return ""
     if path == "/etc/modules":
         return "use a file in /etc/modules-load.d"
     return next((reason for prefix, reason in _IGNORED_PATHS.items() if within(path, prefix)), "")

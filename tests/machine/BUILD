@@ -7,7 +7,9 @@ lab_tests(
     sources=[
         "config_check_test.py",
         "config_test.py",
+        "health_test.py",
         "manuals_test.py",
+        "migration_test.py",
         "modules_test.py",
         "monitoring_test.py",
         "platforms_test.py",

@@ -10,6 +10,7 @@ The parts, from top to bottom:
     first_boot                 orders the markers of a first-boot config, so that no disk is wiped
                                twice
     accounts, privileges       plan users, groups and SSH keys; passwords and sudo rules
+    core_ids                   plans the IDs that `core` has on Flatcar
     scripts                    plans the scripts of user data
     units, presets, quadlets   plan systemd units and networkd files
     nodes, reloads             plan files, directories and links; the commands that make them take

@@ -6,7 +6,7 @@ import posixpath
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, fields, replace
 
-from services.config.apply import privileges
+from services.config.apply import core_ids, privileges
 from services.config.apply.steps import MakeDirectory, Remove, Run, Step, Write
 from services.config.desired import DesiredState, Group, User
 from services.config.machine import MachineView
@@ -53,6 +53,7 @@ def steps(
     def exists(name: str) -> bool:
         return name in new_users or machine.uid(name) is not None
 
+    yield from core_ids.steps(desired, machine)
     for group in desired.groups:
         if group.name not in new_groups:
             yield from _group_steps(group, machine)

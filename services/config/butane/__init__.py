@@ -20,6 +20,7 @@ from pathlib import Path as File
 from typing import Any
 
 from services.config import ignition, yamltext
+from services.config.apply import core_ids
 from services.config.butane import boot_device, document, schema
 from services.config.butane.document import Document
 from services.config.butane.sugar import DesugaredConfig
@@ -77,6 +78,9 @@ def read(
         return ParseResult(None, report.findings, ignition.core_keys(config.tree))
     if not config.variant:
         return replace(result, remainder=None)
+    if desired := result.desired:
+        renumber = config.variant == "flatcar" and core_ids.relies_on_flatcar(desired)
+        result = replace(result, desired=replace(desired, renumber_core=renumber))
     return replace(result, lines=config.tree_lines)
 
 

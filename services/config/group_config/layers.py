@@ -89,6 +89,7 @@ def _adapted(desired: DesiredState) -> DesiredState:
     """
     return replace(
         desired,
+        renumber_core=False,
         disks=(),
         filesystems=(),
         files=tuple(

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from services.config import desired, hostnames
+from services.config.apply import core_ids
 from services.config.apply.presets import FROM_IGNITION
 from services.config.desired import DesiredState, Transport
 from services.config.hostnames import HOSTNAME
@@ -29,7 +30,7 @@ def convert(tree: Object, transport: Transport) -> DesiredState:
     hostname = _hostname(files)
     if presets := _presets(units):
         files.append(desired.File(FROM_IGNITION, presets.encode(), 0o644))
-    return DesiredState(
+    result = DesiredState(
         first_boot_only=True,
         hostname=hostname,
         kernel=kernel.convert(tree),
@@ -58,6 +59,8 @@ def convert(tree: Object, transport: Transport) -> DesiredState:
         links=tuple(_link(link) for link in storage.get("links", ())),
         units=tuple(units),
     )
+    # Ignition configs name no system. Fedora CoreOS would reject this one, so it is for Flatcar.
+    return replace(result, renumber_core=core_ids.claims(result, core_ids.IMAGE_ID))
 
 
 def _owner(owner: Object) -> str:

@@ -75,7 +75,7 @@ def test_supported_features_have_no_findings(tree):
 @pytest.mark.parametrize(
     ("tree", "text"),
     [
-        (path("/etc/NetworkManager/system-connections/a.nmconnection"), "systemd-networkd manages"),
+        (path("/etc/NetworkManager/conf.d/a.conf"), "systemd-networkd manages"),
         (path("/etc/modules-load.d/a.conf"), "the kernel has no modules"),
         (
             {"passwd": {"users": [{"name": "a", "sshAuthorizedKeys": ["ssh-rsa {{KEY}}", KEY]}]}},

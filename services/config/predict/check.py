@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from urllib.parse import unquote, urlsplit
 
-from services.config.apply import system_disk
+from services.config.apply import core_ids, system_disk
 from services.config.apply.plan import plan
 from services.config.apply.steps import Run
 from services.config.desired import DEFAULT_USER, DesiredState, File, Level, Remote
@@ -47,6 +47,7 @@ class Prediction:
 def predict(desired: DesiredState, base: LowerLayer) -> Prediction:
     """Predict the result of a config on a machine or an image. Nothing is downloaded or changed."""
     machine = Simulation(base)
+    base_uid = machine.uid(DEFAULT_USER)
     for kind, name in _created_accounts(_scripts(desired, early_only=True)):
         shadow.add_system_account(name, machine, user=kind == "user")
     lost = list(_existing_users(desired, machine))
@@ -65,6 +66,9 @@ def predict(desired: DesiredState, base: LowerLayer) -> Prediction:
             f"the image has no {', '.join(names)}"
         )
         notices.append(Notice(text, (names[0],), Level.INFO))
+    if base_uid != machine.uid(DEFAULT_USER) == core_ids.FLATCAR_ID:
+        text = f"{DEFAULT_USER} gets the ID {core_ids.FLATCAR_ID}, as on Flatcar"
+        notices.append(Notice(text, (str(core_ids.IMAGE_ID),), Level.INFO))
     if machine.denied.intersection(map(machine.resolve, setup.intent.paths)):
         text = "only root may read some of the files that the config changes: run this with sudo"
         notices.append(Notice(text, level=Level.INFO))

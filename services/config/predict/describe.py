@@ -8,6 +8,7 @@ from typing import Any
 from services.config.apply.presets import FROM_IGNITION
 from services.config.cloudconfig import services
 from services.config.desired import DesiredState, File, Luks, Remote, Unit, User
+from services.config.foreign_networks import TRANSLATED
 from services.config.read import SCRIPTS
 from services.config.ssh_keys import is_public_key
 from services.lib.text.plural import counted
@@ -19,7 +20,9 @@ def summary(desired: DesiredState, source: str = "") -> str:
     generated = {FROM_IGNITION}
     if not desired.first_boot_only:
         generated |= {path for path in ("/etc/hosts", *services.FILES) if path not in source}
-    paths = {file.path for file in desired.files if not file.path.startswith(f"{SCRIPTS}/")}
+    paths = {
+        file.path for file in desired.files if not file.path.startswith((f"{SCRIPTS}/", TRANSLATED))
+    }
     implied = {name for name in services.IMPLIED_UNITS if name.partition(".")[0] not in source}
     counts = {
         "user": len({user.name for user in desired.users if not user.keys_only}),

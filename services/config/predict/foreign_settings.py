@@ -44,6 +44,8 @@ _INCLUDE = re.compile(r'^[ \t]*include[ \t]+"([^"\n]+)"', re.MULTILINE)
 
 def why_unread(path: str, setup: ProvisionedMachine) -> str:
     """Return why a file of the config has no effect, or ""."""
+    if path == _FEDORA_FIREWALL and _FIREWALL not in setup.intent.paths:
+        return ""
     if pam := _PAM_SETTINGS.fullmatch(path):
         module = f"pam_{pam[1]}.so"
         return "" if module in setup.everything else f"add {module} to the files in /etc/pam.d"

@@ -54,7 +54,7 @@ NAMED = {
     "/opt/a names eth0": script("ip link set eth0 up"),
     "a.conf names eth1": writing("/etc/sysctl.d/a.conf", "net.ipv4.conf.eth1.rp_filter=1"),
     "rules-save names eth+": writing("/var/lib/iptables/rules-save", "-A INPUT -i eth+ -j DROP"),
-    "network names eth0": writing("/etc/systemd/network/a.network", "[Match]\nName=eth0"),
+    "replaces Name=eth0": writing("/etc/systemd/network/a.network", "[Match]\nName=eth0"),
     "a.network names eth0": writing("/etc/systemd/network/a.network", "[Match]\nName=eth0 wan"),
     "it may not read /etc/key": writing(
         "/etc/systemd/network/a.netdev",
@@ -67,10 +67,8 @@ NAMED = {
     "login on: mask": butane(units=[{"name": "serial-getty@ttyS0.service", "mask": True}]),
     "not checked: modprobe": running("/usr/sbin/modprobe cpufreq_conservative"),
     "PAM reads": writing("/etc/pam.d/system-auth"),
-    "include it there": writing(
-        FEDORA_FIREWALL,
-    ),
-    "main.nft does not exist": writing("/etc/nftables.conf", 'include "/etc/nftables/main.nft"'),
+    "include it there": writing(FEDORA_FIREWALL, "x", file("/etc/nftables.conf")),
+    "main.nft does not exist": writing(FEDORA_FIREWALL, 'include "/etc/nftables/main.nft"'),
     "Image= names a.build": writing(
         "/etc/containers/systemd/a.container", "[Container]\nImage=a.build"
     ),
@@ -83,6 +81,8 @@ NAMED = {
     "may provide it: the image has no kubelet.service": butane(
         files=[EXTENSION], units=[{"name": "kubelet.service", "enabled": True}]
     ),
+    "core gets the ID 500": flatcar(butane(users=[ANN], groups=[{"name": "ann", "gid": 1000}])),
+    "as on Flatcar": flatcar(butane(files=[file("/etc/a", user={"id": 500})])),
 }
 WORKING = [
     running("rpm-ostree rebase beta"),
@@ -91,7 +91,7 @@ WORKING = [
     script("ip link set eth0 up") + "kernel_arguments: {should_exist: [net.ifnames=0]}",
     writing("/etc/systemd/network/a.network", "[Match]\nName=eth* en*"),
     writing("/etc/containers/policy.json", "{}", file("/etc/nftables.conf")),
-    writing("/etc/nftables.conf", 'include "/etc/nftables/*.nft"', file("/etc/nftables/a.nft")),
+    writing(FEDORA_FIREWALL, 'include "/etc/nftables/*.nft"', file("/etc/nftables/a.nft")),
     running("true\nEnvironmentFile=/etc/sysconfig/a", files=[file("/etc/sysconfig/a")]),
 ]
 

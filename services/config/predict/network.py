@@ -5,8 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from services.config import foreign_networks
+from services.config.desired import Level
 from services.config.notice import Notice, about_file
 from services.config.predict.setup import ProvisionedMachine
+from services.config.writable_paths import KEY_FILES
 from services.lib.systemd import unit_file
 
 _INTERFACES = "/sys/class/net"
@@ -31,13 +34,22 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     if "net.ifnames=0" in setup.kernel_arguments or "eth0" in names:
         return
     for path, text in (*setup.texts.items(), ("", setup.scripts)):
-        if path.endswith((".link", ".rules")):
+        if path.startswith(KEY_FILES) or path.endswith((".link", ".rules")):
             continue
         code = re.sub(r"(?m)^[ \t]*(?:#|Description=|Name=.*\ben?\*).*", "", text)
         name = next((name for name in _POSITIONAL.findall(code) if name not in names), "")
         if not name:
             continue
-        yield about_file(path, f"{path or 'the script'} names {name}, but {_ADVICE}", name)
+        is_network = path.startswith(_NETWORKD) and path.endswith(".network")
+        if is_network and not present and (rule := foreign_networks.positional_match(text)):
+            message = (
+                f"{path}: the machine replaces Name={rule.value} with a MAC address, counting its "
+                "interfaces in the kernel's order; if it has several, give the address yourself"
+            )
+            level = Level.INFO if rule.value in ("eth0", "eth*") else Level.WARNING
+            yield about_file(path, message, name, level)
+        else:
+            yield about_file(path, f"{path or 'the script'} names {name}, but {_ADVICE}", name)
 
 
 def _key_files(path: str, text: str, setup: ProvisionedMachine) -> Iterator[Notice]:

@@ -91,7 +91,10 @@ def _new_id(text: str, kind: str, taken: Mapping[int, str]) -> int:
     if not is_number(text) or int(text) > MAX_ID:
         raise ValueError(f"{text} is not a valid {kind}")
     if taken.get(int(text)) == DEFAULT_USER:
-        raise ValueError(f"the {kind} {text} already belongs to {DEFAULT_USER}: choose another")
+        raise ValueError(
+            f"the {kind} {text} already belongs to {DEFAULT_USER}: choose another; only the first "
+            f"config of a new machine can take 1000 from {DEFAULT_USER}, with `variant: flatcar`"
+        )
     if int(text) in taken:
         raise ValueError(f"the {kind} {text} already belongs to {taken[int(text)]}")
     return int(text)

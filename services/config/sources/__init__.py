@@ -21,6 +21,7 @@ The parts, from top to bottom:
     network_config, network_v1, network_v2, network_data, interfaces
                                          parse the network configuration of cloud-init, OpenStack
                                          and Debian
+    key_files                            parses NetworkManager's connection profiles
     network_files, networkd              turn it into metadata, and render it for systemd-networkd
     link_parameters, link_values, links  what those parsers share, and the model that they produce
     system                               the kernel's view of the machine: files, DMI fields, drives

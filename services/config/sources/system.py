@@ -34,6 +34,7 @@ _GET_ADDRESS = 0x8915  # SIOCGIFADDR
 _PRIVATE = re.compile(
     r"(10|127|172\.(1[6-9]|2\d|3[01])|192\.168|100\.(6[4-9]|[7-9]\d|1[01]\d|12[0-7]))\."
 )
+_MAX_LISTINGS = 10
 _LINK_LOCAL = "169.254."
 _NAT_SUBNET = "10.0.2."
 """The NAT subnet of VirtualBox and QEMU. Its addresses are used only if there is no other."""
@@ -177,6 +178,23 @@ class System:
         An accelerated interface of Azure is left out: it has the address of its synthetic one.
         """
         return list(dict.fromkeys(map(self._mac, self.interfaces)))
+
+    @property
+    def renamed_macs(self) -> tuple[str, ...]:
+        """Like `macs`, but empty if the interfaces are known to keep names such as eth0."""
+        keeps_names = self.arguments.get("net.ifnames") == "0" or any(
+            name.startswith("eth") and self.read(f"/run/udev/data/n{index}") is not None
+            for name in self.interfaces
+            if (index := self.value(f"{_NET}/{name}/ifindex"))
+        )
+        if keeps_names:
+            return ()
+        for _ in range(_MAX_LISTINGS):  # udev may be renaming an interface at this moment
+            names = self.listdir(_NET)
+            macs = self.macs
+            if all(macs) and names == self.listdir(_NET):
+                return tuple(macs)
+        return ()
 
     def default_interfaces(self) -> list[str]:
         """Return the interfaces that have an IPv4 default route, the preferred one first."""

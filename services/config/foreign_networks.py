@@ -1,0 +1,126 @@
+"""Adapts the network files of a config that was written for Flatcar or Fedora CoreOS.
+
+NetworkManager's key files get counterparts for systemd-networkd. `Name=eth0` becomes the MAC
+address of the first interface, as in a `network-config`. The results are ordinary files of the
+config, so they stay in effect after a rollback to any release.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from fnmatch import fnmatchcase
+
+from services.config.desired import DesiredState, File
+from services.config.notice import Notice, about_file
+from services.config.writable_paths import KEY_FILES
+from services.lib.systemd import unit_file
+
+TRANSLATED = "/etc/systemd/network/70-nm-"
+"""The start of the paths of translated key files."""
+
+_NETWORK_FILE = re.compile(r"/(?:etc|run)/systemd/network/[^/]+\.network")
+_MAX_BYTES = 64 << 10
+_MAX_KEY_FILES = 500
+_MAX_NOTICES = 100
+
+
+def adapt(desired: DesiredState, macs: Sequence[str]) -> tuple[DesiredState, list[Notice]]:
+    """Return the adapted state, and what was left out. `macs` is as in `Context`."""
+    notices: list[Notice] = []
+    if translated := tuple(_translated(desired.files, notices)):
+        desired = replace(desired, files=(*desired.files, *translated))
+    if macs and not _names_interfaces(desired):
+        desired = _with_macs(desired, macs, notices)
+    return desired, notices[:_MAX_NOTICES]
+
+
+def _text(file: File) -> str:
+    """Return the text of a file, or "" unless the config contains all of it."""
+    if not isinstance(file.content, bytes) or file.append or len(file.content) > _MAX_BYTES:
+        return ""
+    return file.content.decode("utf-8-sig", "surrogateescape")
+
+
+def _translated(files: Sequence[File], notices: list[Notice]) -> Iterator[File]:
+    texts: dict[str, str] = {}
+    for file in files:
+        if file.path.rpartition("/")[0] != KEY_FILES:
+            continue
+        if file.mode is None or file.mode & 0o077:
+            reason = "NetworkManager ignores a file that others can read: use mode 0600"
+        elif not _text(file):
+            reason = "only content that is in the config itself is translated for systemd-networkd"
+        elif len(texts) == _MAX_KEY_FILES:
+            reason = f"at most {_MAX_KEY_FILES} key files are translated"
+        else:
+            texts[file.path] = _text(file)
+            continue
+        notices.append(about_file(file.path, f"{file.path} has no effect: {reason}"))
+    if not texts:
+        return
+    # Imported lazily: few configs have key files.
+    from services.config.sources import key_files, networkd
+
+    links, notes = key_files.read(texts)
+    notices += (about_file(path, f"{path}: {note}") for path in notes for note in notes[path])
+    for file in networkd.files(links, []):
+        name = file.path.rpartition("/")[2].partition("-")[2]
+        yield replace(file, path=TRANSLATED + name, mode=0o644)
+
+
+def _names_interfaces(desired: DesiredState) -> bool:
+    """Return whether the config itself gives the name ethN to an interface."""
+    kinds = (".link", ".netdev", ".rules")
+    texts = [_text(file) for file in desired.files if file.path.endswith(kinds)]
+    texts += [unit.content or "" for unit in desired.units if unit.name.endswith(kinds)]
+    return any(re.search(r'\b(?:Name|NAME) ?= ?"?eth\d+(?![\w.-])', text) for text in texts)
+
+
+def _with_macs(desired: DesiredState, macs: Sequence[str], notices: list[Notice]) -> DesiredState:
+    files = list(desired.files)
+    for index, file in enumerate(files):
+        if not _NETWORK_FILE.fullmatch(file.path):
+            continue
+        if text := _matching_macs(file.path, _text(file), macs, notices):
+            files[index] = replace(file, content=text.encode(errors="surrogateescape"))
+    units = list(desired.units)
+    for index, unit in enumerate(units):
+        if not unit.name.endswith(".network"):
+            continue
+        if text := _matching_macs(unit.name, unit.content or "", macs, notices):
+            units[index] = replace(unit, content=text)
+    return replace(desired, files=tuple(files), units=tuple(units))
+
+
+def positional_match(text: str) -> unit_file.Entry | None:
+    """Return the `Name=` of a .network file, if MAC addresses can take its place."""
+    rules = [entry for entry in unit_file.entries(text) if entry.section == "Match"]
+    names = [entry for entry in rules if entry.key in ("Name", "PermanentMACAddress")]
+    if len(names) != 1 or names[0].line not in text:
+        return None
+    patterns = names[0].value.split()
+    is_positional = all(re.fullmatch(r"eth[\d*?\[\]-]+", pattern) for pattern in patterns)
+    return names[0] if patterns and is_positional else None
+
+
+def _matching_macs(path: str, text: str, macs: Sequence[str], notices: list[Notice]) -> str:
+    """Return the new text of a .network file, or "" if it stays as it is."""
+    if not (rule := positional_match(text)):
+        return ""
+    found = " ".join(
+        mac
+        for index, mac in enumerate(macs)
+        if any(fnmatchcase(f"eth{index}", pattern) for pattern in rule.value.split())
+    )
+    if not found:
+        return ""
+    if len(macs) > 1:
+        message = (
+            f"{path}: this machine has {len(macs)} network interfaces, and {rule.value} is taken "
+            f"to mean {found}: to be sure, match by MAC address"
+        )
+        notices.append(about_file(path, message, rule.value))
+    replacement = f"# The config has {rule.line}\nPermanentMACAddress={found}"
+    return re.sub(rf"(?m)^[ \t]*{re.escape(rule.line)}", replacement, text, count=1)

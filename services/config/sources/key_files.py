@@ -1,0 +1,249 @@
+"""Parses NetworkManager's connection profiles; see nm-settings-keyfile(5).
+
+A note names each key that is not translated, but never its value, which may be a password.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from services.config.sources import link_parameters, link_values
+from services.config.sources.link_values import Entry, interface_name, mac_address
+from services.config.sources.links import Link, address, plain_address, route
+
+_KINDS = {"ethernet": "", "bond": "bond", "bridge": "bridge", "vlan": "vlan", "dummy": "dummy"}
+_ALIASES = {"802-3-ethernet": "ethernet"}
+_ANY_ETHERNET = "e*"
+_PRIORITY = link_values.matching(r"-?\d{1,3}", "a priority")
+_METHODS = {
+    "ipv4": link_values.one_of("auto", "manual", "disabled"),
+    "ipv6": link_values.one_of("auto", "dhcp", "manual", "link-local", "ignore", "disabled"),
+}
+_ETHERNET: link_values.Table = {
+    "mtu": ("Link.MTUBytes", link_values.mtu),
+    "cloned-mac-address": ("Link.MACAddress", mac_address),
+}
+_DHCP4: link_values.Table = {
+    "dhcp-hostname": ("DHCPv4.Hostname", link_values.domain),
+    "dhcp-send-hostname": ("DHCPv4.SendHostname", link_values.boolean),
+    "dhcp-client-id": ("DHCPv4.ClientIdentifier", link_values.one_of("mac", "duid")),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class _ConnectionProfile:
+    """A key file. Other profiles refer to it by any of its `names`."""
+
+    link: Link
+    names: tuple[str, ...]
+    controller: str
+    priority: int
+    notes: list[str]
+
+
+def read(texts: Mapping[str, str]) -> tuple[list[Link], dict[str, list[str]]]:
+    """Return the links of the key files, which are given by path, and the notes on each file."""
+    notes: dict[str, list[str]] = {path: [] for path in texts}
+    profiles = []
+    for path, text in texts.items():
+        try:
+            profiles.append(_profile(text, notes[path]))
+        except ValueError as error:
+            notes[path] = [f"it has no effect: {error}"]
+    chosen: dict[str, _ConnectionProfile] = {}
+    for profile in sorted(profiles, key=lambda profile: -profile.priority):
+        if chosen.setdefault(profile.link.name, profile) is not profile:
+            profile.notes.append("it has no effect: another profile is for the same interface")
+    return _connected(list(chosen.values())), notes
+
+
+def _connected(profiles: list[_ConnectionProfile]) -> list[Link]:
+    """Resolve the references to bonds, bridges and the parents of VLANs."""
+    by_name = {name: profile.link for profile in profiles for name in profile.names}
+    by_name |= {profile.link.name: profile.link for profile in profiles}
+    links = []
+    for profile in profiles:
+        link = profile.link
+        if link.kind == "vlan":
+            (parent,) = link.members
+            if parent not in by_name:
+                try:  # An interface without a profile uses DHCP.
+                    by_name[parent] = Link(interface_name(parent), dhcp4=True)
+                except ValueError:
+                    profile.notes.append("it has no effect: vlan.parent names no profile")
+                    continue
+                links.append(by_name[parent])
+            link.members = (by_name[parent].name,)
+        if profile.controller:
+            controller = by_name.get(profile.controller)
+            if controller is None or controller.kind not in ("bond", "bridge"):
+                profile.notes.append("it has no effect: its controller is no valid bond or bridge")
+                continue
+            controller.members += (link.name,)
+        links.append(link)
+    return links
+
+
+def _sections(text: str) -> dict[str, dict[str, str]]:
+    """Parse GLib's key file format, with spaces between the items of lists. Raises ValueError."""
+    sections: dict[str, dict[str, str]] = {}
+    section = None
+    for number, line in enumerate(map(str.strip, text.split("\n")), 1):
+        key, equals, value = line.partition("=")
+        if not line or line.startswith("#"):
+            continue
+        if line.startswith("[") and line.endswith("]"):
+            section = sections.setdefault(_ALIASES.get(line[1:-1], line[1:-1]), {})
+        elif equals and section is not None:
+            section[key.strip()] = value.replace(";", " ").strip()
+        else:
+            raise ValueError(f"its line {number} is neither a section nor a setting in one")
+    return sections
+
+
+def _profile(text: str, notes: list[str]) -> _ConnectionProfile:
+    root = Entry(_sections(text), "", notes)
+    sections = {name: root.child(name) for name in (*_KINDS, *_METHODS, "connection")}
+    for name in root.names():
+        if name not in sections:
+            root.child(name)  # so that `finish` names each of its keys
+    connection = sections["connection"]
+    kind = connection.require("type", lambda name: _ALIASES.get(name, name))
+    if kind not in _KINDS:
+        raise ValueError(f"only the types {', '.join(_KINDS)} are translated, and not {kind}")
+    if connection.flag("autoconnect") is False:
+        raise ValueError("autoconnect is off, and there is no nmcli to activate it")
+    if root.raw("match"):
+        raise ValueError("[match] is not translated: use interface-name or mac-address")
+    if kind == "ethernet":
+        link = _physical(connection, sections[kind])
+    else:
+        link = _virtual(kind, connection, sections[kind])
+    link.is_manual = True
+    link.options |= sections["ethernet"].options(_ETHERNET)
+    controller = connection.text("controller", "master")
+    if not controller:
+        _add_ipv4(link, sections["ipv4"])
+        _add_ipv6(link, sections["ipv6"])
+    connection.accept(
+        "timestamp", "slave-type", "port-type", "autoconnect-slaves", "autoconnect-ports"
+    )
+    names = (connection.text("id"), connection.text("uuid"))
+    priority = int(connection.get("autoconnect-priority", _PRIORITY) or 0)
+    root.finish()
+    return _ConnectionProfile(link, names, controller, priority, notes)
+
+
+def _physical(connection: Entry, ethernet: Entry) -> Link:
+    mac = ethernet.text("mac-address") and ethernet.require("mac-address", mac_address)
+    if connection.text("interface-name"):
+        return Link(connection.require("interface-name", interface_name), mac)
+    if mac:
+        return Link(mac.replace(":", ""), mac)
+    connection.note("it applies to every Ethernet interface: set interface-name or mac-address")
+    return Link("zz-any", name_pattern=_ANY_ETHERNET, options={"Match.Kind": "!*"})
+
+
+def _virtual(kind: str, connection: Entry, settings: Entry) -> Link:
+    if kind == "vlan":
+        parent = settings.require("parent", str)
+        number = settings.require("id", link_values.vlan_id)
+        name = interface_name(connection.text("interface-name") or f"{parent}.{number}")
+        if settings.text("flags") != "1":
+            settings.ignore("flags", "only the default is supported")
+        return Link(name, kind=kind, members=(parent,), device_options={"VLAN.Id": number})
+    link = Link(connection.require("interface-name", interface_name), kind=kind)
+    if kind == "bridge":
+        link.device_options["Bridge.STP"] = "yes"  # NetworkManager's default
+        link.mac = settings.get("mac-address", mac_address)
+    # The members are in other files, and are added later.
+    link.members = (settings.text("primary"), settings.text("active_slave"))
+    link_parameters.read(link, settings)
+    link.members = ()
+    return link
+
+
+def _method(settings: Entry) -> str:
+    return (
+        settings.require("method", _METHODS[settings.path]) if settings.text("method") else "auto"
+    )
+
+
+def _add_ipv4(link: Link, settings: Entry) -> None:
+    method = _method(settings)
+    link.dhcp4 = method == "auto"
+    link.options |= settings.options(_DHCP4)
+    if link.dhcp4:  # as NetworkManager, so that the DHCP server's reservations still apply
+        link.options.setdefault("DHCPv4.ClientIdentifier", "mac")
+    if settings.flag("ignore-auto-dns"):
+        link.options |= {"DHCPv4.UseDNS": "no", "DHCPv4.UseDomains": "no"}
+    if settings.flag("ignore-auto-routes"):
+        link.options["DHCPv4.UseRoutes"] = "no"
+    if method != "disabled":
+        _add_addressing(link, settings, automatic="DHCPv4", prefix_length="24")
+
+
+def _add_ipv6(link: Link, settings: Entry) -> None:
+    method = _method(settings)
+    link.dhcp6 = method == "dhcp"
+    if link.dhcp6:
+        link.options["DHCPv6.WithoutRA"] = "solicit"
+    if method not in ("auto", "ignore"):
+        link.accept_ra = False
+    elif not link.has_addresses:
+        link.accept_ra = True
+    if settings.flag("ignore-auto-dns"):
+        link.options |= {"DHCPv6.UseDNS": "no", "IPv6AcceptRA.UseDNS": "no"}
+    modes = link_values.one_of(
+        "eui64", "stable-privacy", "default-or-eui64", "default", numbered=True
+    )
+    if settings.get("addr-gen-mode", modes) in ("stable-privacy", "default"):
+        link.options["IPv6AcceptRA.Token"] = "prefixstable"
+    if method == "disabled":
+        link.options["Network.LinkLocalAddressing"] = "no"
+    else:
+        _add_addressing(link, settings, automatic="IPv6AcceptRA", prefix_length="64")
+
+
+def _add_addressing(link: Link, settings: Entry, *, automatic: str, prefix_length: str) -> None:
+    """Add what both families share. `automatic` is networkd's section for learned routes."""
+    metric = settings.get("route-metric", link_values.metric)
+    if metric:
+        link.options[f"{automatic}.RouteMetric"] = metric
+    gateway = settings.text("gateway")
+    addresses = []
+    for key in _numbered(settings, "address(?:es)?"):
+        host, *others = settings.words(key, str)
+        addresses.append(address(host, prefix_length))
+        if len(others) > 1 or any("/" in other for other in others):
+            raise ValueError(f"{settings.at(key)} is not of the form ADDRESS/PREFIX[,GATEWAY]")
+        gateway = gateway or "".join(others)
+    if not addresses and _method(settings) == "manual":
+        raise ValueError(f"{settings.at('method')} is manual, but there is no address")
+    link.addresses += tuple(addresses)
+    if settings.flag("never-default"):
+        link.options[f"{automatic}.UseGateway"] = "no"
+    elif gateway and (default := route("default", gateway, metric)).gateway:
+        link.routes += (default,)
+    for key in _numbered(settings, "routes?"):
+        if settings.text(f"{key}_options"):  # such as another table, without which it does harm
+            settings.ignore(key, f"{key}_options is not supported")
+            continue
+        target, via, own_metric, *_ = (*re.split(", *| +", settings.text(key)), "", "")
+        link.routes += (
+            route(target, via, link_values.metric(own_metric) if own_metric else metric),
+        )
+    link.add_dns(
+        settings.words("dns", plain_address), settings.words("dns-search", link_values.domain)
+    )
+    if settings.flag("may-fail") is False:
+        option = "Link.RequiredFamilyForOnline"
+        link.options[option] = "both" if option in link.options else settings.path
+
+
+def _numbered(settings: Entry, pattern: str) -> list[str]:
+    """Return the keys such as address1 and address2 that have a value."""
+    keys = (key for key in settings.names() if re.fullmatch(rf"{pattern}\d*", key))
+    return [key for key in keys if settings.words(key, str)]
