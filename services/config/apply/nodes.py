@@ -56,6 +56,8 @@ _OTHER_DEFAULTS = re.compile(
 )
 """Where the image has files that one of those systems lacks. They give way while unchanged."""
 _CHANGES_TO_ETC = "/state/etc/upper"
+_LINKED_AT_BOOT = ("/etc/default/locale", "/etc/vconsole.conf")
+"""systemd-tmpfiles makes these links, so they are among the changes of every machine."""
 
 
 def steps(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Iterator[Step]:
@@ -204,6 +206,8 @@ def _file(
 
 def _may_replace(item: File | Link, machine: MachineView) -> bool:
     if item.overwrite or item.path in DEFAULTS:
+        return True
+    if item.path in _LINKED_AT_BOOT and not _is_file(machine, item.path):
         return True
     changed = _CHANGES_TO_ETC + item.path.removeprefix("/etc")
     return _OTHER_DEFAULTS.fullmatch(item.path) is not None and machine.node(changed) is None

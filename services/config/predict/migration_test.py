@@ -31,9 +31,10 @@ def flatcar(config):
     return config.replace("fcos\nversion: 1.5.0", "flatcar\nversion: 1.0.0")
 
 
-def check_with(path, config):
+def check_with(path, config, *others):
     machine = Inventory.loads(image().dumps())
-    machine.add(path, Node("file"))
+    for added in (path, *others):
+        machine.add(added, Node("file"))
     return ctl.check(config.encode(), machine, Context())
 
 
@@ -108,9 +109,12 @@ def test_what_works_gets_no_warning(config):
 
 
 def test_a_default_gives_way_only_while_it_is_unchanged():
-    config = writing("/etc/vconsole.conf")
-    assert check(config).exit_status == 0
-    assert check_with("/state/etc/upper/vconsole.conf", config).exit_status == 1
+    config = writing("/etc/vconsole.conf", "x", file("/etc/nftables.conf"))
+    assert check_with("/state/etc/upper/vconsole.conf", config).exit_status == 0
+    assert (
+        check_with("/state/etc/upper/vconsole.conf", config, "/etc/vconsole.conf").exit_status == 1
+    )
+    assert check_with("/state/etc/upper/nftables.conf", config).exit_status == 1
 
 
 @pytest.mark.parametrize("trace", ["/var/home/core/notes", "/var/lib/strake/config/intent.json"])
