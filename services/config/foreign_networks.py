@@ -94,7 +94,7 @@ def _with_macs(desired: DesiredState, macs: Sequence[str], notices: list[Notice]
     return replace(desired, files=tuple(files), units=tuple(units))
 
 
-def positional_match(text: str) -> unit_file.Entry | None:
+def positional_match(text: str) -> unit_file.UnitFileLine | None:
     """Return the `Name=` of a .network file, if MAC addresses can take its place."""
     rules = [entry for entry in unit_file.entries(text) if entry.section == "Match"]
     names = [entry for entry in rules if entry.key in ("Name", "PermanentMACAddress")]
