@@ -25,7 +25,6 @@ from services.update.machine import boot, status
 from services.update.machine.status import Operation, Result, State, Status
 from services.update.repository.origin import CONFIGURED, Origin
 from services.update.settings import Settings, SettingsError
-from services.update.settings.model import ChannelSource
 
 if TYPE_CHECKING:
     from services.update.install.preview import Preview
@@ -131,10 +130,7 @@ class Engine:
         """
         with self._operation(channel) as installer:
             settings = self._env.settings()
-            if (
-                not channel
-                and settings.channel_source(self.recorder.state) is ChannelSource.UNDECIDED
-            ):
+            if not channel and settings.is_channel_open(self.recorder.state):
                 self.recorder.state = self._with_channel(
                     installer, settings, self.recorder.state, origin
                 )
@@ -154,7 +150,9 @@ class Engine:
             configured = settings.effective_channel(replace(self.recorder.state, channel=""))
             self.recorder.change(followed=self.recorder.state.followed or configured)
             if channel:
-                self.recorder.change(channel="" if channel == configured else channel)
+                self.recorder.change(
+                    channel="" if channel == configured else channel, chosen_for=None
+                )
             self.recorder.change(pin=pin)
             return self._record_staged(installer, outcome)
 
@@ -206,7 +204,7 @@ class Engine:
         self, installer: Installer, settings: Settings, state: State, origin: Origin
     ) -> State:
         """Return the state with the channel of a newly installed machine. Raises StrakeError."""
-        if settings.channel_source(state) is not ChannelSource.UNDECIDED:
+        if not settings.is_channel_open(state):
             return state
         chosen = installer.first_channel(self._request(settings, state, None, "", origin))
         return replace(state, followed=chosen, chosen_for=installer.running)

@@ -131,21 +131,21 @@ class Keeper:
             wanted |= {each.version for each in local if each.place is Place.STAGED}
             for version in set(self.store.versions()) - wanted:
                 self.store.delete(version)
-            self.make_room(0, self.barrier())
+            self.make_room(0, self.floor())
             contents.prune(self.store, [each.version for each in local], self.machine.version)
             vulnerabilities.prune(self.store, [each.version for each in local])
         except (StrakeError, OSError) as error:
             print(f"old releases were not deleted: {error}", flush=True)
 
-    def barrier(self) -> int:
+    def floor(self) -> int:
         """Return the number of bytes that kept releases leave free."""
         share = int(self.store.space()[1] * _FREE_SHARE)
         return max(RESERVED_BYTES, min(share, _MAX_FREE_BYTES))
 
-    def make_room(self, size: int, barrier: int, needed: Collection[Version] = ()) -> bool:
+    def make_room(self, size: int, floor: int, needed: Collection[Version] = ()) -> bool:
         """Delete kept releases, oldest first, until `size` bytes fit. Return whether they do."""
         spare = [version for version in self.store.versions() if version not in needed]
-        while self.store.space()[0] < size + barrier:
+        while self.store.space()[0] < size + floor:
             if not spare:
                 return False
             self.store.delete(version := spare.pop())
@@ -181,7 +181,7 @@ class _Writer:
         self._keeper = keeper
         self._draft = draft
         self._needed = needed
-        self._floor = RESERVED_BYTES if needed else keeper.barrier()
+        self._floor = RESERVED_BYTES if needed else keeper.floor()
 
     def write(self, inactive: InactiveRelease) -> None:
         machine, store = self._keeper.machine, self._keeper.store

@@ -12,6 +12,7 @@ from services.update.settings import Settings
 from services.update.testkit import SmallMachine, small_release
 
 ALPHA, BETA, STABLE = (f"{name}-{ONE}.json" for name in ("alpha", "beta", "stable"))
+CHOSEN = status.State(followed="alpha", chosen_for=ONE)
 OTHER = "stable-1.0.0.json"
 
 
@@ -46,11 +47,37 @@ def test_nothing_is_guessed(servers):
         (Settings(channel="alpha", group="web"), status.State()),
         (Settings(channel="alpha"), status.State(followed="alpha")),
         (Settings(channel="alpha"), status.State(last_check=NOW)),
+        (Settings(channel="alpha"), CHOSEN.after_staging(TWO, ONE, "boot", NOW)),
         (Settings(channel="lts2027"), status.State()),
     ],
 )
 def test_other_machines_keep_their_channel(settings, state):
-    assert settings.channel_source(state) != "undecided"
+    assert not settings.is_channel_open(state)
+
+
+def new_machine(directory, repository, settings):
+    disk = SmallMachine(directory, small_release(directory, str(ONE))).machine
+    root = repository.keys.path / "1.root.json"
+    path = directory / "state.json"
+    installer = ThisMachine(disk, lambda source: Repository(source, root, directory / "work", NOW))
+    return Engine(
+        Environment(lambda: installer, lambda: settings, print, print, "boot", lambda: NOW, path)
+    )
+
+
+@pytest.mark.parametrize(("asked", "followed"), [("", "stable"), ("alpha", "alpha")])
+def test_a_promotion_that_arrives_late_counts_unless_the_owner_has_chosen(
+    tmp_path, asked, followed
+):
+    repository = make_repository(tmp_path)
+    publish(repository, tmp_path / "cut", ONE)
+    settings = Settings(channel="alpha", server=repository.store.directory.as_uri())
+    engine = new_machine(tmp_path, repository, settings)
+    engine.update()
+    engine.update(channel=asked)
+    promote(repository, ONE, "alpha", "stable", NOW)
+    engine.update()
+    assert status.load(tmp_path / "state.json").followed == followed
 
 
 def test_an_image_from_stable_takes_no_alpha_even_after_its_withdrawal(tmp_path):
@@ -59,13 +86,9 @@ def test_an_image_from_stable_takes_no_alpha_even_after_its_withdrawal(tmp_path)
         publish(repository, tmp_path / "cut", version)
     promote(repository, ONE, "alpha", "stable", NOW)
     withdraw(repository, ONE, "broken", NOW)
-    disk = SmallMachine(tmp_path, small_release(tmp_path, str(ONE))).machine
-    root, path = repository.keys.path / "1.root.json", tmp_path / "state.json"
-    installer = ThisMachine(disk, lambda source: Repository(source, root, tmp_path / "work", NOW))
     settings = Settings(channel="alpha", server=f"file://{tmp_path}/served")
-    engine = Engine(
-        Environment(lambda: installer, lambda: settings, print, print, "boot", lambda: NOW, path)
-    )
+    engine = new_machine(tmp_path, repository, settings)
+    path = tmp_path / "state.json"
     with pytest.raises(StrakeError):
         engine.update()
     assert settings.channel_source(status.load(path)) == "undecided"

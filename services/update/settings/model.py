@@ -153,6 +153,16 @@ class Settings:
             return ChannelSource.IMAGE
         return ChannelSource.UNDECIDED
 
+    def is_channel_open(self, state: State) -> bool:
+        """Return whether the next check chooses the channel.
+
+        A mirror may lag behind a promotion, so only the first installation settles a choice.
+        """
+        source = self.channel_source(state)
+        if source is ChannelSource.RELEASE:
+            return state.followed in BRANCHES[:-1] and not (state.history or self.group)
+        return source is ChannelSource.UNDECIDED
+
     @property
     def disabled(self) -> bool:
         """Whether SERVER turns updates off."""
