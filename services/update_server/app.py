@@ -52,11 +52,11 @@ class App:
         self._server, self._options = server, options
         self._credentials = MachineCredentials(server.db)
         self._admission = Admission(options.new_machines_per_minute, options.max_machines)
-        self._batches = Batches(server, self._admission)
+        self._ticker = Ticker(server)
+        self._batches = Batches(server, self._admission, self._ticker.steady_since)
         self._omaha = OmahaEndpoint(
             server, self._batches, self._credentials.identify, options.api.public_url
         )
-        self._ticker = Ticker(server)
         self._health = Health(server)
         self._database_moved = False
         place = options.repository

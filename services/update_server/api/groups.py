@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 from collections import Counter, defaultdict
 from typing import Any, get_type_hints
 
@@ -17,7 +18,7 @@ from services.update_server.api.access import Access, AppId, Authenticated, one,
 from services.update_server.api.routing import Input, Items, Name, Text, items
 from services.update_server.api.statistics import PRESENT
 from services.update_server.auth.roles import Role
-from services.update_server.store import catalog, rows, schema
+from services.update_server.store import catalog, machines, rows, schema, strays
 from services.update_server.store.groups import lock
 from services.update_server.store.schema import groups, tallies
 
@@ -137,6 +138,10 @@ async def delete_group(access: Authenticated, app_id: AppId, group_id: str) -> N
     access.caller.require(Role.ADMIN, app_id)
     async with access.db.write() as conn:
         await lock(conn, app_id, group_id)
+        found = await machines.lock_unseen(
+            conn, (app_id, group_id), model.State, math.inf, strays.MAX_KEPT
+        )
+        await strays.note_forgotten(conn, app_id, found)
         await conn.execute(groups.delete().filter_by(app_id=app_id, id=group_id))
         await access.record(conn, "group.deleted", group_id, app_id, group_id)
 

@@ -24,12 +24,13 @@ from services.update_server.policy import exposure
 from services.update_server.policy.catalog import above
 from services.update_server.policy.exposure import Build, Exposure, Question, UpdateStatus
 from services.update_server.policy.waits import moment
-from services.update_server.store import catalog, schema, strays
+from services.update_server.store import catalog, lineage, schema, strays
 from services.update_server.store.schema import groups, machines
 
 router = routing.router("vulnerabilities")
 
 _MAX_GAPS = 10
+_RESTORE_NOTED_FOR = 30 * 86400
 _AS_OF = Field(description="The date of the newest feeds behind the advisories.")
 _NOTES = Field(description="Why the answer may be incomplete.")
 
@@ -147,8 +148,12 @@ async def get_exposure(
             )
         forgotten = await _forgotten(access, conn, query, question)
         counts, reasons = await asyncio.to_thread(_tally, question, rows, offers)
-        free = [" ".join(b) for b in builds if question.exposure(b)[0] is Exposure.FREE]
-        exposed = sa.select(fleet).where((fleet.c.version + " " + fleet.c.variant).not_in(free))
+        free = [
+            f"{b.version} {b.flavor}" for b in builds if question.exposure(b)[0] is Exposure.FREE
+        ]
+        exposed = sa.select(fleet).where(
+            (fleet.c.version + " " + fleet.c.variant).not_in(free) | fleet.c.restored
+        )
         total = counts.total() - counts[Exposure.FREE]
         page, _ = await routing.page(conn, exposed.order_by(fleet.c.id), query, total)
     return ExposureReport(
@@ -196,8 +201,9 @@ async def _fleet(
         registered.where(await access.scoped(conn, machines, None, query.group_id)),
         unregistered.where(access.visible(schema.strays, None, query.group_id)),
     ).subquery()
-    chosen = sa.select(both).filter_by(app_id=model.OS_APP_ID)
-    return (chosen.filter_by(id=machine_id) if machine_id else chosen).subquery()
+    restored = both.c.last_seen <= (await lineage.load(conn)).heard_until
+    chosen = sa.select(both, restored.label("restored")).where(both.c.app_id == model.OS_APP_ID)
+    return (chosen.where(both.c.id == machine_id) if machine_id else chosen).subquery()
 
 
 async def _offers(conn: AsyncConnection) -> dict[str, _GroupOffer]:
@@ -212,13 +218,13 @@ async def _offers(conn: AsyncConnection) -> dict[str, _GroupOffer]:
 
 async def _counted(conn: AsyncConnection, fleet: sa.Subquery, *more: str) -> Sequence[sa.Row[Any]]:
     """Count the machines by version, variant and `more` columns."""
-    columns = [fleet.c[name] for name in ("version", "variant", *more)]
+    columns = [fleet.c[name] for name in ("version", "variant", "restored", *more)]
     query = sa.select(*columns, sa.func.count().label("machines")).group_by(*columns)
     return (await conn.execute(query)).all()
 
 
 def _build(row: sa.Row[Any]) -> Build:
-    return Build(row.version, row.variant)
+    return Build(row.version, row.variant, row.restored)
 
 
 def _builds(rows: Sequence[sa.Row[Any]]) -> Counter[Build]:
@@ -306,7 +312,7 @@ def _notes(advisories: Advisories, builds: Mapping[Build, int], now: float) -> l
     missing = old = uncertain = 0
     gaps: Counter[str] = Counter()
     for build, count in builds.items():
-        found = advisories.of(*build).values()
+        found = advisories.of(build.version, build.flavor).values()
         dates = [each.as_of.timestamp() for each in found if each]
         gaps.update({gap: count for listed in found if listed for gap in listed.gaps})
         if not build.version:
@@ -330,10 +336,12 @@ def _notes(advisories: Advisories, builds: Mapping[Build, int], now: float) -> l
 
 
 def _absent(rows: Sequence[sa.Row[Any]]) -> list[str]:
-    """Say how many of the counted machines no rollout can reach."""
+    """Say how many of the counted machines are out of touch."""
     notes = []
     if gone := sum(row.machines for row in rows if row.state == model.State.GONE):
         notes.append(f"machines that are gone, and count with their last version: {gone}")
+    if restored := sum(row.machines for row in rows if row.restored):
+        notes.append(f"machines whose version is known only from a restored backup: {restored}")
     if lost := sum(row.machines for row in rows if row.reason == model.Reason.UNKNOWN_GROUP):
         more = ", and perhaps more that are not counted" if lost >= strays.MAX_KEPT else ""
         notes.append(f"machines that name an unknown group, and get no updates: {lost}{more}")
@@ -343,18 +351,30 @@ def _absent(rows: Sequence[sa.Row[Any]]) -> list[str]:
 async def _forgotten(
     access: Access, conn: AsyncConnection, query: ExposureQuery, question: Question | None = None
 ) -> list[str]:
-    """Say how many machines retention has deleted, unless they were free of the vulnerability."""
+    """Say which machines the server has lost, unless they were free of the vulnerability."""
     kept = schema.strays.select().filter_by(app_id=model.OS_APP_ID, problem=strays.FORGOTTEN)
     total = await conn.scalar(sa.select(sa.func.count()).select_from(kept.subquery())) or 0
     mine = kept.where(access.visible(schema.strays, None, query.group_id), ~strays.IS_REGISTERED)
+    mine = mine.add_columns(sa.literal(False).label("restored"))
     count = sum(
         row.machines
         for row in await _counted(conn, mine.subquery())
         if question is None or question.exposure(_build(row))[0] is not Exposure.FREE
     )
     more = " or more" if total >= strays.MAX_KEPT else ""
-    text = "machines that may be exposed, but were deleted after --forget-after and are not counted"
-    return [f"{text}: {count}{more}"] if count or more else []
+    notes = []
+    if count or more:
+        notes.append(
+            "machines that may be exposed, but were deleted with their group or after"
+            f" --forget-after, and are not counted: {count}{more}"
+        )
+    restored_at = (await lineage.load(conn)).restored_at
+    if access.now - restored_at < _RESTORE_NOTED_FOR:
+        notes.append(
+            f"a backup was restored at {moment(restored_at)}; machines that are newer than it are"
+            " missing until they check in"
+        )
+    return notes
 
 
 def _uncounted(request: Request, access: Access) -> list[str]:

@@ -112,3 +112,12 @@ def test_the_server_says_which_machines_lack_a_fix_and_why(tmp_path, capsys):
         (metal,) = api.items("machines", architecture="x86-64", flavor="metal")
         assert (arm["architecture"], metal["flavor"]) == ("arm64", "metal")
         assert api.items("apps/os/groups/alpha/failures")[0]["variants"] == {"metal": 1}
+
+        api("DELETE", "apps/os/groups/slow")
+        assert "are not counted: 4" in " ".join(api("GET", f"vulnerabilities/{FIXED}")["notes"])
+        api.offer(OS_APP_ID, "alpha", "fixed", version="2.0.0")
+        with contextlib.closing(sqlite3.connect(tmp_path / "data/server.db", 60)) as db, db:
+            db.execute("UPDATE lineage SET heard_until = (SELECT max(last_seen) FROM machines)")
+        assert exposed(FIXED)["fixed"] == ("unknown", "next-check")
+        api.offer(OS_APP_ID, "alpha", "fixed", version="2.0.0")
+        assert "fixed" not in exposed(FIXED)

@@ -63,7 +63,7 @@ class Ticker:
         self._analyzed = 0
         self._awake_since = self._ticked = self._clock()
         self._rewound = False
-        self._last_round = self._ticked
+        self._last_round = self._started = self._ticked
 
     @property
     def listening_since(self) -> float:
@@ -71,6 +71,11 @@ class Ticker:
         now = self._clock()
         steady = -clock.TOLERANCE <= now - self._ticked <= _OUTAGE
         return self._awake_since if steady else now
+
+    def steady_since(self) -> float:
+        """Return when the clock last jumped or this replica stalled, or 0. A start is neither."""
+        since = self.listening_since
+        return 0.0 if since == self._started else since
 
     async def tick(self) -> None:
         """Bring every group up to the present."""

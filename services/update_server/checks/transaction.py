@@ -166,8 +166,10 @@ class Batch:
         admission: Admission,
         clock: Callable[[], float],
         files: ServedFiles,
+        steady_since: float,
     ) -> None:
         self._files = files
+        self._steady_since = steady_since
         self._conn, self._catalogs, self._admission, self._clock = conn, catalogs, admission, clock
         self._groups: dict[tuple[str, str], LockedGroup | Refusal] = {}
         self._stored: dict[tuple[str, str], MachineRecord] = {}
@@ -206,6 +208,7 @@ class Batch:
             locked = await lock_group(self._conn, self._catalogs, key, self._clock)
             if locked:
                 locked.state.files = self._files
+                locked.state.steady_since = self._steady_since
             elif applications is None:
                 applications = set(await self._conn.scalars(sa.select(schema.applications.c.id)))
             known = key[0] in (applications or ())

@@ -146,3 +146,30 @@ def test_the_database_from_before_a_restore_is_refused(old):
     (former,) = old.glob("replaced-*/server.db")
     with pytest.raises(ConflictError, match="after a later restore"):
         opening(former, lambda db: data_dir.require_own_database(old, db, start_empty=False))
+
+
+def test_a_second_restore_knows_no_more_than_the_first(old, tmp_path, capsys):
+    for day in ("monday", "tuesday"):
+        with contextlib.closing(sqlite3.connect(old / "server.db")) as db, db:
+            fill(db, "tokens", id=day, digest=day, roles="[]")
+            fill(db, "lock_groups", name=day)
+            fill(db, "lock_clients", group_name=day, id=day, holding=1)
+        assert main(["backup", str(tmp_path / day), f"--data-dir={old}"]) == 0
+    for day in ("monday", "tuesday"):
+        assert (
+            main(["restore", str(tmp_path / day), f"--data-dir={tmp_path / 'new'}", "--replace"])
+            == 0
+        )
+        assert "no database shows what happened" in capsys.readouterr().out
+    assert ("tuesday",) in query(tmp_path / "new", "SELECT id FROM lock_clients")
+
+
+def test_a_restore_keeps_a_later_group_that_was_held(old, tmp_path):
+    assert main(["backup", str(tmp_path / "backup"), f"--data-dir={old}"]) == 0
+    with contextlib.closing(sqlite3.connect(old / "server.db")) as db, db:
+        fill(db, "groups", app_id="a", id="web", paused_at=5)
+    assert (
+        main(["restore", str(tmp_path / "backup"), f"--data-dir={old}", "--replace", "--no-pause"])
+        == 0
+    )
+    assert query(old, "SELECT paused_at FROM groups WHERE id = 'web'") == [(5,)]

@@ -39,7 +39,8 @@ class Replaced:
         paused_rollouts: the keys of the groups whose rollout is paused.
         locks: the rows of `_LOCK_TABLES`.
         changes: the newest audit entries about operators' changes that a restore would undo.
-        last_entry: the time of the newest audit entry, and `last_audit_id` the highest used ID.
+        last_activity: the time of the newest audit entry or request.
+        lost_at: as in `Lineage`.
     """
 
     tokens: set[str]
@@ -48,7 +49,8 @@ class Replaced:
     paused_rollouts: set[tuple[str, str]]
     locks: list[list[dict[str, Any]]]
     changes: Sequence[sa.Row[Any]]
-    last_entry: float
+    last_activity: float
+    lost_at: float
     last_audit_id: int
 
 
@@ -70,7 +72,8 @@ async def read(conn: AsyncConnection) -> Replaced:
         paused,
         [[row._asdict() for row in table] for table in locks],
         (await conn.execute(changes.order_by(log.id.desc()).limit(_MAX_CHANGES))).all(),
-        await _last_entry(conn),
+        max(await _last_entry(conn), await _last_request(conn)),
+        (await lineage.load(conn)).lost_at,
         await conn.scalar(sa.select(sa.func.max(log.id))) or 0,
     )
 
@@ -83,7 +86,14 @@ async def apply(
     own_tokens: set[str] = set(await conn.scalars(sa.select(schema.tokens.c.id)))
     # No server has written an entry for each millisecond, so no lost entry has such an ID.
     first_id = max(int(now * 1000), replaced.last_audit_id + 1 if replaced else 0)
-    await lineage.change(conn, first_audit_id=first_id, pause_new_groups=pause)
+    heard_until = await _last_request(conn)
+    await lineage.change(
+        conn,
+        first_audit_id=first_id,
+        pause_new_groups=pause,
+        restored_at=now,
+        heard_until=heard_until,
+    )
     await conn.execute(schema.tokens.delete().filter_by(kind="session"))
     lines = []
     if replaced:
@@ -92,12 +102,20 @@ async def apply(
         current = {group.rollout_id for group in await _groups(conn)}
         later = [entry for entry in replaced.changes if entry.time > backed_up]
         lines += _undone([entry for entry in later if not _pauses(entry, current)])
-    # A new database, or an older copy, does not know what happened after the backup.
-    is_related = replaced and own_tokens & (replaced.tokens | replaced.revoked)
-    if replaced and is_related and replaced.last_entry >= backed_up:
+    # A new database, an older copy, and one with a later gap do not know what followed the backup.
+    if (
+        replaced
+        and own_tokens & (replaced.tokens | replaced.revoked)
+        and replaced.last_activity >= max(backed_up, heard_until)
+        and replaced.lost_at == (await lineage.load(conn)).lost_at
+    ):
+        await conn.execute(schema.lock_groups.delete())
         lines += await _keep_locks(conn, replaced)
         lines += await _doubtful_tokens(conn, replaced.tokens, now)
     else:
+        await lineage.change(conn, lost_at=now)
+        if replaced:
+            lines += await _keep_locks(conn, replaced)
         lines.append(
             "no database shows what happened after the backup: repeat any later stop, pause,"
             " downgrade, change of a plan or policy, and deletion of a webhook"
@@ -134,10 +152,12 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
     channels: set[str] = set(
         await conn.scalars(sa.select(schema.channels.c.name).filter_by(app_id=OS_APP_ID))
     )
-    kept, paused = [], []
+    kept, paused, added, lost = [], [], [], []
     for later in replaced.groups:
         key = later.app_id, later.id
         is_paused = key in replaced.paused_rollouts
+        is_held = later.halts or later.paused_at or is_paused
+        of_new_channel = key == (OS_APP_ID, later.channel) and later.id not in channels
         if old := known.get(key):
             rollout = await rollouts.current(conn, old)
             group, rollout = succession.restored(old, rollout, later, now)
@@ -150,16 +170,21 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
                 await rollouts.write(conn, rollout)
                 if rules.is_paused(rollout):
                     paused.append(f"{rollout.version} in {_name(group)}")
-        elif key == (OS_APP_ID, later.channel) and OS_APP_ID in apps and later.id not in channels:
-            # The server would create the group of this new channel again, without its rules.
+        elif later.app_id in apps and (is_held or of_new_channel):
+            # Whoever creates this group again, it would not have its rules.
+            added.append(_name(later))
             paused_at = now if is_paused else later.paused_at
             group = replace(later, rollout_id=None, followed=None, proven={}, paused_at=paused_at)
             await conn.execute(schema.groups.insert().values(rows.dump(group)))
         else:
+            if is_held:
+                lost.append(f"{_name(later)}, halted versions: {', '.join(later.halts) or 'none'}")
             continue
         new = later.halts.keys() - (old.halts if old else ())
         kept += [f"{version} in {_name(later)}" for version in sorted(new)]
     return [
+        *_listed("these groups are newer than the backup, and stay with their rules", added),
+        *_listed("these groups are lost with a pause or a halt; create them with --paused", lost),
         *_listed("these versions stay halted", kept),
         *_listed("these rollouts are paused, and their successors start so", paused),
     ]
@@ -180,10 +205,9 @@ def _undone(changes: Sequence[sa.Row[Any]]) -> list[str]:
 
 
 async def _keep_locks(conn: AsyncConnection, replaced: Replaced) -> list[str]:
-    await conn.execute(schema.lock_groups.delete())
     for table, found in zip(_LOCK_TABLES, replaced.locks, strict=True):
         if found:
-            await conn.execute(insert(conn, table), found)
+            await conn.execute(insert(conn, table).on_conflict_do_nothing(), found)
     return ["kept the reboot locks of the replaced database"] if any(replaced.locks) else []
 
 
@@ -216,15 +240,16 @@ async def _orders(conn: AsyncConnection) -> list[str]:
 
 
 async def _pause_groups(conn: AsyncConnection, now: float) -> list[str]:
-    active = [group for group in await _groups(conn) if group.paused_at is None]
+    found = await _groups(conn)
+    active = [group for group in found if group.paused_at is None]
     # Orders override an earlier pause, so the groups that were paused get a new time too.
     await conn.execute(schema.groups.update().values(paused_at=now))
     for group in active:
         await groups.record_restore_pause(conn, group)
     lines = ["the group of a channel that the backup does not know starts paused"]
-    if active:
+    if found:
         lines.append(
-            f"paused the groups {', '.join(map(_name, active))}, because the backup knows no later"
+            f"paused the groups {', '.join(map(_name, found))}, because the backup knows no later"
             " failure; check each, and run `updateservicectl group unpause --group-id GROUP`"
         )
     return lines
@@ -238,6 +263,10 @@ async def _groups(conn: AsyncConnection) -> list[Group]:
 async def _last_entry(conn: AsyncConnection) -> float:
     newest = sa.select(schema.audit.c.time).order_by(schema.audit.c.id.desc()).limit(1)
     return await conn.scalar(newest) or 0.0
+
+
+async def _last_request(conn: AsyncConnection) -> float:
+    return await conn.scalar(sa.select(sa.func.max(schema.machines.c.last_seen))) or 0.0
 
 
 def _name(group: Group) -> str:

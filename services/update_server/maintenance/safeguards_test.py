@@ -34,6 +34,7 @@ class Operator:
         self.place.mkdir()
         self.revoked, self.halted, self.locked, self.audit_ids = set(), set(), set(), []
         self.backups = []
+        self.was_lost = False
 
     async def serve(self, action, place=None):
         place = place or self.place
@@ -61,7 +62,7 @@ class Operator:
         assert not valid & self.revoked
         assert group.halts.keys() >= self.halted
         holders = set(await conn.scalars(sa.select(schema.lock_clients.c.id)))
-        assert holders == self.locked or not self.locked
+        assert holders >= self.locked if self.was_lost else holders == self.locked
 
         token, name = min(valid), str(len(self.audit_ids))
         await conn.execute(schema.tokens.delete().filter_by(id=token))
@@ -89,6 +90,7 @@ class Operator:
     async def lose(self):
         lines, self.place = [], self.places[0]
         shutil.rmtree(self.place)
+        self.was_lost = True
         await commands.restore(self.backups[0], self.place, lines.append, replace=True, pause=True)
         assert all(text in "".join(lines) for text in (*self.revoked, "reboot locks", "later stop"))
         self.revoked, self.halted, self.locked = set(), set(), set()

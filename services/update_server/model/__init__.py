@@ -38,6 +38,7 @@ from services.update_server.model.machine import (
     State,
 )
 from services.update_server.model.rollout import (
+    BarrierTrial,
     Evidence,
     Participant,
     Progress,
@@ -53,6 +54,7 @@ __all__ = [
     "FAILURES",
     "OS_APP_ID",
     "Application",
+    "BarrierTrial",
     "Channel",
     "Event",
     "EventKind",

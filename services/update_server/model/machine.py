@@ -150,6 +150,7 @@ class MachineRecord:
         shared_at: when there was last a sign that several machines use this ID.
         logged: the entries that its timeline has gained since `logged_since`.
         variant: its flavor on x86-64, which is empty if it reports none, or else its architecture.
+        left_version: the version from which an operator ordered it back, or empty.
     """
 
     app_id: str
@@ -187,6 +188,7 @@ class MachineRecord:
     logged: int = 0
     logged_since: float = 0.0
     variant: str = ""
+    left_version: str = ""
 
     def values(self) -> tuple[Any, ...]:
         """Return the fields in their order. `MachineRecord(*values)` is the quickest copy."""

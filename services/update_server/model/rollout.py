@@ -60,6 +60,16 @@ class VariantTally:
 
 
 @dataclass(frozen=True, slots=True)
+class BarrierTrial:
+    """The pilot of an update barrier on one variant, and whether it has reached the goal."""
+
+    version: str
+    variant: str
+    pilot: str
+    passed: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Rollout:
     """A rollout and how far it has come.
 
@@ -138,6 +148,7 @@ class Rollout:
     vacancies: tuple[str, ...] = ()
     pilots: dict[str, str] = field(default_factory=dict)
     cleared: tuple[str, ...] | None = None
+    barriers: tuple[BarrierTrial, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

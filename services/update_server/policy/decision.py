@@ -55,6 +55,7 @@ class GroupState:
     Attributes:
         earlier: the latest rollouts of other versions, as far as the machines at hand need them.
         participants: those machines' records, by the rollout's version and the machine's ID.
+        steady_since: the last jump of the server's clock. No time before it is a pilot's soak.
     """
 
     catalog: Catalog
@@ -64,6 +65,7 @@ class GroupState:
     files: ServedFiles = field(default_factory=ServedFiles)
     earlier: dict[str, Rollout] = field(default_factory=dict)
     participants: dict[tuple[str, str], Participant] = field(default_factory=dict)
+    steady_since: float = 0.0
 
     def rollout_of(self, version: str) -> Rollout | None:
         """Return the group's latest rollout of a version."""
@@ -182,6 +184,7 @@ def _decide_version(
     record = state.participants.get((wanted, machine.id))
     refusal = (
         _oem_wait(state.group, machine)
+        or (None if report.pin else _ordered_back(machine, wanted))
         or _failure_wait(state.group, machine, report, version, retry_before, now)
         or _earlier_rollback(machine, record, retry_before)
         or _halt(state.group, rollout)
@@ -192,6 +195,7 @@ def _decide_version(
             else _share_wait(state, machine, source, wanted, version)
         )
         or (pilots.wait(rollout, machine) if rollout and record is None else None)
+        or (rollout and pilots.barrier_wait(rollout, machine, version))
         or _files_wait(state, machine, source, version, staged=staged)
     )
     if refusal:
@@ -296,6 +300,14 @@ def _oem_wait(group: Group, machine: MachineRecord) -> Wait | None:
     if machine.oem not in group.policy.oem_blacklist:
         return None
     return Wait(Reason.OEM, f"the group gives no updates to machines of the OEM {machine.oem}")
+
+
+def _ordered_back(machine: MachineRecord, version: str) -> Wait | None:
+    left = machine.left_version
+    if not left or above(version, left) or not above(version, machine.version):
+        return None
+    text = f"an operator ordered it back from {left}, so it waits for a newer release or an order"
+    return Wait(Reason.PINNED, text)
 
 
 def _failure_wait(

@@ -32,6 +32,8 @@ class Build(NamedTuple):
 
     version: str
     flavor: str = ""
+    restored: bool = False
+    """Whether only a restored backup says so."""
 
 
 class UpdateStatus(NamedTuple):
@@ -53,12 +55,17 @@ class Delay(NamedTuple):
 
 def assessments(advisories: Advisories, builds: Iterable[Build]) -> list[Assessment]:
     """Return the readable assessments of some builds."""
-    return [each for build in builds for each in advisories.of(*build).values() if each]
+    return [
+        each
+        for build in builds
+        for each in advisories.of(build.version, build.flavor).values()
+        if each
+    ]
 
 
 def of_listed(advisories: Advisories, build: Build, name: str) -> tuple[Exposure, str] | None:
     """Return the exposure and its condition if a build's assessments list a vulnerability."""
-    found = advisories.of(*build)
+    found = advisories.of(build.version, build.flavor)
     listing = {f: each.by_id[name] for f, each in found.items() if each and name in each.by_id}
     if not listing:
         return None
@@ -99,9 +106,11 @@ class Question:
         return self._exposures[build]
 
     def _of_unlisted(self, build: Build) -> tuple[Exposure, str]:
+        if build.restored:
+            return Exposure.UNKNOWN, "it has not been heard from since a backup was restored"
         if not build.version:
             return Exposure.UNKNOWN, "its version is not known for certain"
-        found = self._advisories.of(*build).values()
+        found = self._advisories.of(build.version, build.flavor).values()
         if not found or not all(found):
             return Exposure.UNKNOWN, "its release has no advisories"
         for assessment in found:
@@ -136,6 +145,8 @@ class Question:
         fix = self.fixed_in(build, source)
         if progress.state is State.GONE:
             return Delay(State.GONE, "it is gone, and ran this version when it was last seen", fix)
+        if build.restored and self._is_free(build.version, build):
+            return Delay("next-check", "it had the fix when the backup was made", None)
         if fix is None:
             return Delay("no-fix", f"no later release in {source} is known to have the fix", None)
         state, target = progress.state, progress.target

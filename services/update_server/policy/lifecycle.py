@@ -18,6 +18,7 @@ from services.update_server.model import (
     Report,
     State,
     is_version,
+    version_key,
 )
 from services.update_server.policy import architecture, clones, pilots, rollouts, shares, tally
 from services.update_server.policy.catalog import above
@@ -124,13 +125,13 @@ def handle(
     if state.rollout and state.catalog.runs(machine.version, state.rollout.version):
         record = state.participants.get((state.rollout.version, machine.id))
         if record:
-            state.rollout = pilots.heard_from(state.rollout, machine, record)
-    state.group = pilots.follow_proven(state.group, machine)
+            state.rollout = pilots.heard_from(state.rollout, machine, record, state.steady_since)
+    state.group = pilots.follow_proven(state.group, machine, state.steady_since)
     if report.check:
         change.decision = decide(state, machine, report, now)
         if not report.dry_run:
             _apply_decision(state, change, change.decision, report)
-            state.group = pilots.follow_proven(state.group, machine)
+            state.group = pilots.follow_proven(state.group, machine, state.steady_since)
     if machine.state in BUSY:
         state.usage.busy[machine.zone] += 1
     if change.events:
@@ -177,6 +178,7 @@ def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
         machine.interval = machine.assigned_zone = None
         machine.group_id, machine.labels, machine.zone = report.group_id, "", ""
         machine.cleared = False
+        machine.left_version = ""
         change.log(Event(EventKind.MOVED, detail=f"moved to group {report.group_id}"))
         change.enter(State.IDLE)
         change.explain(None)
@@ -337,6 +339,8 @@ def _apply_version(state: GroupState, change: Change, version: str) -> None:
     previous, machine.version = machine.version, version
     if ordered := machine.ordered_version:
         if catalog.runs(version, ordered):
+            newest = max(previous, machine.left_version, key=version_key)
+            machine.left_version = newest if above(newest, version) else ""
             machine.ordered_version = machine.ordered_at = None
         elif not (above(ordered, previous) and above(ordered, version)) and not (
             above(previous, version) and above(version, ordered)
@@ -418,6 +422,7 @@ def _grant(state: GroupState, change: Change, decision: Decision, version: str) 
     goes_on = machine.target == version and (machine.state in BUSY or decision.staged)
     if state.rollout and state.rollout.version == decision.goal:
         state.rollout = pilots.enlist(state.rollout, machine)
+        state.rollout = pilots.enlist_for_barrier(state.group, state.rollout, machine, version)
     rollout = state.rollout_of(decision.goal)
     member = rollout is not None and shares.reaches(rollout, machine)
 

@@ -208,9 +208,15 @@ def _held_back(rollout: Rollout, whole: Census) -> Iterator[Obstacle]:
     soak = format_age(pilots.soak(rollout), prose=True)
     for variant in rollouts.untested_variants(rollout):
         yield Obstacle(
-            f"no stage had {variant} machines, so they wait until {rollout.pilots[variant]} has run"
-            f" {rollout.version} for {soak}",
+            f"no stage has proven {variant} machines, so they wait until"
+            f" {rollout.pilots[variant]} has run {rollout.version} for {soak}",
             f"{_NEW_PILOT}; in the last stage, `rollout advance` ends the wait",
+        )
+    for trial in rollouts.untested_barriers(rollout):
+        yield Obstacle(
+            f"{trial.variant} machines get the barrier {trial.version} only after {trial.pilot} has"
+            f" passed it, and has run {rollout.version} for {soak}",
+            _NEW_PILOT,
         )
     for reason, text in _LEFT_OUT.items():
         if machines := whole.reasons.get(reason):
@@ -246,7 +252,7 @@ def _cannot_succeed(rollout: Rollout, found: Rollout | Evidence, noun: str) -> O
 
 def _without_them(rollout: Rollout) -> str:
     """Return the hint for a rollout that waits for certain machines."""
-    way_on = "`rollout advance` goes on without them"
+    way_on = "`rollout advance` starts the next stage anyway"
     if rollouts.is_last_stage(rollout):
         way_on = f"{_restart(rollout)} replaces the plan, and counts from zero"
     return (

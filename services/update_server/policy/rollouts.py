@@ -8,7 +8,16 @@ from dataclasses import replace
 
 from services.lib.text.plural import counted
 from services.update_server.errors import ConflictError, InvalidError
-from services.update_server.model import Evidence, Group, Plan, Ramp, Rollout, RolloutState, Stage
+from services.update_server.model import (
+    BarrierTrial,
+    Evidence,
+    Group,
+    Plan,
+    Ramp,
+    Rollout,
+    RolloutState,
+    Stage,
+)
 from services.update_server.policy import halts
 from services.update_server.policy.catalog import Catalog, above
 
@@ -26,6 +35,7 @@ _INHERITED = (
     *("brake_granted", "brake_failed", "brake_rolled_back", "resets", "failed_barriers"),
     "variants",
 )
+_PROGRESS = ("stage", "percent", "skipped", "pilots", "cleared", "barriers")
 _CURRENT = (*SERVING, RolloutState.PENDING, RolloutState.PAUSED, RolloutState.STOPPED)
 
 
@@ -46,7 +56,7 @@ def new(
         halted_at=now if paused else None,
         stage_started_at=now,
         ticked_at=now,
-        percent=ramp_percent(plan.ramp, 0) if plan.ramp else (*plan.stages, _EVERYONE)[0].percent,
+        percent=_first_percent(plan),
         was_paused=paused and group.policy.require_approval,
     )
 
@@ -73,7 +83,7 @@ def follow(
 ) -> Rollout:
     """Return the rollout that a group starts by itself.
 
-    It inherits a pause from the `previous` rollout, the counts and the pause of an
+    It inherits a pause from the `previous` rollout, the progress and the pause of an
     `earlier` rollout of the same version, and the version's stop or cancellation.
     """
     paused = previous is not None and is_paused(previous)
@@ -81,7 +91,27 @@ def follow(
     rollout = new(group, version, group.next_plan, AUTOMATIC, now, paused=paused)
     if earlier:
         rollout = replace(rollout, **{name: getattr(earlier, name) for name in _INHERITED})
+        rollout = _continued(group, rollout, earlier)
     return under_halt(group, rollout, now)
+
+
+def _continued(group: Group, rollout: Rollout, earlier: Rollout) -> Rollout:
+    """Give a rollout the plan that its version had. Only the soak of its stage starts again."""
+    is_proven = rollout.version in group.proven and not rollout.plan.downgrade
+    was_under_way = earlier.percent < 100 and earlier.plan.downgrade == rollout.plan.downgrade
+    plan = replace(earlier.plan, downgrade=rollout.plan.downgrade)
+    if is_proven or was_under_way:
+        progress = {name: getattr(earlier, name) for name in _PROGRESS}
+        if earlier.plan.downgrade and not plan.downgrade:
+            plan = replace(plan, stop_after_failures=None, stop_above_percent=None)
+        return replace(rollout, **progress, plan=plan, elapsed=earlier.elapsed if plan.ramp else 0)
+    if rollout.percent < 100 or earlier.plan.downgrade or group.policy.plan:
+        return rollout
+    return replace(rollout, plan=plan, percent=_first_percent(plan))
+
+
+def _first_percent(plan: Plan) -> float:
+    return ramp_percent(plan.ramp, 0) if plan.ramp else (*plan.stages, _EVERYONE)[0].percent
 
 
 def is_paused(rollout: Rollout) -> bool:
@@ -190,7 +220,7 @@ def advance(rollout: Rollout, now: float, expected: int | None = None) -> Rollou
     if expected not in (None, rollout.stage):
         raise ConflictError(f"rollout {rollout.id} is in stage {rollout.stage + 1} by now")
     if is_last_stage(rollout):
-        if untested_variants(rollout):
+        if untested_variants(rollout) or untested_barriers(rollout):
             return replace(rollout, cleared=None)
         raise ConflictError(f"rollout {rollout.id} has no further stage")
     stage = rollout.stage + 1
@@ -281,11 +311,21 @@ def cleared_variants(rollout: Rollout) -> tuple[str, ...] | None:
     """Return `Rollout.cleared` for a rollout that widens. Later variants need a pilot's soak."""
     if rollout.cleared is not None:
         return rollout.cleared
-    updated = {name for name, found in rollout.evidence.items() if found.updated}
+    evidence = sorted(rollout.evidence.items())
+    if any(found.updated or found.lost for _, found in evidence):
+        confirmed = tuple(name for name, found in evidence if found.confirmed)
+        return confirmed or tuple(name for name, found in evidence if found.updated > found.overdue)
     # The last census may be older than the first success.
-    updated = updated or {name for name, tally in rollout.variants.items() if tally.succeeded}
+    updated = tuple(sorted(name for name, tally in rollout.variants.items() if tally.succeeded))
     # An operator who advances before any machine has updated does not want to wait for one.
-    return tuple(sorted(updated)) if updated or rollout.updated else None
+    return updated if updated or rollout.updated else None
+
+
+def untested_barriers(rollout: Rollout) -> list[BarrierTrial]:
+    """Return the barriers that wait for their pilot, because the rollout widened without them."""
+    if rollout.cleared is None:
+        return []
+    return [trial for trial in rollout.barriers if not trial.passed]
 
 
 def untested_variants(rollout: Rollout) -> list[str]:

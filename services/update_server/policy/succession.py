@@ -50,11 +50,12 @@ def _proof(rollout: Rollout) -> Proof:
 
 def adopt(catalog: Catalog, group: Group, rollout: Rollout) -> Group:
     """Return a group whose current rollout this is. Newer versions are no longer proven."""
+    is_continued = rollout.created_by == rollouts.AUTOMATIC and rollout.plan != group.next_plan
     return replace(
         group,
         rollout_id=rollout.id,
         followed=catalog.head(group.channel, group.policy.max_version),
-        last_plan=group.last_plan if rollout.plan.downgrade else rollout.plan,
+        last_plan=group.last_plan if rollout.plan.downgrade or is_continued else rollout.plan,
         proven={v: proof for v, proof in group.proven.items() if not above(v, rollout.version)},
     )
 
@@ -122,7 +123,8 @@ def restored(
     rollout = rollouts.under_halt(group, rollout, now)
     if (later.rollout_id or 0) > rollout.id:
         # What the group has left since without a proof, an operator may have held or taken back.
-        proven = {v: proof for v, proof in later.proven.items() if v in group.proven}
+        known = {*group.proven, rollout.version}
+        proven = {v: proof for v, proof in later.proven.items() if v in known}
         group = replace(group, proven=proven)
         if rollout.state in rollouts.SERVING and rollout.version not in later.proven:
             rollout = rollouts.pause(rollout, now)

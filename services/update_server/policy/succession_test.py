@@ -137,3 +137,38 @@ def test_a_way_back_ends_neither_by_accident_nor_silently_and_keeps_its_plan_to_
     publish(world)
     assert world.rollout.plan == Plan()
     assert "ended a downgrade with 1 machine on 2.0.0" in world.progress().warnings[0]
+
+
+def test_a_version_goes_on_with_its_own_plan_when_the_channel_returns_to_it():
+    world = World(CAREFUL)
+    world.sign(NEWEST)
+    world.start(NEWEST, Plan())
+    publish(world, withdrawn="bad")
+    assert (world.rollout.plan, world.check("a")) == (CAREFUL, "stage")
+
+
+def test_a_proven_version_needs_no_stages_when_the_channel_returns_to_it(world):
+    world.start(NEWEST, CAREFUL)
+    publish(world, withdrawn="bad")
+    assert (world.check("a"), world.state.group.next_plan) == (NEW, CAREFUL)
+
+
+def test_the_pause_of_a_restore_does_not_cost_a_proof():
+    world = World()
+    world.update(["first"])
+    world.wait(10)
+    backup = world.backup()
+    publish(world)
+    world.restore(backup)
+    world.state.group = replace(world.state.group, paused_at=world.now)
+    world.follow()
+    assert NEW in world.state.group.proven
+
+
+def test_a_machine_that_was_ordered_back_waits_for_a_newer_release():
+    world = World()
+    world.update(["a"])
+    world.order("a", OLD)
+    assert (world.check("a", NEW), world.check("a", OLD)) == (OLD, "pinned")
+    publish(world)
+    assert world.check("a") == NEWEST

@@ -31,7 +31,7 @@ RULES = {
     "failure": "a stage that needs all its machines does not pass after one has failed",
     "canaries": "the canaries' stage passes only if each entry matches a machine",
     "idle time": "a ramp stands still while no machine can update",
-    "plan": "a rollout without a plan of its own has the last forward plan",
+    "plan": "a rollout without a plan of its own has its version's, or the last forward one",
     "pause": "a paused rollout, and those that follow it, reach no machine",
     "halt": "a stopped or cancelled version reaches no machine, also after a restore",
     "way back": "a version that the group went back from reaches no machine",
@@ -116,7 +116,8 @@ class _Memory:
 
     plan: Plan = Plan()
     paused: bool = False
-    forced: bool = False
+    forced: set[str] = field(default_factory=set)
+    unfinished: dict[str, tuple[Plan, float] | None] = field(default_factory=dict)
     finished: set[str] = field(default_factory=set)
     held: set[str] = field(default_factory=set)
     early: set[str] = field(default_factory=set)
@@ -335,7 +336,7 @@ class History:
         self.world.steer(action)
         self.trace.append(action)
         if action == "advance":
-            self.memory.forced = True
+            self.memory.forced.add(before.version)
         else:
             self.memory.paused = self.world.rollout.state == "paused"
         if action == "reset":
@@ -404,7 +405,11 @@ class History:
         self.world.follow()
         if self.world.rollout.version != before.version:
             self._replaced(before)
-            self.expect("plan", self.world.rollout.plan == self.memory.plan)
+            rollout = self.world.rollout
+            if unfinished := self.memory.unfinished.get(rollout.version):
+                self.expect("plan", (rollout.plan, rollout.percent) == unfinished)
+            elif rollout.version not in self.memory.unfinished:
+                self.expect("plan", rollout.plan == self.memory.plan)
 
     def _start(self, version: str, plan: Plan | None) -> None:
         before = self.world.rollout
@@ -412,6 +417,7 @@ class History:
         self._replaced(before)
         self._allow(version)
         self.memory.paused = False
+        self.memory.forced.discard(version)
 
     def _replaced(self, rollout: Rollout) -> None:
         restaged = rollout.percent < 100 and rollout.created_by != "server"
@@ -424,7 +430,10 @@ class History:
             self.memory.finished.add(rollout.version)
         else:
             self.memory.finished.discard(rollout.version)
-        self.memory.forced = False
+        goes_on = rollout.percent < 100 and not rollout.plan.downgrade
+        self.memory.unfinished[rollout.version] = (
+            (rollout.plan, rollout.percent) if goes_on else None
+        )
         self.memory.early.clear()
         self.memory.failed.clear()
         self.memory.soaked = {
@@ -501,7 +510,11 @@ class History:
         self.expect("pause", not self.memory.paused)
         plan = rollout.plan
         first = plan.stages[0].percent if plan.stages else 25 if plan.ramp else 100
-        if self.memory.forced or host.id in plan.canaries or shares.includes(first, host.id, goal):
+        if (
+            goal in self.memory.forced
+            or host.id in plan.canaries
+            or shares.includes(first, host.id, goal)
+        ):
             return
         self.memory.early.add(host.id)
         alike = {other.id for other in self.hosts if other.variant == host.variant}

@@ -3,7 +3,7 @@
 import pytest
 
 from services.update_server.model import EventKind, Plan, Ramp, SlotFile, Stage, TimeWindow
-from services.update_server.policy.testkit import NEW, OLD, World
+from services.update_server.policy.testkit import NEW, NEWEST, OLD, World
 
 ARM = {"board": "aarch64-metal"}
 IDS = [f"m{number}" for number in range(40)]
@@ -188,3 +188,27 @@ def test_evidence_expires_while_a_stage_waits_for_its_confirmation():
     assert "has succeeded" in world.progress().status
     world.wait(4000, step=4000)
     assert "fell silent" in world.progress().status
+
+
+def test_a_barrier_that_no_stage_took_has_a_pilot_whose_soak_is_no_jump_of_the_clock():
+    world = with_canaries("c")
+    world.sign(NEWEST, floor=NEW)
+    world.follow()
+    assert (world.check("c", NEW), world.check("c", NEWEST)) == (NEWEST, "up-to-date")
+    soak(world, ["c"])
+    assert [world.check(name) for name in "ab"] == [NEW, "unproven"]
+    assert "the barrier 2.0.0 only after a" in world.progress().warnings[0]
+    assert (world.check("a", NEW), world.check("a", NEWEST)) == (NEWEST, "up-to-date")
+    world.now = world.state.steady_since = world.now + 7200
+    assert world.update(["a", "b"]) == []
+    soak(world, ["a"])
+    assert world.check("b") == NEW
+
+
+def test_an_advance_does_not_clear_a_variant_whose_canaries_fell_silent():
+    world = with_canaries("c*")
+    world.check("c-arm", **ARM)
+    world.update(["c", "c-arm"])
+    soak(world, ["c"])
+    world.steer("advance")
+    assert [world.check(name, **ARM) for name in "ab"] == [NEW, "unproven"]

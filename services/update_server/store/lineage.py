@@ -21,12 +21,17 @@ class Lineage:
         moved_to: the database that has replaced this one, or empty.
         first_audit_id: the lowest ID for new audit entries. A restore has lost some below it.
         pause_new_groups: whether the repository has yet to be read after a restore that paused.
+        restored_at: the time of the last restore. Its backup knew requests up to `heard_until`.
+        lost_at: the time of the last restore that could not read what followed its backup.
     """
 
     loaded_at: float = 0.0
     moved_to: str = ""
     first_audit_id: int = 0
     pause_new_groups: bool = False
+    restored_at: float = 0.0
+    heard_until: float = 0.0
+    lost_at: float = 0.0
 
 
 async def load(conn: AsyncConnection) -> Lineage:

@@ -24,7 +24,7 @@ _SAVE = Rows(strays, _FIELDS, replace=_FIELDS[3:])
 
 
 FORGOTTEN = "forgotten"
-"""In place of a `Problem`: retention has deleted the machine, and exposure has to say so."""
+"""In place of a `Problem`: the machine's record was deleted, and exposure has to say so."""
 
 
 class Problem(enum.StrEnum):
@@ -69,7 +69,7 @@ async def note(
 async def note_forgotten(
     conn: AsyncConnection, app_id: str, found: Iterable[MachineRecord]
 ) -> None:
-    """Keep the last version of machines that retention deletes."""
+    """Keep the last version of machines that are deleted by age, or with their group."""
     values = [
         (app_id, FORGOTTEN, m.id, m.group_id, "", "", "", m.last_seen, m.version, m.variant)
         for m in found

@@ -15,10 +15,10 @@ down_revision = "0002"
 _COLUMNS: tuple[tuple[str, Any, str | None, str], ...] = (
     ("groups", sa.JSON, "{}", "last_plan proven"),
     ("rollouts", sa.JSON, "{}", "variants evidence pilots"),
-    ("rollouts", sa.JSON, "[]", "unmatched vacancies"),
+    ("rollouts", sa.JSON, "[]", "unmatched vacancies barriers"),
     ("rollouts", sa.JSON, None, "cleared"),
     ("rollouts", sa.Double, None, "soaked_at"),
-    ("machines", sa.Text, "", "variant"),
+    ("machines", sa.Text, "", "variant left_version"),
     ("participants", sa.Text, "default", "variant"),
     ("strays", sa.Text, "", "version variant"),
 )
@@ -32,7 +32,7 @@ _STATEMENTS = (
     WHERE board != ''""",
     f"""UPDATE participants SET variant = (SELECT variant FROM machines m WHERE {_SAME_MACHINE})
     WHERE EXISTS (SELECT 1 FROM machines m WHERE {_SAME_MACHINE} AND m.variant != '')""",
-    "INSERT INTO lineage VALUES (1, 0, '', 0, FALSE)",
+    "INSERT INTO lineage VALUES (1, 0, '', 0, FALSE, 0, 0, 0)",
 )
 
 
@@ -49,6 +49,9 @@ def upgrade() -> None:
         sa.Column("moved_to", sa.Text(), nullable=False),
         sa.Column("first_audit_id", sa.BigInteger(), nullable=False),
         sa.Column("pause_new_groups", sa.Boolean(), nullable=False),
+        sa.Column("restored_at", sa.Double(), nullable=False),
+        sa.Column("heard_until", sa.Double(), nullable=False),
+        sa.Column("lost_at", sa.Double(), nullable=False),
         sa.PrimaryKeyConstraint("id", name="pk_lineage"),
     )
     revocations = op.create_table(
