@@ -21,7 +21,7 @@ from release.repository.documents import (
     with_state,
 )
 from release.repository.errors import RefusedError, RepositoryError
-from release.repository.lineage import IDENTITY, RESTORED, lowest_version
+from release.repository.lineage import ANCESTORS, IDENTITY, RESTORED, lowest_version, next_ancestors
 from release.repository.state import (
     State,
     delegates,
@@ -97,9 +97,10 @@ class Edit:
         self._changed: set[str] = set()
         self._snapshot_fields: dict[str, object] = {}
         self._decided = self.state.for_rules(now)
+        has_outages = OUTAGES in self.state.snapshot.signed.unrecognized_fields
         if self.is_new:
             self._snapshot_fields[IDENTITY] = secrets.token_hex(8)
-        elif self.state.timestamp.signed.is_expired(now):
+        elif self.state.timestamp.signed.is_expired(now) or (trust_clock and has_outages):
             self._snapshot_fields[OUTAGES] = [list(span) for span in self._decided.outages]
         self._adopt_targets()
         if not trust_clock:
@@ -283,6 +284,7 @@ class Edit:
     def _finish_snapshot(self) -> None:
         snapshot = self.state.snapshot
         snapshot.signed.meta = self._trim_snapshot_meta(snapshot.signed.meta)
+        snapshot.signed.unrecognized_fields[ANCESTORS] = next_ancestors(self._store, self.state)
         snapshot.signed.version += 1
         snapshot.signed.expires = expires_in(
             self._now, self._keys.keyring.lifetime_days("snapshot")

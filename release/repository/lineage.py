@@ -26,9 +26,12 @@ IDENTITY = "x-strake-repository"
 """The snapshot's field with the random ID that a new repository gets. Older ones have none."""
 RESTORED = "x-strake-restored"
 """The snapshot's field with the timestamp versions before and after the last restore."""
+ANCESTORS = "x-strake-ancestors"
+"""The snapshot's field with short digests of the snapshots before it, whose files do not last."""
 COPY = ".copy"
 """The file that marks a mirror or a backup, in which nobody may publish."""
 
+_MAX_ANCESTORS = 200
 _TRAILER = re.compile(r"^Repository: (\w+) (\d+)$", re.MULTILINE)
 
 
@@ -104,9 +107,28 @@ def require_current(store: Store, state: State, sightings: Iterable[Sighting]) -
     raise RefusedError(problem, hint, command="./strake repository restore")
 
 
+def next_ancestors(store: Store, state: State) -> list[str]:
+    """Return the field `ANCESTORS` of the snapshot that follows that of `state`."""
+    snapshot = state.snapshot.signed
+    ancestors = list(snapshot.unrecognized_fields.get(ANCESTORS, ()))
+    if snapshot.version and (data := store.read(f"{snapshot.version}.snapshot.json")):
+        ancestors.append(_short_digest(data))
+    return ancestors[-_MAX_ANCESTORS:]
+
+
+def descends_from(store: Store, state: State, name: str, snapshot: bytes) -> bool:
+    """Return whether a repository is known to have had a snapshot, given as its file."""
+    ancestors = state.snapshot.signed.unrecognized_fields.get(ANCESTORS, ())
+    return _short_digest(snapshot) in ancestors or store.read(name) == snapshot
+
+
 def lowest_version(state: State) -> int:
     """Return the first version number that no state from before the last restore has used."""
     return int(state.snapshot.signed.unrecognized_fields.get(RESTORED, (0, 1))[1])
+
+
+def _short_digest(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()[:8]
 
 
 def _memory(store: Store) -> Path:

@@ -18,7 +18,7 @@ import shlex
 import tarfile
 import tempfile
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -29,14 +29,14 @@ from release.repository.bucket import BucketPath, contents
 from release.repository.bucket.contents import Progress
 from release.repository.bucket.headers import digest_in
 from release.repository.errors import DamagedError
-from release.repository.lineage import COPY, IDENTITY, RESTORED
+from release.repository.lineage import COPY, IDENTITY, RESTORED, descends_from
 from release.repository.move import files_to_copy
 from release.repository.shell_directory import ShellDirectory
 from release.repository.state import State, encode, is_root
+from release.repository.statements import is_statement_path
 from release.repository.store import Store
 from release.repository.transaction import TIMESTAMP
-from services.lib.release.version import parse_version
-from services.lib.trust.layout import WITHDRAWN
+from services.lib.text.controls import printable
 
 PACKAGE_ARCHIVE = ".packages/"
 TIMESTAMP_PATH = f"metadata/{TIMESTAMP}"
@@ -44,7 +44,14 @@ TIMESTAMP_PATH = f"metadata/{TIMESTAMP}"
 _STAGE = ".incoming-"
 _IMMUTABLE = ("targets/", PACKAGE_ARCHIVE)
 _LARGE = 1 << 20
-_DISPOSABLE = re.compile(r"(targets|metadata|advisories)/.+|(releases|changes)/\w+/[\d.]+.*\.html")
+_DISPOSABLE = re.compile(
+    r"targets/.+/[0-9a-f]{64}\.[^/]+"
+    r"|metadata/\d+\.[^/]+\.json"
+    r"|advisories/\w+/[^/]+-\d+[._]\d[._]\d+-\w+(\.openvex)?\.json"
+    r"|(releases|changes)/\w+/\d+\.\d\.\d+[^/]*\.html"
+)
+"""The names that only a repository's own files have. No other file is ever removed."""
+_DIGEST = re.compile(r"[0-9a-f]{64}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +69,9 @@ def copy_repository(
     destination: ShellDirectory,
     *,
     whole: bool,
+    checksum: bool = False,
+    merge: bool = False,
+    marks: Mapping[str, str] | None = None,
     dry_run: bool = False,
     on_total: Progress = lambda _: None,
     progress: Progress = lambda _: None,
@@ -69,6 +79,11 @@ def copy_repository(
     """Bring a copy up to `state`. `whole` adds the package archive and the settings.
 
     The source is not locked, because it keeps a state's files for the grace period.
+
+    Args:
+        checksum: also read the destination's large files, and replace the damaged ones.
+        merge: the destination may have statements of its own, which the caller lists again.
+        marks: the text that shows a page to be generated. Such a page replaces no other.
 
     Raises:
         RefusedError: the destination has another repository, or a later state of this one.
@@ -86,13 +101,14 @@ def copy_repository(
         wanted[settings.FILE] = (source.directory / settings.FILE).stat().st_size
     present = destination.sizes()
     before = require_successor(source, state, destination, present)
-    same_size = [name for name, size in wanted.items() if present.get(name) == size]
-    digests = destination.digests([n for n in same_size if not _is_immutable(n, wanted[n])])
-    current = [
-        n
-        for n in same_size
-        if n not in digests or digests[n] == contents.sha256_of(source.directory / n)
-    ]
+    if not merge:
+        _require_no_loss(source, destination, present.keys(), wanted.keys())
+    for name, mark in (marks or {}).items():
+        is_generated = name in wanted and mark.encode() in (source.directory / name).read_bytes()
+        if is_generated and name in present and mark.encode() not in destination.read(name):
+            del wanted[name]
+    same_size = {name: size for name, size in wanted.items() if present.get(name) == size}
+    current = list(_unchanged(source, destination, same_size, checksum=checksum))
     missing = {name: wanted[name] for name in sorted(wanted.keys() - set(current))}
     obsolete = sorted(filter(_DISPOSABLE.fullmatch, present.keys() - wanted.keys()))
     obsolete = [name for name in obsolete if before and name != TIMESTAMP_PATH]
@@ -109,14 +125,22 @@ def copy_repository(
 
 
 def require_successor(
-    source: Store, state: State, destination: ShellDirectory, present: Collection[str]
+    source: Store,
+    state: State,
+    destination: ShellDirectory,
+    present: Collection[str],
+    *,
+    needs_proof: bool = True,
 ) -> bytes:
-    """Return the destination's timestamp, if any. Raises RefusedError unless `state` follows it."""
+    """Return the destination's timestamp, if any. Raises RefusedError unless `state` follows it.
+
+    Without `needs_proof`, any earlier state of the same repository passes.
+    """
     timestamp, problem = b"", ""
     if TIMESTAMP_PATH in present:
         timestamp = destination.read(TIMESTAMP_PATH)
         try:
-            problem = next(_objections(source, state, destination, timestamp), "")
+            problem = next(_objections(source, state, destination, timestamp, needs_proof), "")
         except (ValueError, LookupError, TypeError, AttributeError):
             problem = "has damaged metadata"
     elif COPY not in present and any(
@@ -124,16 +148,41 @@ def require_successor(
     ):
         problem = "has a repository without its timestamp"
     if problem:
-        raise RefusedError(
-            f"{destination} {problem}, so {source.directory} does not replace it",
-            "check both paths; if it is what machines read, set your own directory aside, and run",
-            command=f"./strake repository restore --served {shlex.quote(str(destination))}",
-        )
+        raise _refusal(source, destination, problem)
     return timestamp
 
 
+def _refusal(source: Store, destination: ShellDirectory, problem: str) -> RefusedError:
+    return RefusedError(
+        f"{destination} {problem}, so {source.directory} does not replace it",
+        "check both paths; if nobody needs it, move it away; "
+        "if it is what machines read, set your own directory aside, and run",
+        command=f"./strake repository restore --served {shlex.quote(str(destination))}",
+    )
+
+
+def _require_no_loss(
+    source: Store, destination: ShellDirectory, present: Set[str], wanted: Set[str]
+) -> None:
+    """Refuse to overwrite or hide what no snapshot lists."""
+    if present.isdisjoint((TIMESTAMP_PATH, COPY)):
+        if foreign := [name for name in present if name in wanted or not name.startswith(".")]:
+            message = f"{destination} is not empty: it contains {printable(min(foreign))}"
+            raise RefusedError(message, "choose a new directory")
+        return
+    for name in sorted(present - wanted):
+        if is_root(name.removeprefix("metadata/")):
+            raise _refusal(source, destination, f"has newer keys ({name})")
+        if is_statement_path(name):
+            raise RefusedError(
+                f"{destination} has the result {name}, which {source.directory} lacks",
+                "it may be a failure; take it, check `channels`, and copy again",
+                command=f"./strake repository restore --served {shlex.quote(str(destination))}",
+            )
+
+
 def _objections(
-    source: Store, state: State, destination: ShellDirectory, timestamp: bytes
+    source: Store, state: State, destination: ShellDirectory, timestamp: bytes, needs_proof: bool
 ) -> Iterator[str]:
     """The destination's metadata is not verified, because it can only cause a refusal."""
     theirs = json.loads(timestamp)["signed"]
@@ -149,20 +198,29 @@ def _objections(
         or restored_from < theirs["version"] < restored_to
     ):
         yield f"has a newer state (timestamp {theirs['version']})"
-    for role, meta in snapshot["meta"].items():
-        if role not in ours.meta or ours.meta[role].version < meta["version"]:
-            yield f"has a newer state of {role.removesuffix('.json')}"
-    if source.read(name) not in (None, data):
-        yield "has changes from another publisher"
-    for channel in filter(None, map(state.channel, state.channel_names())):
-        theirs = snapshot["meta"].get(f"{channel.name}.json")
-        if theirs and theirs != ours.meta[f"{channel.name}.json"].to_dict():
-            data = destination.read(f"metadata/{theirs['version']}.{channel.name}.json")
-            if source.read(f"{theirs['version']}.{channel.name}.json") not in (None, data):
-                yield f"has changes of {channel.name} from another publisher"
-            for entry in json.loads(data)["signed"].get(WITHDRAWN, ()):
-                if channel.offer(parse_version(entry["version"])):
-                    yield f"has withdrawn {entry['version']} from {channel.name}"
+    if needs_proof and not descends_from(source, state, name, data):
+        yield "has changes from another publisher, or is too old to tell"
+
+
+def _unchanged(
+    source: Store, destination: ShellDirectory, sizes: Mapping[str, int], *, checksum: bool
+) -> Iterator[str]:
+    """Yield the files that need not be sent, of those that have the same size on both sides."""
+    unread = {name for name, size in sizes.items() if not checksum and _is_immutable(name, size)}
+    yield from unread
+    for name, digest in destination.digests(sizes.keys() - unread).items():
+        path = source.directory / name
+        if digest == (_named_digest(path) or contents.sha256_of(path)):
+            yield name
+        elif _is_immutable(name, sizes[name]) and not _named_digest(path):
+            raise DamagedError(
+                f"{path} differs from its copy in {destination}",
+                "find the damaged one with the SHA256SUMS of its folder, and replace it",
+            )
+
+
+def _named_digest(path: Path) -> str | None:
+    return path.name if _DIGEST.fullmatch(path.name) else digest_in(path.name)
 
 
 def _is_immutable(name: str, size: int) -> bool:
@@ -211,9 +269,10 @@ def _add_verified(archive: tarfile.TarFile, name: str, path: Path, size: int) ->
         if isinstance(path, BucketPath):
             local = Path(stack.enter_context(tempfile.TemporaryDirectory()), "object")
             contents.download(path, local, None)
-        if digest_in(path.name) not in (None, contents.sha256_of(local)):
+        if _named_digest(path) not in (None, contents.sha256_of(local)):
             raise DamagedError(
-                f"{path} does not match its digest", "restore it", command="./strake verify"
+                f"{path} does not match its digest",
+                "replace it with the file of that name from another copy",
             )
         with local.open("rb") as file:
             archive.addfile(_member(name, size), file)

@@ -151,12 +151,12 @@ class Repository:
         if state:
             require_current(self.store, state, self.publisher.sightings())
         published = self.published(state, now)
-        self.approved = decide(published, self._proposal(published, request), request, now)
+        self.approved = self._decide(published, request, now)
         return self.approved
 
     def change(self, edit: Edit, request: ChangeRequest, now: datetime.datetime) -> ApprovedChange:
         """Ask the rules, and put their answer into an edit. Raises ReleaseError."""
-        approved = decide(edit.published, self._proposal(edit.published, request), request, now)
+        approved = self._decide(edit.published, request, now)
         edit.apply(approved)
         self._pending_notes += approved.notes
         return approved
@@ -175,6 +175,12 @@ class Repository:
         if any(map(is_test_key, labelled_keys(root).values())):
             return {}
         return dict(self.publisher.gates())
+
+    def _decide(
+        self, published: PublishedState, request: ChangeRequest, now: datetime.datetime
+    ) -> ApprovedChange:
+        proposal = self._proposal(published, request)
+        return decide(published, proposal, request, now, self.publisher.results)
 
     def _proposal(self, published: PublishedState, request: ChangeRequest) -> Proposal:
         is_pause = isinstance(request, SetRollout) and request.policy.rollout == 0
@@ -230,7 +236,7 @@ class Repository:
             return []
         request = PruneReleases(keep, state.channel_names())
         published = self.published(state, now)
-        approved = decide(published, self._proposal(published, request), request, now)
+        approved = self._decide(published, request, now)
         return retention.plan(state, approved.state)
 
 

@@ -29,6 +29,7 @@ from release.repository.old_collectors import stop_old_collectors
 from release.repository.publish import Repository
 from release.repository.shell_directory import ShellDirectory
 from release.repository.state import published_roots
+from release.repository.statements import is_statement_path
 from release.rules.model import PublishedState
 from release.rules.requests import PauseChannels, RenewChannels, WithdrawRelease
 
@@ -39,8 +40,12 @@ _UNLISTED = (PACKAGE_ARCHIVE, "sources/", "qualifications/", "reproductions/", s
 _VERSIONS_SKIPPED = 1_000_000
 
 
-def take_copy(repository: Repository, origin: ShellDirectory, progress: Progress) -> None:
+def take_copy(
+    repository: Repository, origin: ShellDirectory, progress: Progress, *, is_served: bool
+) -> list[str]:
     """Bring a directory up to a copy, or take only what it lacks if the copy is older.
+
+    Return the statements that only one of the two had. Their folders must list them again.
 
     Raises:
         RepositoryError: the copy is damaged or not ours, or each has changes that the other lacks.
@@ -58,17 +63,20 @@ def take_copy(repository: Repository, origin: ShellDirectory, progress: Progress
         if (theirs := other.state()) is None:
             raise RepositoryError(f"no repository in {origin}", "check the path")
         ours = repository.state()
+        names = other.store.sizes(other.store.directory).keys()
+        unshared = names ^ store.sizes(store.directory).keys() if store.directory.is_dir() else ()
         if ours is None or ours.timestamp.signed.version < theirs.timestamp.signed.version:
-            copy_repository(other.store, theirs, here, whole=True, progress=progress)
+            copy_repository(other.store, theirs, here, whole=True, merge=True, progress=progress)
         else:
-            require_successor(store, ours, origin, [TIMESTAMP_PATH])
+            require_successor(store, ours, origin, [TIMESTAMP_PATH], needs_proof=is_served)
             restore(repository, other.store.directory)
-        for name in other.store.sizes(other.store.directory):
+        for name in names:
             path = store.directory / name
             if name.startswith(_UNLISTED) and not path.exists():
                 store.make_directory(path.parent)
                 contents.download(other.store.directory / name, path, digest_in(path.name))
                 store.set_permissions(path)
+    return sorted(filter(is_statement_path, unshared))
 
 
 def go_on_from_served(repository: Repository, now: datetime.datetime) -> None:

@@ -24,6 +24,7 @@ INDEX = "index.json"
 MAX_STATEMENT_SIZE = 1 << 20
 """The size limit of a statement in bytes. A statement needs a few hundred bytes per artifact."""
 
+_FOLDER = re.compile(r"(qualifications|reproductions)/\d+\.\d+\.\d+")
 _NAME = re.compile(rf"[0-9a-f]{{16}}{re.escape(SUFFIX)}")
 
 Fetch = Callable[[str, int], bytes | None]
@@ -87,6 +88,12 @@ class StatementFolder:
             data = fetch(self.path(version, name), MAX_STATEMENT_SIZE)
             if data is not None:
                 yield name, data
+
+
+def is_statement_path(path: str) -> bool:
+    """Return whether a path in a repository is that of a statement in its folder."""
+    folder, _, name = path.rpartition("/")
+    return bool(_FOLDER.fullmatch(folder) and _NAME.fullmatch(name))
 
 
 def read_directory(directory: Path) -> Iterator[tuple[str, bytes]]:

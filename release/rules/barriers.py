@@ -6,7 +6,7 @@ offered only while that barrier goes to all machines.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from dataclasses import replace
 
 from release.errors import RefusedError
@@ -46,13 +46,29 @@ def with_barrier(channel: ChannelState, version: Version, wanted: Version | None
     )
 
 
-def with_inherited_barriers(
-    channel: ChannelState, upstream: Iterable[ChannelState], version: Version
+def with_all_barriers(
+    channel: ChannelState,
+    upstream: Sequence[ChannelState],
+    version: Version,
+    wanted: Version | None = None,
 ) -> ChannelState:
-    """Add what a new release needs in earlier channels.
+    """Add `wanted`, and what a release and each barrier before it need in earlier channels.
 
     If this channel has skipped such a barrier, its next release stands in for it.
     """
+    oldest = channel.versions[0]
+    while True:
+        channel = with_barrier(_with_inherited_barrier(channel, upstream, version), version, wanted)
+        step = barrier_for(channel, version)
+        if not (step and oldest < step < version and channel.listing.offer(step)):
+            return channel
+        version = step
+        wanted = None
+
+
+def _with_inherited_barrier(
+    channel: ChannelState, upstream: Sequence[ChannelState], version: Version
+) -> ChannelState:
     needed = {
         barrier.version
         for other in upstream

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from release.errors import RefusedError, RepositoryError
 from release.manifest import Policy
 from release.rules import admission, barriers
-from release.rules.checks import upgraded_from
-from release.rules.exposure import advanced
+from release.rules.checks import Results, standing_failures, upgraded_from
+from release.rules.exposure import advanced, installed_offers, live_offers
 from release.rules.gates import GateRules, loosenings, stricter
 from release.rules.model import ChannelState, PublishedState
 from release.rules.pruning import kept_releases
@@ -31,7 +31,7 @@ from release.rules.routes import named_versions, stranded_versions
 from release.rules.violations import caught_up, describe_stranding
 from services.lib.release.version import Version
 from services.lib.text.controls import replace_unprintable
-from services.lib.trust.layout import Withdrawal
+from services.lib.trust.layout import Offer, Withdrawal
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,9 +53,15 @@ class ApprovedChange:
 
 
 def decide(
-    published: PublishedState, proposal: Proposal, request: ChangeRequest, now: datetime.datetime
+    published: PublishedState,
+    proposal: Proposal,
+    request: ChangeRequest,
+    now: datetime.datetime,
+    results_of: Callable[[Offer], Results] = lambda _: {},
 ) -> ApprovedChange:
     """Return the state after a request from a checkout with the rules in `proposal`.
+
+    `results_of` looks up the test results of a release that the request does not name.
 
     Raises:
         ReleaseError: the request is invalid, or would break a rule.
@@ -85,6 +91,8 @@ def decide(
         if channel.listing != old.listing:
             _require_rollouts_obeyed(old, channel)
             channel = draft.with_paths_kept(old, channel, request)
+            draft.judge_exposed(old, channel, request, results_of)
+            draft.warn_of_later_channels(old, channel)
         draft.put(advanced(channel, now))
     names = tuple(channel.name for channel in channels)
     draft.warn_of_weaker_rules(published.channels if isinstance(request, RenewChannels) else names)
@@ -151,8 +159,9 @@ class _Draft:
             self.record = record
             channel = replace(channel, records={**channel.records, version: record})
         offer = replace(request.offer, since=self.now, rollout=self._first_rollout(request))
-        channel = barriers.with_inherited_barriers(channel.with_offers([offer]), upstream, version)
-        return barriers.with_barrier(channel, version, request.policy.barrier)
+        return barriers.with_all_barriers(
+            channel.with_offers([offer]), upstream, version, request.policy.barrier
+        )
 
     def set_rollout(self, request: SetRollout) -> ChannelState:
         channel, version = self.state.channel(request.channel), request.version
@@ -165,7 +174,10 @@ class _Draft:
             self._require_no_loss(version, request)
             channel = self._requalified(channel, request)
         channel = channel.with_offers([replace(offer, rollout=percent)])
-        if request.policy.barrier or not is_limit:
+        if not is_limit:
+            upstream = list(self.state.upstream_of(channel.name))
+            channel = barriers.with_all_barriers(channel, upstream, version, request.policy.barrier)
+        elif request.policy.barrier:
             channel = barriers.with_barrier(channel, version, request.policy.barrier)
         behind = {
             later for later, needed in barriers.overruled_rollouts(channel) if needed == version
@@ -282,6 +294,56 @@ class _Draft:
         self.notes.append(f"warning: in {new.name}, {problem}")
         return new
 
+    def judge_exposed(
+        self,
+        old: ChannelState,
+        new: ChannelState,
+        request: ChangeRequest,
+        results_of: Callable[[Offer], Results],
+    ) -> None:
+        """Refuse to send machines through a failed release. Falling back to one only warns."""
+        known = {offer.version for offer in installed_offers(old)}
+        is_offer = False
+        if isinstance(request, AddRelease):
+            known.add(request.offer.version)
+            is_offer = True
+        elif isinstance(request, SetRollout):
+            known.add(request.version)
+            percent = new.require(request.version).rollout
+            is_offer = percent >= old.require(request.version).rollout or bool(
+                percent and request.policy.barrier
+            )
+        for offer in installed_offers(new):
+            if offer.version in known:
+                continue
+            for failure in admission.new_failures(new, offer.version, results_of(offer)):
+                problem = (
+                    f"machines on {new.name} would install {offer.version}, "
+                    f"whose check {failure.name} has failed"
+                )
+                if is_offer:
+                    raise RefusedError(
+                        problem,
+                        f"accept that with `rollout {offer.version} {new.name} {offer.rollout} "
+                        f"--waive {failure.name} --why REASON`, or run",
+                        command=f"./strake qualify {offer.version} --for {new.name} --retry",
+                    )
+                self.notes.append(f"warning: {problem}; consider pausing it too")
+
+    def warn_of_later_channels(self, old: ChannelState, new: ChannelState) -> None:
+        """Name the releases that were promoted before they got a barrier."""
+        if new.barriers == old.barriers:
+            return
+        for name, later in self.state.channels.items():
+            if new.name not in (channel.name for channel in self.state.upstream_of(name)):
+                continue
+            for offer in live_offers(later):
+                if barriers.with_all_barriers(later, [new], offer.version) != later:
+                    self.notes.append(
+                        f"warning: {name} offers {offer.version} without a barrier of {new.name}; "
+                        f"add it with `rollout {offer.version} {name} {offer.rollout}`"
+                    )
+
     def _loosenings(self, name: str) -> str:
         published, proposed = self.state.channels[name].gate, self.proposal.gates.get(name)
         return ", ".join(loosenings(published, proposed)) if published and proposed else ""
@@ -311,14 +373,25 @@ class _Draft:
             self.notes.append(f"warning: {version} takes away {loss.description}")
 
     def _requalified(self, channel: ChannelState, request: SetRollout) -> ChannelState:
-        """Judge what has failed since a release entered, or all if it got round the gate."""
+        """Judge what has failed since a release entered, or all if it was parked or not gated."""
         name, version, facts = channel.name, request.version, request.facts
         history = channel.history_of(version)
-        judged = Record(tuple(admission.new_failures(channel, version, facts.results or {})))
-        if history.bypassed:
-            judged = admission.qualification(
-                self.state, self.proposal, name, version, facts, self.now
-            )
+        failures = admission.new_failures(channel, version, facts.results or {})
+        judged = admission.qualification(self.state, self.proposal, name, version, facts, self.now)
+        if not history.bypassed:
+            entry = channel.records.get(version, Record(()))
+            excused = {finding.name for finding in entry.findings if finding.waiver}
+            failed = {finding.name for finding in standing_failures(facts.results or {})}
+            lapsed = [
+                finding for finding in judged.blocking if finding.name not in excused | failed
+            ]
+            is_first_offer = not (history.rollout or history.spans)
+            judged = Record((*failures, *lapsed) if is_first_offer else tuple(failures))
+            if lapsed and not is_first_offer:
+                names = ", ".join(finding.name for finding in lapsed)
+                self.notes.append(
+                    f"warning: today, {version} would not enter {name} without: {names}"
+                )
         record = admission.require_qualified(judged, name, version, facts, request.overrides.waiver)
         waived = list(history.waived)
         for finding in record.findings:

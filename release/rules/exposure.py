@@ -23,6 +23,16 @@ def live_offers(channel: ChannelState) -> Iterator[Offer]:
             return
 
 
+def installed_offers(channel: ChannelState) -> list[Offer]:
+    """Return the releases that some machines install: as their newest, or as a barrier."""
+    oldest = min(channel.versions, default=None)
+    wanted = {offer.version for offer in live_offers(channel)}
+    for offer in channel.offers:
+        if offer.version in wanted and offer.barrier and offer.barrier != oldest:
+            wanted.add(offer.barrier)
+    return [offer for offer in channel.offers if offer.version in wanted]
+
+
 def reconciled(channel: ChannelState, now: datetime.datetime) -> ChannelState:
     """Bring the history up to date with an expiry, and with what older tools have changed."""
     history = dict(channel.history or {})
@@ -31,6 +41,7 @@ def reconciled(channel: ChannelState, now: datetime.datetime) -> ChannelState:
     for offer in channel.offers:
         entered = int(offer.since.timestamp())
         past = history.get(offer.version) or OfferHistory(offer.rollout, offered_since=entered)
+        past = _without_future(past, int(now.timestamp()))
         if past.offered_since and not offer.rollout:  # Nobody knows when it was paused.
             past = replace(past, offered_since=0)
         history[offer.version] = _closed(past, end) if has_ended else past
@@ -70,6 +81,14 @@ def time_offered(
         lost = sum(max(0, min(end, last) - max(start, first)) for first, last in outages)
         seconds += max(0, end - start - lost)
     return datetime.timedelta(seconds=seconds)
+
+
+def _without_future(history: OfferHistory, moment: int) -> OfferHistory:
+    """Drop what a publisher has recorded while its clock was ahead."""
+    if history.offered_since <= moment and all(end <= moment for _, end in history.spans):
+        return history
+    spans = tuple((start, min(end, moment)) for start, end in history.spans if start < moment)
+    return replace(history, spans=spans, offered_since=min(history.offered_since, moment))
 
 
 def _closed(history: OfferHistory, end: int) -> OfferHistory:

@@ -59,10 +59,12 @@ def read_outages(
     snapshot: Snapshot, timestamp: Timestamp, now: datetime.datetime
 ) -> tuple[Span, ...]:
     """Return the recent periods without a valid timestamp, including one that still lasts."""
-    spans = [(int(start), int(end)) for start, end in snapshot.unrecognized_fields.get(OUTAGES, ())]
+    moment = int(now.timestamp())  # Anything later was written with a wrong clock.
+    recorded = snapshot.unrecognized_fields.get(OUTAGES, ())
+    spans = [(int(start), min(int(end), moment)) for start, end in recorded if int(start) < moment]
     expired = int(min(snapshot.expires, timestamp.expires).timestamp())
-    if timestamp.version and expired < int(now.timestamp()):
-        spans.append((expired, int(now.timestamp())))
+    if timestamp.version and expired < moment:
+        spans.append((expired, moment))
     return tuple(spans[-_MAX_OUTAGES:])
 
 

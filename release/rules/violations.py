@@ -15,7 +15,7 @@ from release.rules.barriers import (
     with_offered_barriers,
 )
 from release.rules.checks import Results, upgraded_from
-from release.rules.exposure import live_offers, reconciled
+from release.rules.exposure import installed_offers, reconciled
 from release.rules.gates import GateRules
 from release.rules.model import ChannelState, PublishedState
 from release.rules.record import Record
@@ -66,7 +66,7 @@ def find_violations(
         for version, barrier in sorted(overruled_rollouts(channel)):
             problem = f"{version} gives its barrier {barrier} to machines outside that rollout"
             yield Violation(name, problem, f"./strake rollout {barrier} {name} 100")
-        for offer in live_offers(channel):
+        for offer in installed_offers(channel):
             version = offer.version
             again = f"./strake rollout {version} {name} {offer.rollout}"
             if (needed := barrier_for(channel, version)) != offer.barrier:

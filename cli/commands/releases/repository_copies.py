@@ -21,12 +21,18 @@ from cli.options.release_options import (
 from cli.paths import resolve_from_caller
 from cli.progress.builds import log
 from cli.progress.byte_bar import DelayedProgressBar
+from release.assurance import rebuilds
+from release.assurance.qualification.evidence import RESULTS
+from release.publishing.frame import GENERATOR
+from release.publishing.site import security_txt
+from release.publishing.site.publish import FRONT
 from release.repository import Repository, recovery
 from release.repository.mirror import PACKAGE_ARCHIVE, copy_repository
 from release.repository.resign import resign as resign_releases
 from release.repository.shell_directory import ShellDirectory
 from release.rules.exposure import live_offers
 from release.rules.model import ChannelState
+from services.lib.release.version import parse_version
 from services.lib.text.plural import counted
 from services.lib.text.sizes import megabytes
 
@@ -34,6 +40,11 @@ from services.lib.text.sizes import megabytes
 @click.command()
 @click.argument("destination")
 @click.option("--backup", is_flag=True, help="Also copy the package archive and the settings.")
+@click.option(
+    "--checksum",
+    is_flag=True,
+    help="Read all files there, and replace damaged ones. --backup implies it.",
+)
 @click.option("--dry-run", is_flag=True, help="Check DESTINATION, and change nothing.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @repository_option
@@ -41,6 +52,7 @@ from services.lib.text.sizes import megabytes
 def copy(
     destination: str,
     backup: bool,
+    checksum: bool,
     dry_run: bool,
     as_json: bool,
     repository: Path | None,
@@ -68,6 +80,8 @@ def copy(
             state,
             place,
             whole=backup,
+            checksum=checksum or backup,
+            marks={FRONT: GENERATOR, security_txt.PATH: security_txt.MARK},
             dry_run=dry_run,
             on_total=bar.set_total,
             progress=bar.advance,
@@ -118,7 +132,9 @@ def restore(
         log(f"read {origin}")
         with DelayedProgressBar("copying") as bar:
             bar.set_total(sum(origin.sizes().values()))
-            recovery.take_copy(repo, origin, bar.advance)
+            is_served = bool(served) and origin is copies[0]
+            for path in recovery.take_copy(repo, origin, bar.advance, is_served=is_served):
+                _list_statement(repo, path)
     _warn_without_archive(repo)
     if served:
         recovery.go_on_from_served(repo, now())
@@ -148,6 +164,15 @@ def resign(
     click.echo(f"signed again: {', '.join(roles) or 'nothing'}")
 
 
+def _list_statement(repository: Repository, path: str) -> None:
+    folder, version, _ = path.split("/")
+    bundle = (repository.store.directory / path).read_bytes()
+    if folder == RESULTS.name:
+        RESULTS.add(repository.store, parse_version(version), bundle)
+    else:
+        rebuilds.Store(repository.store.directory).add(parse_version(version), bundle)
+
+
 def _suggest_resuming(channel: ChannelState) -> None:
     live = list(live_offers(channel))
     barriers = {offer.barrier for offer in channel.offers}
@@ -161,5 +186,5 @@ def _warn_without_archive(repository: Repository) -> None:
     if not (repository.store.directory / PACKAGE_ARCHIVE.rstrip("/")).is_dir():
         log(
             f"warning: {repository.store.directory} has no package archive, which hotfixes of its "
-            "releases need; `repository restore --backup` takes it from a backup"
+            "releases need; `repository restore --served COPY --backup COPY` takes it from a backup"
         )

@@ -284,3 +284,156 @@ def test_an_old_release_hands_its_commands_to_the_current_tools(vendor):
     said = subprocess.check_output("./strake cut; ./strake bump", shell=True, cwd=tree.root)
     assert said.decode() == f"new cut {tree.root}\nold bump\n"
     assert tree.git("status", "-s") == ""
+
+
+COPY = f"repository copy {SERVER}"
+
+
+def wait(vendor, days):
+    vendor.now += datetime.timedelta(days=days)
+
+
+@pytest.fixture
+def colleague(vendor, tmp_path):
+    """The option for a second repository, which is what the web server has."""
+    vendor.run("qualify 324.0.0 --for beta")
+    vendor.run(COPY)
+    option = f"--repository {tmp_path}/colleague"
+    vendor.run(f"repository restore --served {SERVER} {option}")
+    return option
+
+
+def test_descent_is_known_after_garbage_collection(vendor, colleague, tmp_path):
+    vendor.run(f"repository copy {tmp_path}/ancestor")
+    vendor.run("rollout 324.0.0 stable 0")
+    vendor.run(COPY)
+    for words in ("rollout 324.0.0 stable 50", "rollout 324.0.0 stable 100", "refresh"):
+        vendor.run(f"{words} {colleague}")
+    wait(vendor, 15)
+    vendor.run(f"refresh {colleague}")
+    assert "another publisher" in vendor.refused(f"{COPY} {colleague}")
+    vendor.run(f"repository copy {tmp_path}/ancestor {colleague}")
+
+
+def test_no_number_of_restores_overtakes_the_web_server(vendor, tmp_path):
+    vendor.run(f"repository copy {tmp_path}/old")
+    vendor.run("rollout 324.0.0 stable 0")
+    vendor.run(COPY)
+    shutil.rmtree(tmp_path / "repository")
+    vendor.run(f"repository restore --served {tmp_path}/old")
+    vendor.refused("repository restore")
+    vendor.run("keys rotate --replace online-1")
+    vendor.run("keys sign --all")
+    vendor.run("repository restore --no-pause")
+    assert "does not replace it" in vendor.refused(COPY)
+
+
+def test_a_copy_hides_no_failure(vendor, colleague, failing, tmp_path):
+    failing.add("boot")
+    vendor.refused("qualify 324.0.0 --only boot --again")
+    vendor.run(COPY)
+    vendor.run(f"promote 324.0.0 alpha beta {colleague}")
+    assert "has the result" in vendor.refused(f"{COPY} {colleague}")
+    vendor.run(f"repository restore --served {SERVER} {colleague}")
+    vendor.run(f"{COPY} {colleague}")
+    vendor.refused(f"verify {tmp_path}/srv/releases")
+
+
+def test_a_copy_leaves_the_owners_files_alone(vendor, tmp_path):
+    vendor.run(COPY)
+    owned = [tmp_path / "srv/releases" / name for name in ("index.html", "advisories/ACME-1.pdf")]
+    for path in owned:
+        path.parent.mkdir(exist_ok=True)
+        path.write_text("mine")
+    vendor.run(COPY)
+    assert [path.read_text() for path in owned] == ["mine", "mine"]
+    assert "is not empty" in vendor.refused(f"{COPY}/advisories")
+
+
+def test_a_backup_repairs_itself(vendor, tmp_path):
+    vendor.run(f"{COPY} --backup")
+    patterns = ("targets/stable/*/*.root", ".packages/sha256/*/*")
+    paths = [next((tmp_path / "srv/releases").glob(pattern)) for pattern in patterns]
+    before = [path.read_bytes() for path in paths]
+    for path in paths:
+        path.write_bytes(bytes(path.stat().st_size))
+    vendor.run(f"{COPY} --backup")
+    assert [path.read_bytes() for path in paths] == before
+
+
+def test_a_failed_release_reaches_no_machine_by_a_detour(vendor, failing):
+    release(vendor)
+    release(vendor)
+    failing.add("boot")
+    vendor.refused("qualify 325.0.0 --for stable")
+    barrier = "rollout 326.0.0 stable 100 --barrier 325.0.0"
+    assert "boot has failed" in vendor.refused(barrier)
+    for words in ("withdraw 326.0.0 --why bad", "rollout 326.0.0 stable 0"):
+        assert "boot has failed" in vendor.run(f"{words} --dry-run")
+    vendor.run("rollout 325.0.0 stable 100 --waive boot --why harmless")
+    vendor.run(barrier)
+    failing.add("update")
+    vendor.refused("qualify 325.0.0 --only update --again")
+    assert "325.0.0 is offered although its check update" in vendor.run("channels")
+
+
+def test_a_late_barrier_reaches_later_channels(vendor):
+    release(vendor)
+    release(vendor)
+    assert "stable offers 326.0.0 without" in vendor.run(
+        "rollout 326.0.0 alpha 100 --barrier 325.0.0"
+    )
+    assert "324.0.0 → 325.0.0 → 326.0.0" in vendor.run("rollout 326.0.0 stable 100 --dry-run")
+    steps = release(vendor, "--barrier 326.0.0")["effect"]["stable"][0]["steps"]
+    assert steps == ["325.0.0", "326.0.0", "327.0.0"]
+
+
+def test_a_failure_outlives_its_key(vendor, failing):
+    failing.add("boot")
+    vendor.refused("qualify 324.0.0 --for beta")
+    failing.clear()
+    vendor.run("keys rotate --replace qualifiers-1 --revoke qualifiers-1")
+    vendor.run("keys sign --all")
+    vendor.commit("Revoke a key", "note")
+    assert "boot: failed" in vendor.refused("rollout 324.0.0 stable 100")
+    vendor.run("qualify 324.0.0 --for beta --retry")
+    assert "passed after a retry: boot" in vendor.run("promote 324.0.0 alpha beta")
+
+
+def test_a_parked_release_needs_fresh_results(vendor):
+    vendor.tree.write(SCRIPT, "exit 0\n")
+    add_rules(vendor, f"{TILL}max_age_days = 1\n")
+    vendor.run("qualify 324.0.0 --for beta")
+    vendor.run("promote 324.0.0 alpha beta --rollout 0")
+    wait(vendor, 2)
+    assert "till: missing" in vendor.refused("rollout 324.0.0 beta 10")
+    vendor.run("qualify 324.0.0 --for beta")
+    vendor.run("rollout 324.0.0 beta 10")
+    wait(vendor, 2)
+    assert "would not enter beta without: till" in vendor.run("rollout 324.0.0 beta 100")
+
+
+@pytest.mark.parametrize("ahead", [80, 120])
+def test_days_count_again_after_a_wrong_clock(vendor, ahead):
+    add_rules(vendor, "\n[qualification.beta]\ndays = 3\n")
+    vendor.run("qualify 324.0.0 --for beta")
+    wait(vendor, ahead)
+    vendor.run("refresh")
+    wait(vendor, -ahead)
+    vendor.run("refresh --trust-clock")
+    for _ in range(3):
+        vendor.refused("promote 324.0.0 alpha beta")
+        wait(vendor, 1)
+        vendor.run("refresh")
+    vendor.run("promote 324.0.0 alpha beta")
+
+
+def test_a_hotfix_is_remembered_behind_a_rollout_and_after_a_withdrawal(vendor):
+    release(vendor, "--rollout 50")
+    vendor.run("hotfix 324.0.0")
+    vendor.commit("Fix a crash", "crash")
+    vendor.run("cut stable")
+    vendor.tree.git("switch", "-q", "main")
+    assert {lack["channel"] for lack in vendor.json("channels")["lacking"]} == {"alpha", "stable"}
+    vendor.run("withdraw 324.2.0 --why slow")
+    assert "withdrawn hotfix 324.2.0" in vendor.run("rollout 325.0.0 stable 100")

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from release.repository.statements import StatementFolder
-from release.rules.result import Result, parse_result
+from release.rules.result import Outcome, Result, parse_result
 from release.signing.keys import KeyDirectory
 from release.signing.keys.keyring import QUALIFIERS
 from release.signing.sigstore import (
@@ -16,7 +16,9 @@ from release.signing.sigstore import (
     Verifier,
     keys_by_hint,
     parse_bundle,
+    parse_statement,
 )
+from release.signing.sigstore.bundle import Envelope
 from services.lib.errors import StrakeError
 
 RESULTS = StatementFolder("qualifications", max_statements=1024)
@@ -50,7 +52,7 @@ def weigh(release: str, bundles: Iterable[tuple[str, bytes]], signers: Verifier)
     rejected: dict[str, None] = {}
     for name, data in bundles:
         try:
-            result = read(release, data, name, signers)
+            result = _read_stored(release, data, name, signers)
         except StrakeError as error:
             rejected[error.message] = None
             if name != RESULTS.file_name(data):
@@ -75,3 +77,16 @@ def read(release: str, data: bytes, where: str, signers: Verifier) -> Result:
     if result.release != release:
         raise BundleError(f"{where}: is a result of {result.check} for another release")
     return result
+
+
+def _read_stored(release: str, data: bytes, name: str, signers: Verifier) -> Result:
+    """Like `read`. Revoking a key voids its passes, but its failures stand until a retry."""
+    try:
+        return read(release, data, name, signers)
+    except UnknownSignerError:
+        content = parse_bundle(data, name).content
+        if isinstance(content, Envelope) and name == RESULTS.file_name(data):
+            result = parse_result(parse_statement(content.payload, name), name)
+            if result.release == release and result.outcome is Outcome.FAILED:
+                return result
+        raise

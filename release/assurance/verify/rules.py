@@ -13,7 +13,7 @@ from release.repository import Repository, State, supplements
 from release.repository.channel_log import read_published
 from release.repository.supplements import DECISIONS
 from release.rules.checks import Results
-from release.rules.exposure import live_offers
+from release.rules.exposure import installed_offers, live_offers
 from release.rules.model import ChannelState, PublishedState
 from release.rules.violations import Violation, find_violations
 from release.signing.sigstore import Verifier
@@ -67,7 +67,7 @@ def _results(
     return {
         offer.version: weigh(offer.manifest.sha256, bundles(offer.version), signers).results
         for channel in state.channels.values()
-        for offer in live_offers(channel)
+        for offer in installed_offers(channel)
     }
 
 

@@ -68,6 +68,16 @@ class Guard:
                 f"warning: {name} has the higher version {channel.current.version}, so machines "
                 f"in its rollout will not get or keep what only {new.version} has"
             )
+        base = next(replaced(channel, new.version), None)
+        for gone in channel.withdrawn:
+            is_last = base is None or base.version < gone.version
+            if is_last and gone.version.branch and gone.version.build < new.version.build:
+                self._say(
+                    f"warning: machines on {name} may still run the withdrawn hotfix "
+                    f"{gone.version}; "
+                    f"check that {new.version} has its fixes: git log "
+                    f"{self.checkout.tag_name(gone.version)}"
+                )
         return tuple(
             Loss(f"what {name} has in {offer.version}:{listing(found)}", _hint(found))
             for offer in replaced(channel, new.version)
@@ -86,6 +96,14 @@ class Guard:
             hotfixes = [o for o in other.offers if o.version.build == build and o.version.branch]
             if line.name not in CHANNELS and hotfixes:
                 pairs.append(((other, hotfixes[0]), (line, newest)))
+        for channel, newest in current:  # Behind a partial rollout, machines still get hotfixes.
+            for offer in replaced(channel, newest.version):
+                if offer.version.branch and (newest.rollout < 100 or offer.since > newest.since):
+                    pairs += (
+                        ((channel, offer), pair)
+                        for pair in current
+                        if pair[1].version.build > offer.version.build
+                    )
         for (older, old), (newer, new) in pairs:
             if old.version == new.version or old.version.build > new.version.build:
                 continue
