@@ -236,8 +236,9 @@ def released(directory: Path | None, no_machines: bool) -> None:
     """Check that this tree opens the data that released versions stored.
 
     DIRECTORY contains the samples: etcd data, a client program, a fleet registry, TUF repositories,
-    a product's settings, and machine disks. Each disk is booted and updated to this tree's image.
-    The default is $STRAKE_RELEASED_SAMPLES. Exits with status 1 if a check fails.
+    a brand, a product's settings, backups, and machine disks. Each disk is booted and updated to
+    this tree's image. The default is $STRAKE_RELEASED_SAMPLES. Exits with status 1 if a check
+    fails.
     """
     with scenario() as context:
         released_samples.require_same_brand(context)

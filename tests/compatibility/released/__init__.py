@@ -9,15 +9,16 @@ The samples are too large for the repository. The directory has this layout:
     strake_VERSION.raw.zst      the disk of a release that has no update agent
     COMMIT/repository/          the same for a later release
     COMMIT/fleet/               a snapshot of fleet's registry, and the output of fleetctl for it
-    COMMIT/brand.tar.xz         a brand with its keys, its git history and its repository
     COMMIT/product/             the settings files of a product
     COMMIT/used-machine.raw.zst the disk of a machine with users, containers, etcd and fleet
-    COMMIT/update-server.tar.xz its SQLite data, its repository, and what updateservicectl printed
+    COMMIT/update-server.tar.xz its SQLite data and backup, its repository, and recorded listings
     COMMIT/update-server.sql.xz the same in PostgreSQL; update-server-openapi.json has its routes
     COMMIT/etcd-v2.tar.xz       a member with v2 keys and users, and a discovery service
     COMMIT/oci-export.tar.xz    the output of `./strake export oci`
     COMMIT/secure-cluster.tar.xz what a member of a secure cluster stored in /etc and /var
-    COMMIT/gear.tar.xz          what gear stored in /etc and /var
+    COMMIT/gear.tar.xz          what gear stored in /etc and /var, and a volume backup
+    COMMIT/cluster-backup.tar.xz a plain and an encrypted backup of a cluster
+    COMMIT/brand.tar.xz         a brand with its keys, pipelines, repository and git tags
 
 Each check returns a one-line summary, or raises an error.
 

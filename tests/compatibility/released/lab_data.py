@@ -6,15 +6,17 @@ The system must be the first of its lab, because the member's certificates name 
 from __future__ import annotations
 
 import lzma
+from collections.abc import Collection
 from pathlib import Path
 
 from services.lib.proc import ProgramFailed
 from tests.compatibility.released import recorded
-from tests.harness.scenario import ScenarioError, wait_until
+from tests.harness.scenario import ScenarioError, expect_in, wait_until
 from tools.lab import System
 
 _SAMPLE = "/var/tmp/sample"
 _OF_THE_HOST = ("since", "room", "hostname", "problem")
+_OF_THE_RESTORE = ("machineID", "last", "lastGood")
 _OF_RUNNING_CONTAINERS = (
     "ActiveState", "SubState", "Pid", "Health", "HealthReason", "Warnings",
     "Up", "Address", "Reason",
@@ -27,17 +29,49 @@ def check_cluster_member(archive: Path, system: System, work: Path) -> str:
     _install(archive, system, "member")
     system.reboot()
     system.run("systemctl start etcd fleet flanneld")
-    commands = recorded.commands(recorded.unpack(archive, work) / "expected")
+    summary = _compare_cluster(system, recorded.unpack(archive, work), ". sample/env", _OF_THE_HOST)
+    system.run(f"cd {_SAMPLE} && . olga/env && fleetctl list-units")
+    return summary
+
+
+def check_plain_cluster_backup(archive: Path, system: System, work: Path) -> str:
+    """Restore the cluster on a new machine, and compare what its clients print."""
+    return _restore_cluster(archive, system, work, "plain.backup")
+
+
+def check_encrypted_cluster_backup(archive: Path, system: System, work: Path) -> str:
+    """Restore the cluster with its passphrase, and compare what its clients print."""
+    return _restore_cluster(
+        archive, system, work, "encrypted.backup", "--passphrase-file passphrase"
+    )
+
+
+def _restore_cluster(archive: Path, system: System, work: Path, file: str, flags: str = "") -> str:
+    _unpack(archive, system)
+    system.run("mkdir -p /var/backups/cluster")  # The restored schedule writes there.
+    system.run(f"cd {_SAMPLE} && fleetctl backup restore {file} {flags} --members {system.address}")
+
+    def unit_runs() -> bool:
+        return system.run("systemctl is-active idle@1.service", check=False).returncode == 0
+
+    wait_until(unit_runs, "the restored unit runs", 180)
+    summary = _compare_cluster(system, recorded.unpack(archive, work), "true", _OF_THE_RESTORE)
+    return f"{file} restored, {summary}"
+
+
+def _compare_cluster(system: System, sample: Path, login: str, ignored: Collection[str]) -> str:
+    """Run each recorded command after the shell command `login`, and compare its output."""
+    commands = recorded.commands(sample / "expected")
     failures: list[str] = []
 
     def output(command: str) -> str:
-        return system.run(f"cd {_SAMPLE} && . sample/env && {command}").text
+        return system.run(f"cd {_SAMPLE} && {login} && {command}").text
 
     def matches() -> bool:
         # The member registers itself and starts its units again in the first seconds.
         for file, command in list(commands.items()):
             try:
-                recorded.expect_output(file, output(command), _OF_THE_HOST)
+                recorded.expect_output(file, output(command), ignored)
             except (ProgramFailed, ScenarioError) as error:
                 failures.append(error.message)
                 return False
@@ -46,7 +80,6 @@ def check_cluster_member(archive: Path, system: System, work: Path) -> str:
 
     count = len(commands)
     wait_until(matches, "the outputs match", 180, interval=2, explain=lambda: failures[-1])
-    system.run(f"cd {_SAMPLE} && . olga/env && fleetctl list-units")
     return f"{count} outputs"
 
 
@@ -63,13 +96,36 @@ def check_gear(archive: Path, system: System, work: Path) -> str:
     def output(command: str) -> str:
         return system.run(f"cd {_SAMPLE}/files && {command}", check=False).text
 
-    return recorded.expect_outputs(commands, output, _OF_RUNNING_CONTAINERS)
+    summary = recorded.expect_outputs(commands, output, _OF_RUNNING_CONTAINERS)
+    if not (expected.parent / "files/db.zip").exists():  # The first samples have no backup.
+        return summary
+    _restore_volume(system, expected)
+    return f"{summary}, db.zip restored and deployed"
+
+
+def _restore_volume(system: System, expected: Path) -> None:
+    """Restore the volume backup, and start the project on it."""
+
+    def output(command: str) -> str:
+        return system.run(f"cd {_SAMPLE}/files && {command}").text
+
+    output("sh -e make-image.sh && gear restore shop-db-1 db.zip")
+    recorded.expect_output(expected / "volume.txt", output("sh list-volume.sh shop_rows"))
+    output("gear deploy shop/compose.yaml")
+    running = output("podman ps --format '{{.Names}}'")
+    for name in ("shop-db-1", "shop-web-1"):
+        expect_in(name, running)
+    recorded.expect_output(expected / "volume.txt", output("sh list-volume.sh shop_rows"))
 
 
 def _install(archive: Path, system: System, folder: str) -> None:
     """Unpack the sample on the system, and copy `etc` and `var` of its `folder` into place."""
+    _unpack(archive, system)
+    system.run(f"cd {_SAMPLE}/{folder} && cp -a etc/. /etc && cp -a var/. /var")
+
+
+def _unpack(archive: Path, system: System) -> None:
     system.run(
         f"mkdir {_SAMPLE} && tar --numeric-owner --strip-components=1 -xpC {_SAMPLE}",
         stdin=lzma.decompress(archive.read_bytes()),
     )
-    system.run(f"cd {_SAMPLE}/{folder} && cp -a etc/. /etc && cp -a var/. /var")

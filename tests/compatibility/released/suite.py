@@ -69,13 +69,15 @@ def lab_checks(samples: Path, new_lab: Callable[[], AbstractContextManager[Lab]]
         with new_lab() as lab:
             return check(sample, lab.start("member"), work)
 
-    kinds = {
-        "*/secure-cluster.tar.xz": lab_data.check_cluster_member,
-        "*/gear.tar.xz": lab_data.check_gear,
-    }
+    kinds = [
+        ("*/secure-cluster.tar.xz", lab_data.check_cluster_member),
+        ("*/cluster-backup.tar.xz", lab_data.check_plain_cluster_backup),
+        ("*/cluster-backup.tar.xz", lab_data.check_encrypted_cluster_backup),
+        ("*/gear.tar.xz", lab_data.check_gear),
+    ]
     return [
         (sample, partial(on_system, check, sample))
-        for pattern, check in kinds.items()
+        for pattern, check in kinds
         for sample in _find(samples, pattern)
     ]
 
