@@ -15,11 +15,11 @@ from dataclasses import dataclass
 
 from tests.clusters.cluster import share_ssh_key
 from tests.containers import shop, stock_images
-from tests.containers.gear_application import BUILDER_IMAGE, PODMAN_SETUP
+from tests.containers.gear_application import BUILDER_IMAGE
 from tests.containers.stock_images import DATA, POSTGRES
 from tests.harness.scenario import expect, expect_equal, expect_in
 from tests.harness.scenario.context import Context
-from tests.harness.scenario.shell import fail, output, retry, succeed
+from tests.harness.scenario.shell import PODMAN_SETUP, fail, output, retry, succeed
 from tools.lab import System
 from tools.workspace import repo_root
 

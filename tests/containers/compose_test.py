@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.containers import compose_probe
-from tests.containers.gear_application import BUILDER_IMAGE, PODMAN_SETUP
+from tests.containers.gear_application import BUILDER_IMAGE
 from tests.harness.compose import docker_compose
-from tests.harness.scenario.shell import fail, output, retry, succeed
+from tests.harness.scenario.shell import PODMAN_SETUP, fail, output, retry, succeed
 from tools.lab import Lab
 from tools.workspace import repo_root
 

@@ -14,19 +14,13 @@ from dataclasses import dataclass
 from tests.clusters.cluster import share_ssh_key
 from tests.harness.mocks import git_server
 from tests.harness.scenario import expect_in
-from tests.harness.scenario.shell import fail, retry, succeed
+from tests.harness.scenario.shell import PODMAN_SETUP, fail, retry, succeed
 from tools.lab import System
 
 DIRECTORY = "/var/lib/shop"
 WEB_PORT = 8080
 _LINK = "127.0.0.1:5432"
 
-PODMAN_SETUP = """
-grep -q pids /sys/fs/cgroup/cgroup.controllers || {
-    mkdir -p /etc/containers/containers.conf.d
-    printf '[containers]\\npids_limit=0\\n' >/etc/containers/containers.conf.d/50-host.conf
-}
-"""
 BUILDER_IMAGE = r"""
 library=$(python3 -c 'import os; print(os.path.dirname(os.__file__))')
 programs=$(for name in sh cat cp ls mkdir rm sleep tar python3; do echo /usr/bin/$name; done)

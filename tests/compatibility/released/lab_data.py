@@ -12,6 +12,7 @@ from pathlib import Path
 from services.lib.proc import ProgramFailed
 from tests.compatibility.released import recorded
 from tests.harness.scenario import ScenarioError, expect_in, wait_until
+from tests.harness.scenario.shell import PODMAN_SETUP
 from tools.lab import System
 
 _SAMPLE = "/var/tmp/sample"
@@ -109,6 +110,7 @@ def _restore_volume(system: System, expected: Path) -> None:
     def output(command: str) -> str:
         return system.run(f"cd {_SAMPLE}/files && {command}").text
 
+    system.run(PODMAN_SETUP)
     output("sh -e make-image.sh && gear restore shop-db-1 db.zip")
     recorded.expect_output(expected / "volume.txt", output("sh list-volume.sh shop_rows"))
     output("gear deploy shop/compose.yaml")

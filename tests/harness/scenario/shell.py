@@ -20,6 +20,13 @@ Host = System | VirtualMachine
 _SCRIPT_TIMEOUT_S = 1200.0
 _SHOWN_CHARACTERS = 4000
 _AVC_LINES = "journalctl --sync; journalctl --output=cat _TRANSPORT=kernel"
+PODMAN_SETUP = """
+grep -q pids /sys/fs/cgroup/cgroup.controllers || {
+    mkdir -p /etc/containers/containers.conf.d
+    printf '[containers]\\npids_limit=0\\n' >/etc/containers/containers.conf.d/50-host.conf
+}
+"""
+"""A script that lets podman start containers in a lab that lacks the `pids` controller."""
 
 
 def output(host: Host, script: str, stdin: str = "", *, timeout: float = _SCRIPT_TIMEOUT_S) -> str:
