@@ -9,8 +9,8 @@ The parts, from top to bottom:
     obstacles     what keeps machines from a running rollout's version
     decision      the answer to one update check, with the reason for every wait
     exposure      which machines have a vulnerability, and what keeps the fix from them
-    pilots        the machines that try a release for a variant without other evidence
     succession    what outlasts a rollout: its plan, its halts, its way back and what it proved
+    pilots        the machines that try a release for a variant without other evidence
     rollouts      what operators and failures do to a rollout
     architecture  gives a machine only the releases of its architecture, and only the files of its
                   variant
