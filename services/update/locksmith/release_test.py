@@ -208,7 +208,7 @@ def test_lock_is_released_if_the_reboot_fails_but_not_if_it_interrupts_us(
     machine, lock, monkeypatch, error, held
 ):
     def fail(argv, **options):
-        if argv == ["systemctl", "reboot"]:
+        if list(argv) == ["systemctl", "reboot"]:
             raise error("systemctl reboot")
         return machine.run(argv, **options)
 
