@@ -18,10 +18,10 @@ def finish_publication(repository: Repository, options: Mapping[str, object]) ->
     Raises:
         StrakeError: the change is published, but machines do not get it.
     """
-    if repository.written is None:
-        return
     for note in dict.fromkeys(repository.notes):
         log(note)
+    if repository.written is None:
+        return
     for each in repository.pruned:
         log(
             f"retention: {each.version} in {each.channel} loses {counted(len(each.files), 'file')}"

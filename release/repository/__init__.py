@@ -8,6 +8,7 @@ The parts, from top to bottom:
 
     recovery                         gets a lost or outdated repository back
     mirror, shell_directory          copies it to a web server or a backup; reaches those
+    integrity                        tells a damaged file from a good one
     resign                           replaces the signatures of a revoked key
     move                             copies a repository into a bucket, or out of one
     garbage                          removes files that the metadata no longer references

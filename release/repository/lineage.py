@@ -10,7 +10,7 @@ import hashlib
 import json
 import os
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
@@ -20,6 +20,7 @@ from release.repository.state import State
 from release.repository.store import Store
 from services.lib import files
 from services.lib.errors import StrakeError
+from services.lib.release.version import Version
 from tools.workspace import cache_dir
 
 IDENTITY = "x-strake-repository"
@@ -32,6 +33,8 @@ COPY = ".copy"
 """The file that marks a mirror or a backup, in which nobody may publish."""
 
 _MAX_ANCESTORS = 200
+_RELEASE_ROLE = re.compile(r"(\w+)-(\d+\.[0-2]\.\d+)")
+_HOTFIX = re.compile(r"^Hotfix: (\d+\.[0-2]\.\d+) (\w+)$", re.MULTILINE)
 _TRAILER = re.compile(r"^Repository: (\w+) (\d+)$", re.MULTILINE)
 
 
@@ -41,12 +44,14 @@ class Sighting:
 
     Attributes:
         withdrawn: the reason of each withdrawal, by channel and version.
+        carried: the versions that each channel is known to have had.
     """
 
     identity: str
     version: int
     witness: str = "this host"
     withdrawn: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    carried: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
     @classmethod
     def of(cls, store: Store, state: State) -> Sighting:
@@ -57,17 +62,26 @@ class Sighting:
             channel.name: {str(entry.version): entry.why for entry in channel.withdrawn}
             for channel in filter(None, map(state.channel, state.channel_names()))
         }
-        return cls(identity, state.timestamp.signed.version, withdrawn=withdrawn)
+        carried: dict[str, list[str]] = {}
+        for match in filter(None, map(_RELEASE_ROLE.fullmatch, state.roles)):
+            carried.setdefault(match[1], []).append(match[2])
+        return cls(identity, state.timestamp.signed.version, withdrawn=withdrawn, carried=carried)
 
     @classmethod
     def in_tag(cls, name: str, message: str) -> Sighting | None:
         """Return what `trailer` has written into a tag's message, if it has."""
         match = _TRAILER.search(message)
-        return cls(match[1], int(match[2]), f"the tag {name}") if match else None
+        carried = {channel: [version] for version, channel in _HOTFIX.findall(message)}
+        return cls(match[1], int(match[2]), f"the tag {name}", carried=carried) if match else None
 
-    def trailer(self) -> str:
-        """Return the line for a tag's message."""
-        return f"Repository: {self.identity} {self.version}"
+    def trailer(self, version: Version) -> str:
+        """Return the lines for the message of a release's tag.
+
+        Only a hotfix names its channel. Any other release may have been promoted since.
+        """
+        holders = [name for name, versions in self.carried.items() if str(version) in versions]
+        lines = [f"Hotfix: {version} {name}" for name in holders if version.branch]
+        return "\n".join([*lines, f"Repository: {self.identity} {self.version}"])
 
 
 def remember(store: Store, state: State) -> None:

@@ -29,6 +29,8 @@ from release.repository.bucket import BucketPath, contents
 from release.repository.bucket.contents import Progress
 from release.repository.bucket.headers import digest_in
 from release.repository.errors import DamagedError
+from release.repository.garbage import live_files
+from release.repository.integrity import is_intact, named_digest
 from release.repository.lineage import COPY, IDENTITY, RESTORED, descends_from
 from release.repository.move import files_to_copy
 from release.repository.shell_directory import ShellDirectory
@@ -51,16 +53,20 @@ _DISPOSABLE = re.compile(
     r"|(releases|changes)/\w+/\d+\.\d\.\d+[^/]*\.html"
 )
 """The names that only a repository's own files have. No other file is ever removed."""
-_DIGEST = re.compile(r"[0-9a-f]{64}")
 
 
 @dataclass(frozen=True, slots=True)
 class CopyReport:
-    """The number of files that were sent, their size in bytes, and the number that were removed."""
+    """The number of files that were sent, their size in bytes, and the number that were removed.
+
+    Attributes:
+        damaged: the files that were left alone, because the source's are damaged or missing.
+    """
 
     sent: int
     size: int
     removed: int
+    damaged: tuple[str, ...]
 
 
 def copy_repository(
@@ -83,6 +89,7 @@ def copy_repository(
     Args:
         checksum: also read the destination's large files, and replace the damaged ones.
         merge: the destination may have statements of its own, which the caller lists again.
+            The caller also fills the gaps that damaged files leave.
         marks: the text that shows a page to be generated. Such a page replaces no other.
 
     Raises:
@@ -92,14 +99,15 @@ def copy_repository(
     places = sorted((f"{source.directory.resolve()}/", f"{destination}/"))
     if places[1].startswith(places[0]):
         raise RefusedError(f"{destination} and {source.directory} overlap", "choose another path")
+    present = destination.sizes()
+    live = set(live_files(state)) - {TIMESTAMP_PATH}
     wanted = {
         n: size
-        for n, size in files_to_copy(source, state).items()
+        for n, size in files_to_copy(source, state, live if merge else present).items()
         if whole or not n.startswith(PACKAGE_ARCHIVE)
     }
     if whole and (source.directory / settings.FILE).is_file():
         wanted[settings.FILE] = (source.directory / settings.FILE).stat().st_size
-    present = destination.sizes()
     before = require_successor(source, state, destination, present)
     if not merge:
         _require_no_loss(source, destination, present.keys(), wanted.keys())
@@ -110,7 +118,20 @@ def copy_repository(
     same_size = {name: size for name, size in wanted.items() if present.get(name) == size}
     current = list(_unchanged(source, destination, same_size, checksum=checksum))
     missing = {name: wanted[name] for name in sorted(wanted.keys() - set(current))}
-    obsolete = sorted(filter(_DISPOSABLE.fullmatch, present.keys() - wanted.keys()))
+    damaged = live - wanted.keys()
+    for name, size in list(missing.items()):
+        can_skip = merge or name in present
+        is_cut_short = (
+            name.startswith("sources/") and ".tar" in name and size < present.get(name, 0)
+        )
+        if can_skip and (is_cut_short or not is_intact(source.directory, name)):
+            damaged.add(name)
+            del missing[name]
+        elif is_root(name.removeprefix("metadata/")) and not is_intact(source.directory, name):
+            raise DamagedError(
+                f"{source.directory / name} is damaged", "take it from the key directory"
+            )
+    obsolete = sorted(filter(_DISPOSABLE.fullmatch, present.keys() - wanted.keys() - live))
     obsolete = [name for name in obsolete if before and name != TIMESTAMP_PATH]
     if not dry_run:
         on_total(sum(missing.values()))
@@ -121,7 +142,7 @@ def copy_repository(
             _add_bytes(archive, f"{stage}/{TIMESTAMP_PATH}", encode(state.timestamp))
             _add_bytes(archive, f"{stage}/.commit", _commit_script(stage, before, staged, obsolete))
         destination.run(f"sh -e {stage}/.commit")
-    return CopyReport(len(missing), sum(missing.values()), len(obsolete))
+    return CopyReport(len(missing), sum(missing.values()), len(obsolete), tuple(sorted(damaged)))
 
 
 def require_successor(
@@ -210,17 +231,13 @@ def _unchanged(
     yield from unread
     for name, digest in destination.digests(sizes.keys() - unread).items():
         path = source.directory / name
-        if digest == (_named_digest(path) or contents.sha256_of(path)):
+        if digest == (named_digest(path) or contents.sha256_of(path)):
             yield name
-        elif _is_immutable(name, sizes[name]) and not _named_digest(path):
+        elif _is_immutable(name, sizes[name]) and not named_digest(path):
             raise DamagedError(
                 f"{path} differs from its copy in {destination}",
                 "find the damaged one with the SHA256SUMS of its folder, and replace it",
             )
-
-
-def _named_digest(path: Path) -> str | None:
-    return path.name if _DIGEST.fullmatch(path.name) else digest_in(path.name)
 
 
 def _is_immutable(name: str, size: int) -> bool:
@@ -269,7 +286,7 @@ def _add_verified(archive: tarfile.TarFile, name: str, path: Path, size: int) ->
         if isinstance(path, BucketPath):
             local = Path(stack.enter_context(tempfile.TemporaryDirectory()), "object")
             contents.download(path, local, None)
-        if _named_digest(path) not in (None, contents.sha256_of(local)):
+        if named_digest(path) not in (None, contents.sha256_of(local)):
             raise DamagedError(
                 f"{path} does not match its digest",
                 "replace it with the file of that name from another copy",

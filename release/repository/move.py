@@ -8,7 +8,7 @@ has published in the destination. On the same condition, a repository can move b
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -115,8 +115,12 @@ def restore(repository: Repository, copy: Path) -> list[str]:
     return restored
 
 
-def files_to_copy(source: Store, state: State) -> dict[str, int]:
-    """Return the size of each file to copy, except for the timestamp."""
+def files_to_copy(source: Store, state: State, dispensable: Iterable[str] = ()) -> dict[str, int]:
+    """Return the size of each file to copy, except for the timestamp.
+
+    Raises:
+        DamagedError: a file is missing that is not `dispensable`.
+    """
 
     def is_wanted(name: str) -> bool:
         first, *others = name.split("/")
@@ -126,7 +130,7 @@ def files_to_copy(source: Store, state: State) -> dict[str, int]:
         return name != _TIMESTAMP and not is_ahead(state, name)
 
     found = {name: size for name, size in source.sizes(source.directory).items() if is_wanted(name)}
-    if missing := sorted(set(live_files(state)) - found.keys() - {_TIMESTAMP}):
+    if missing := sorted(set(live_files(state)) - found.keys() - {_TIMESTAMP, *dispensable}):
         raise DamagedError(
             f"{source.directory / missing[0]} is missing", "restore it", command="./strake verify"
         )

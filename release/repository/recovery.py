@@ -9,29 +9,35 @@ from __future__ import annotations
 
 import datetime
 import tempfile
+from collections.abc import Iterable
+from dataclasses import replace
 from pathlib import Path
+
+from tuf.api.metadata import Targets
 
 from release.errors import RefusedError, RepositoryError
 from release.repository import settings
 from release.repository.bucket import contents
 from release.repository.bucket.contents import Progress
-from release.repository.bucket.headers import digest_in
 from release.repository.edit import Edit
-from release.repository.lineage import COPY, later_sightings
+from release.repository.garbage import live_files
+from release.repository.integrity import is_intact
+from release.repository.lineage import COPY, Sighting, later_sightings
 from release.repository.mirror import (
     PACKAGE_ARCHIVE,
     TIMESTAMP_PATH,
     copy_repository,
     require_successor,
 )
-from release.repository.move import restore
 from release.repository.old_collectors import stop_old_collectors
 from release.repository.publish import Repository
 from release.repository.shell_directory import ShellDirectory
-from release.repository.state import published_roots
+from release.repository.state import is_root, published_roots
 from release.repository.statements import is_statement_path
 from release.rules.model import PublishedState
-from release.rules.requests import PauseChannels, RenewChannels, WithdrawRelease
+from release.rules.requests import LOST, PauseChannels, RenewChannels, WithdrawRelease
+from services.lib.release.version import parse_version
+from services.lib.trust.layout import release_role
 
 _RESTORING = ".restoring"
 """Holds the version of the newest root at the start of a restore. Machines may have seen it."""
@@ -63,20 +69,61 @@ def take_copy(
         if (theirs := other.state()) is None:
             raise RepositoryError(f"no repository in {origin}", "check the path")
         ours = repository.state()
+        own_retention = settings.load(store).keep_releases
         names = other.store.sizes(other.store.directory).keys()
         unshared = names ^ store.sizes(store.directory).keys() if store.directory.is_dir() else ()
         if ours is None or ours.timestamp.signed.version < theirs.timestamp.signed.version:
             copy_repository(other.store, theirs, here, whole=True, merge=True, progress=progress)
         else:
             require_successor(store, ours, origin, [TIMESTAMP_PATH], needs_proof=is_served)
-            restore(repository, other.store.directory)
-        for name in names:
-            path = store.directory / name
-            if name.startswith(_UNLISTED) and not path.exists():
-                store.make_directory(path.parent)
-                contents.download(other.store.directory / name, path, digest_in(path.name))
-                store.set_permissions(path)
+        _repair(repository, other.store.directory, names)
+    _set_retention(repository, own_retention)
     return sorted(filter(is_statement_path, unshared))
+
+
+def damaged_files(repository: Repository) -> list[str]:
+    """Return the files of a directory that machines need, and that are missing or damaged."""
+    if repository.store.is_bucket:
+        return []
+    return sorted(
+        name for name in _needed(repository) if not is_intact(repository.store.directory, name)
+    )
+
+
+def _needed(repository: Repository) -> set[str]:
+    state = repository.state()
+    roots = (f"metadata/{n + 1}.root.json" for n in range(published_roots(repository.store)))
+    return {*roots, *(live_files(state) if state else ())}
+
+
+def _repair(repository: Repository, copy: Path, names: Iterable[str]) -> None:
+    store = repository.store
+    with store.transaction():
+        needed = _needed(repository)
+        for name in names:
+            is_wanted = (
+                name in needed
+                or name.startswith(_UNLISTED)
+                or is_root(name.removeprefix("metadata/"))
+            )
+            if not is_wanted or is_intact(store.directory, name):
+                continue
+            path = store.directory / name
+            # Even a damaged result is evidence: it may have been a failure.
+            if is_intact(copy, name) or (is_statement_path(name) and not path.exists()):
+                store.make_directory(path.parent)
+                contents.download(copy / name, path, None)
+                store.set_permissions(path)
+
+
+def _set_retention(repository: Repository, keep: int | None) -> None:
+    """A copy's setting may be outdated, and would delete images for good."""
+    if (found := settings.load(repository.store).keep_releases) != keep:
+        settings.change(repository.store, lambda old: replace(old, keep_releases=keep))
+        repository.notes.append(
+            "note: the copy's retention is not restored; if you still want it, run "
+            f"`repository configure --keep-releases {found or 'all'}`"
+        )
 
 
 def go_on_from_served(repository: Repository, now: datetime.datetime) -> None:
@@ -116,6 +163,7 @@ def move_past_lost_state(
     """
     store = repository.store
     _require_new_online_keys(repository)
+    _set_retention(repository, None)
     with store.transaction() as transaction:
         edit = Edit(store, repository.keys, transaction, now)
         _skip_lost_changes(repository, edit, now)
@@ -154,6 +202,7 @@ def _skip_lost_changes(repository: Repository, edit: Edit, now: datetime.datetim
     # Caches keep numbered files forever. Each restore has a new root, and so its own numbers.
     edit.skip_versions(max(known + 1, edit.root.version * _VERSIONS_SKIPPED))
     for seen in sightings:
+        _record_lost_releases(repository, edit, seen, now)
         for name, channel in edit.published.channels.items():
             for offer in channel.offers:
                 if why := seen.withdrawn.get(name, {}).get(str(offer.version)):
@@ -162,3 +211,29 @@ def _skip_lost_changes(repository: Repository, edit: Edit, now: datetime.datetim
                         WithdrawRelease(offer.version, why, (name,), allow_stranding=True),
                         now,
                     )
+
+
+def _record_lost_releases(
+    repository: Repository, edit: Edit, seen: Sighting, now: datetime.datetime
+) -> None:
+    """Machines may run them, and a new machine finds its channel by the name of their role."""
+    channels = edit.published.channels
+    left = {offer.version for channel in channels.values() for offer in channel.offers}
+    for name in sorted(seen.carried.keys() & channels.keys()):
+        for version in map(parse_version, seen.carried[name]):
+            if release_role(name, version) in edit.state.roles:
+                continue
+            edit.set(release_role(name, version), Targets())
+            why = seen.withdrawn.get(name, {}).get(str(version))
+            if version in left and not why:
+                repository.notes.append(
+                    f"warning: the promotion of {version} to {name} is lost; repeat it"
+                )
+                continue
+            repository.notes.append(
+                f"warning: {version} is lost, and counts as withdrawn from {name}"
+            )
+            request = WithdrawRelease(
+                version, why or LOST, (name,), allow_stranding=True, is_lost=True
+            )
+            repository.change(edit, request, now)

@@ -139,7 +139,9 @@ def qualification(
         elif own and facts.results is None:
             finding = Finding(check.name, Status.PASSED, "if it passes during the cut")
         findings.append(finding)
-    findings += (f for f in standing_failures(facts.results or {}) if not gate.check(f.name))
+    findings += (
+        f for f in standing_failures(facts.results or {}, previous) if not gate.check(f.name)
+    )
     if gate.days:
         findings.append(judge_days(state, name, version, gate.days, now))
     if gate.rebuilders:
@@ -156,7 +158,20 @@ def new_failures(channel: ChannelState, version: Version, results: Results) -> l
     record = channel.records.get(version, Record(()))
     known = {digest for finding in record.findings for digest in finding.results}
     known.update(channel.history_of(version).waived)
-    return [found for found in standing_failures(results) if not known.issuperset(found.results)]
+    before = upgraded_from(channel.listing, version)
+    failures = standing_failures(results, before.manifest.sha256 if before else "")
+    return [found for found in failures if not known.issuperset(found.results)]
+
+
+def new_doubts(judged: Record, entry: Record) -> list[Finding]:
+    """Return the damaged results and rebuilders' disputes that were not waived on entry."""
+    waived = {(finding.name, finding.detail) for finding in entry.findings if finding.waiver}
+    return [
+        finding
+        for finding in judged.blocking
+        if finding.name == _DAMAGED or (finding.name, finding.status) == (REBUILDERS, Status.FAILED)
+        if (finding.name, finding.detail) not in waived
+    ]
 
 
 def judge_days(

@@ -82,8 +82,21 @@ def _with_inherited_barrier(
     if known and known >= highest:
         return channel
     whole = (offer.version for offer in channel.offers if offer.version not in channel.pruned)
-    nearest = min((other for other in whole if highest <= other < version), default=highest)
+    later = (other for other in whole if highest <= other < version)
+    nearest = min(
+        (other for other in later if _contains(other, highest, upstream)), default=highest
+    )
     return channel if nearest in channel.lifted else _recorded(channel, Barrier(nearest, version))
+
+
+def _contains(later: Version, barrier: Version, upstream: Sequence[ChannelState]) -> bool:
+    """Return whether a higher version is known to have a barrier's changes.
+
+    Hotfixes branch off, so that takes the main line, or a channel that has compared the two.
+    """
+    if not barrier.branch and (later.build > barrier.build or not barrier.patch):
+        return True
+    return any({barrier, later} <= set(channel.versions) for channel in upstream)
 
 
 def without_barrier(channel: ChannelState, version: Version) -> ChannelState:

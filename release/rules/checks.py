@@ -6,7 +6,8 @@ These always hold:
 - A check is met only by a pass or by "not applicable". A skipped check is not met.
 - A failure stands until a pass names it as the run that it repeats. The check then shows as passed
   after a retry. The order in which results arrive, and the clocks of their hosts, do not matter.
-- An upgrade's pass counts only if it started from the destination's current release.
+- An upgrade's pass counts only if it started from the destination's current release. A
+  failure that started there needs a retry from there.
 - If a check's command or inputs change, only its failures still count.
 - The pass of a check with a maximum age expires. A failure never does.
 - A waiver changes no status. It only lets an unmet requirement through.
@@ -116,12 +117,16 @@ def judge_check(
         return Finding(requirement.name, status, detail or newest.detail, tuple(basis))
 
     passes, failures = having(Outcome.PASSED, Outcome.RETRIED), having(Outcome.FAILED)
+    from_current = {
+        digest for digest, run in failures.items() if previous and run.previous == previous
+    }
     repeated = {
         digest
         for run in runs
         if run.outcome in (Outcome.PASSED, Outcome.RETRIED)
         and not _ran_other_check(requirement, run)
         for digest in run.retries
+        if digest not in from_current or run.previous == previous
     }
     if standing := [each for digest, each in failures.items() if digest not in repeated]:
         return finding(Status.FAILED, failures, standing[-1].detail)
@@ -139,9 +144,9 @@ def judge_check(
     return Finding(requirement.name, Status.MISSING, detail)
 
 
-def standing_failures(results: Results) -> list[Finding]:
+def standing_failures(results: Results, previous: str = "") -> list[Finding]:
     """Return the checks that have failed without a retry, whether or not anyone requires them."""
-    record = overview(results)
+    record = overview(results, previous)
     findings = record.findings if record else ()
     return [finding for finding in findings if finding.status is Status.FAILED]
 
@@ -154,8 +159,8 @@ def with_waiver(findings: Iterable[Finding], waiver: Waiver) -> tuple[Finding, .
     )
 
 
-def overview(results: Results) -> Record | None:
+def overview(results: Results, previous: str = "") -> Record | None:
     """Return the state of every check that has a result, or None if there is no result."""
     names = sorted({each.check for each in results.values()})
-    findings = tuple(judge_check(Requirement(name), results, "") for name in names)
+    findings = tuple(judge_check(Requirement(name), results, previous) for name in names)
     return Record(findings) if findings else None

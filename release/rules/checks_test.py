@@ -49,7 +49,13 @@ def test_the_rules_hold_for_random_histories(upgrade):
         outcomes = {each.outcome for each in own.values()}
         failures = {key for key, each in own.items() if each.outcome is Outcome.FAILED}
         runs = [run for run in results.values() if run.check == "boot"]
-        repeated = {key for each in runs if each.outcome in PASSES for key in each.retries}
+        repeated = {
+            key
+            for run in runs
+            if run.outcome in PASSES
+            for key in run.retries
+            if run.previous == "current" or results[key].previous != "current"
+        }
         has_pass = not outcomes.isdisjoint({*PASSES, Outcome.NOT_APPLICABLE})
         assert finding.status.is_met == (has_pass and failures <= repeated), seed
         assert set(finding.results) <= own.keys(), seed

@@ -9,12 +9,12 @@ from dataclasses import dataclass, field, replace
 from release.errors import RefusedError, RepositoryError
 from release.manifest import Policy
 from release.rules import admission, barriers
-from release.rules.checks import Results, standing_failures, upgraded_from
+from release.rules.checks import Results, upgraded_from
 from release.rules.exposure import advanced, installed_offers, live_offers
 from release.rules.gates import GateRules, loosenings, stricter
-from release.rules.model import ChannelState, PublishedState
+from release.rules.model import ChannelState, OfferHistory, PublishedState
 from release.rules.pruning import kept_releases
-from release.rules.record import Record
+from release.rules.record import Record, Status
 from release.rules.requests import (
     AddRelease,
     ChangeRequest,
@@ -173,6 +173,12 @@ class _Draft:
             channel.require_images(version, "offered")
             self._require_no_loss(version, request)
             channel = self._requalified(channel, request)
+            self.notes += (
+                f"warning: {version} was withdrawn from {other.name}: {withdrawal.why}"
+                for other in self.state.channels.values()
+                for withdrawal in other.listing.withdrawn
+                if withdrawal.version == version
+            )
         channel = channel.with_offers([replace(offer, rollout=percent)])
         if not is_limit:
             upstream = list(self.state.upstream_of(channel.name))
@@ -197,11 +203,13 @@ class _Draft:
         for channel in map(
             self.state.channel, dict.fromkeys(request.channels or self.state.channels)
         ):
-            if channel.listing.offer(version):
+            if channel.listing.offer(version) or request.is_lost:
                 offers = tuple(offer for offer in channel.offers if offer.version != version)
                 withdrawn = (*channel.listing.withdrawn, withdrawal)
                 listing = replace(channel.listing, offers=offers, withdrawn=withdrawn)
                 changed.append(replace(channel, listing=listing))
+        if request.is_lost:  # It may have been paused, which its hotfix would inherit.
+            changed = [channel.with_history(version, OfferHistory(0)) for channel in changed]
         if not changed:
             message = f"no channel contains {version}"
             raise RepositoryError(message, "list the releases", command="./strake channels")
@@ -356,6 +364,11 @@ class _Draft:
                 f"note: {name} offers {previous.version} to {previous.rollout} %, so many of its "
                 "machines run another release"
             )
+        if previous and previous.version.build == version.build and 0 < previous.rollout < 100:
+            self.notes.append(
+                f"warning: {previous.version} and {version} each draw their own machines, so "
+                f"together they reach more; stop that with `rollout {previous.version} {name} 0`"
+            )
         if request.policy.rollout is not None:
             return request.policy.rollout
         percent, origin = admission.inherited_rollout(self.state, name, version, request.source)
@@ -381,7 +394,11 @@ class _Draft:
         if not history.bypassed:
             entry = channel.records.get(version, Record(()))
             excused = {finding.name for finding in entry.findings if finding.waiver}
-            failed = {finding.name for finding in standing_failures(facts.results or {})}
+            failed = {
+                finding.name for finding in judged.blocking if finding.status is Status.FAILED
+            }
+            failures += admission.new_doubts(judged, entry)
+            failed.update(finding.name for finding in failures)
             lapsed = [
                 finding for finding in judged.blocking if finding.name not in excused | failed
             ]

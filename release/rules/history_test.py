@@ -4,7 +4,7 @@ from release.rules.testkit_history import search
 
 FAULTS = {
     "admission.stricter": (lambda published, own: own, "passed|rebuilt|time counts"),
-    "admission.standing_failures": (lambda results: [], "a failure blocks"),
+    "admission.standing_failures": (lambda *_: [], "a failure blocks"),
     "admission.inherited_rollout": (lambda *_: (100, ""), "a hotfix reaches no more"),
     "decide.stranded_versions": (lambda channel: set(), "path"),
     "barriers.overruled_rollouts": (lambda channel: set(), "side effect|paused release|outside"),

@@ -43,7 +43,7 @@ def _needed(state: PublishedState, channel: ChannelState) -> Iterator[tuple[Vers
         if offer.rollout == 100:
             served |= names
     later = CHANNELS[CHANNELS.index(channel.name) + 1 :] if channel.name in CHANNELS else ()
-    if later and state.channel(later[0]).offers:
+    if any(state.channel(name).offers for name in later):
         passed = max(offer.version for name in later for offer in state.channel(name).offers[:1])
         for offer in channel.offers:
             if offer.version > passed:

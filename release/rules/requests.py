@@ -66,6 +66,8 @@ class Overrides:
 
 
 NO_OVERRIDES = Overrides()
+LOST = "Its files were lost when the repository was restored"
+"""The reason of a withdrawal that says nothing against the release."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,12 +95,13 @@ class SetRollout:
 
 @dataclass(frozen=True, slots=True)
 class WithdrawRelease:
-    """A withdrawal from some channels, or from all."""
+    """A withdrawal from some channels, or from all. `is_lost`: they no longer list the release."""
 
     version: Version
     why: str
     channels: tuple[str, ...] = ()
     allow_stranding: bool = False
+    is_lost: bool = False
 
 
 @dataclass(frozen=True, slots=True)

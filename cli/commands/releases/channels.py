@@ -338,7 +338,16 @@ def withdraw(
     report_change(repo, summary, as_json, version=version, channels=withdrawn_from)
     if dry_run:
         return
-    _warn_without_images(_state(repo), withdrawn_from)
+    state = _state(repo)
+    _warn_without_images(state, withdrawn_from)
+    for lack in Guard(repo.store, open_checkout(repo_root(), brand), log, fetch=False).lacking(
+        state
+    ):
+        if lack.channel == lack.of_channel and lack.channel in withdrawn_from:
+            log(
+                f"warning: {lack.channel} is back at {lack.version}, which lacks the fixes of "
+                f"{lack.of_version}; consider pausing it"
+            )
     _update_feeds(repo, load_brand(brand_dir(brand)), withdrawn_from)
 
 

@@ -258,7 +258,7 @@ def _tag(
     try:
         message = brand.pretty_name(result.version)
         if state := repository.state():
-            message += f"\n\n{Sighting.of(repository.store, state).trailer()}"
+            message += f"\n\n{Sighting.of(repository.store, state).trailer(result.version)}"
         checkout.tag(result.version, result.commit, message)
     except StrakeError as error:
         log(f"warning: {error.message}" + (f"; {error.hint}" if error.hint else ""))

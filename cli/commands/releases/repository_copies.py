@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
 
@@ -26,7 +27,7 @@ from release.assurance.qualification.evidence import RESULTS
 from release.publishing.frame import GENERATOR
 from release.publishing.site import security_txt
 from release.publishing.site.publish import FRONT
-from release.repository import Repository, recovery
+from release.repository import DamagedError, Repository, recovery
 from release.repository.mirror import PACKAGE_ARCHIVE, copy_repository
 from release.repository.resign import resign as resign_releases
 from release.repository.shell_directory import ShellDirectory
@@ -92,12 +93,18 @@ def copy(
         click.echo(
             json.dumps({"destination": str(place), "dry_run": dry_run, **asdict(done)}, indent=2)
         )
-        return
-    verb = "would get" if dry_run else "got"
-    click.echo(
-        f"{place} {verb} {counted(done.sent, 'file')}, {megabytes(done.size)}; "
-        f"obsolete: {done.removed}"
-    )
+    else:
+        verb = "would get" if dry_run else "got"
+        click.echo(
+            f"{place} {verb} {counted(done.sent, 'file')}, {megabytes(done.size)}; "
+            f"obsolete: {done.removed}"
+        )
+    if done.damaged:
+        raise DamagedError(
+            f"{source.store.directory} has {_describe_damage(done.damaged)}; {place} keeps its own",
+            "repair the repository from the copy that machines read, and from a backup",
+            command="./strake repository restore --served COPY --backup BACKUP",
+        )
 
 
 @click.command()
@@ -143,6 +150,15 @@ def restore(
         print_effect(repo)
         for channel in () if no_pause else before.channels.values():
             _suggest_resuming(channel)
+        log(
+            "warning: repeat later promotions before alpha offers anything, or their "
+            "images follow alpha"
+        )
+    if damaged := recovery.damaged_files(repo):
+        raise DamagedError(
+            f"{repo.store.directory} takes changes again, but has {_describe_damage(damaged)}",
+            "restore from another copy too, or withdraw the release",
+        )
     click.echo(f"{repo.store.directory} is restored")
     suggest(
         "refresh it, copy it to your web server, and check it", command="./strake verify", err=True
@@ -162,6 +178,10 @@ def resign(
     """
     roles = resign_releases(open_repository(repository, keys, brand), channels, now())
     click.echo(f"signed again: {', '.join(roles) or 'nothing'}")
+
+
+def _describe_damage(names: Sequence[str]) -> str:
+    return f"{counted(len(names), 'damaged or missing file')}, such as {names[0]}"
 
 
 def _list_statement(repository: Repository, path: str) -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from release.repository import Store, settings
 from release.repository.documents import with_offer
 from release.repository.edit import Edit
 from release.rules.result import Outcome
@@ -437,3 +438,105 @@ def test_a_hotfix_is_remembered_behind_a_rollout_and_after_a_withdrawal(vendor):
     assert {lack["channel"] for lack in vendor.json("channels")["lacking"]} == {"alpha", "stable"}
     vendor.run("withdraw 324.2.0 --why slow")
     assert "withdrawn hotfix 324.2.0" in vendor.run("rollout 325.0.0 stable 100")
+
+
+def truncate(directory, pattern):
+    """Empty a file. Return its relative path."""
+    path = min(directory.glob(pattern))
+    path.unlink()
+    path.touch()
+    return path.relative_to(directory)
+
+
+def hotfix(vendor, channel, name):
+    vendor.run(f"hotfix {channel}")
+    commit = vendor.commit(f"Add {name}", name)
+    vendor.run(f"cut {channel} {URGENT}")
+    vendor.tree.git("switch", "-q", "main")
+    return commit
+
+
+def test_damage_does_not_spread_or_stop_a_pause(vendor, tmp_path):
+    own = tmp_path / "repository"
+    for words in (
+        "qualify 324.0.0",
+        "keys rotate --replace online-1",
+        "keys sign --all",
+        "refresh",
+    ):
+        vendor.run(words)
+    vendor.run(COPY)
+    vendor.run("rollout 324.0.0 stable 0")
+    for pattern in (
+        "qualifications/*/*.sigstore.json",
+        "metadata/2.root.json",
+        "targets/*/*/*.root",
+    ):
+        truncate(own, pattern)
+    next(own.glob("targets/stable/*/*.efi")).unlink()
+    assert "4 damaged or missing files" in vendor.refused(COPY)
+    assert machine_sees(vendor) == {"324.0.0": 0}
+    vendor.run(f"repository restore --served {SERVER}")
+    assert vendor.json(f"{COPY} --checksum")["sent"] == 0
+    vendor.run("verify")
+
+
+def test_a_restore_takes_good_files_from_each_copy_but_no_retention(vendor, tmp_path):
+    vendor.run("repository configure --keep-releases 2")
+    vendor.run(f"repository copy {tmp_path}/backup --backup")
+    vendor.run(COPY)
+    shutil.rmtree(tmp_path / "repository")
+    name = truncate(tmp_path / "srv/releases", "targets/stable/*/*.root")
+    restore = f"repository restore --served {SERVER}"
+    assert str(name) in vendor.refused(restore)
+    assert "--keep-releases 2" in vendor.run(f"{restore} --backup {tmp_path}/backup")
+    assert settings.load(Store(tmp_path / "repository")).keep_releases is None
+    vendor.run("verify")
+
+
+@pytest.mark.parametrize("is_same_host", [True, False])
+def test_a_restore_remembers_lost_releases(vendor, tmp_path, is_same_host):
+    put_keys_offline(tmp_path)
+    vendor.next_day()
+    vendor.run("cut alpha")
+    follow(vendor, "Back up and recover")
+    hotfix(vendor, "stable", "fix")
+    vendor.run(f"promote 325.0.0 alpha beta {URGENT}")
+    shutil.rmtree(tmp_path / "repository")
+    if not is_same_host:
+        shutil.rmtree(tmp_path / "cache")
+    follow(vendor, "Only a backup is left")
+    roles = vendor.tree.request().repository.state().snapshot.signed.meta
+    assert ("beta-325.0.0.json" in roles) is is_same_host
+    assert "is missing: Add fix" in vendor.refused(f"promote 325.0.0 alpha stable {URGENT}")
+    vendor.run(f"promote 325.0.0 alpha beta {URGENT}")
+    vendor.run("verify")
+    vendor.run("hotfix 324.2.0")
+    assert vendor.json(f"cut stable {URGENT}")["version"] == "324.2.1"
+
+
+def test_a_damaged_result_stops_a_wider_rollout(vendor, tmp_path):
+    vendor.run("qualify 324.0.0 --for beta")
+    vendor.run("promote 324.0.0 alpha beta --rollout 10")
+    truncate(tmp_path / "repository", "qualifications/*/*.sigstore.json")
+    assert "may have been a failure" in vendor.refused("rollout 324.0.0 beta 100")
+    vendor.run("withdraw 324.0.0 --channel alpha --why corrupts")
+    assert "from alpha: corrupts" in vendor.run(f"rollout 324.0.0 beta 100 {URGENT}")
+
+
+def test_another_hotfix_stands_in_for_a_barrier_only_on_request(vendor):
+    vendor.run(f"promote 324.0.0 alpha beta {URGENT}")
+    for commit in (hotfix(vendor, "beta", "migration"), hotfix(vendor, "stable", "fix")):
+        vendor.tree.git("cherry-pick", "-x", commit)
+    vendor.next_day()
+    vendor.run("cut alpha")
+    vendor.run(f"promote 325.0.0 alpha beta --barrier 324.1.0 {URGENT}")
+    assert "barrier 324.1.0" in vendor.refused(f"promote 325.0.0 beta stable {URGENT}")
+    vendor.run(f"promote 325.0.0 beta stable --barrier 324.2.0 {URGENT}")
+
+
+def test_a_detached_hotfix_publishes_no_rules(vendor):
+    vendor.run("hotfix stable")
+    add_rules(vendor, "\n[qualification.stable]\ndays = 9\n")
+    vendor.tree.git("switch", "-q", "--detach")
+    assert "are not published" in vendor.run("refresh")

@@ -79,6 +79,8 @@ class Checkout:
         for branch in (main, f"origin/{tree.branch()}", "@{upstream}"):
             if self._has_brand(branch) and not tree.is_ancestor(branch, "HEAD"):
                 return f"is behind {branch}"
+        if not tree.branch() and not tree.is_ancestor("HEAD", main):
+            return f"is at a commit that {main} does not have"
         return ""
 
     def origin_has_brand(self) -> bool:

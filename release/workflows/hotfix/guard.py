@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import combinations
 
 from release.repository import DamagedError, State, Store
-from release.rules.requests import Loss
+from release.rules.requests import LOST, Loss
 from release.source_tree.git import GitError
 from release.workflows.hotfix import commits, contents
 from release.workflows.hotfix.checkout import Checkout
@@ -69,16 +69,22 @@ class Guard:
                 f"in its rollout will not get or keep what only {new.version} has"
             )
         base = next(replaced(channel, new.version), None)
+        lost = []
         for gone in channel.withdrawn:
             is_last = base is None or base.version < gone.version
-            if is_last and gone.version.branch and gone.version.build < new.version.build:
+            if is_last and gone.version.branch and gone.why == LOST and gone.version < new.version:
+                if found := self._missing_from_tag(gone.version, new):
+                    lost.append(
+                        Loss(f"what {name} had in {gone.version}:{listing(found)}", _hint(found))
+                    )
+            elif is_last and gone.version.branch and gone.version.build < new.version.build:
                 self._say(
                     f"warning: machines on {name} may still run the withdrawn hotfix "
                     f"{gone.version}; "
                     f"check that {new.version} has its fixes: git log "
                     f"{self.checkout.tag_name(gone.version)}"
                 )
-        return tuple(
+        return tuple(lost) + tuple(
             Loss(f"what {name} has in {offer.version}:{listing(found)}", _hint(found))
             for offer in replaced(channel, new.version)
             if own is None or offer.since >= own.since
@@ -131,6 +137,14 @@ class Guard:
         if (old.commit, new.commit) not in self._commits:
             self._commits[old.commit, new.commit] = self._missing_commits(old, new)
         return [*self._commits[old.commit, new.commit], *packages, *again]
+
+    def _missing_from_tag(self, version: Version, new: Contents) -> list[Regression]:
+        tag = self.checkout.tag_name(version)
+        if not (commit := self.checkout.own.resolve(tag)):
+            return [_unknown(version, f"this clone lacks the tag {tag}")]
+        if self.checkout.product:
+            commit = self.checkout.product.merged_commit(commit)
+        return self._missing_commits(replace(new, version=version, commit=commit), new)
 
     def _missing_commits(self, old: Contents, new: Contents) -> list[Regression]:
         if not (old.commit and new.commit):
