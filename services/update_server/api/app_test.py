@@ -374,3 +374,13 @@ def test_bodies_as_curl_sends_them(admin):
     assert patch(b'\xef\xbb\xbf{"description": "x"}\r\n').json()["description"] == "x"
     for body in (b"{", b"\xff", b"[" * 5000, b'{"label": "\\ud800"}', b""):
         assert patch(body).status_code == 400
+
+
+def test_a_repeated_pause_holds_the_orders_since_the_first(admin):
+    app = admin.new_app("g")
+    admin.offer(app, "g", "m")
+    admin("POST", f"apps/{app}/groups/g/pause")
+    admin("PUT", f"apps/{app}/orders/m", {"version": "2.0.0"})
+    assert admin.offer(app, "g", "m") == "2.0.0"
+    admin("POST", f"apps/{app}/groups/g/pause")
+    assert admin.offer(app, "g", "m") == "paused"

@@ -162,9 +162,10 @@ async def _set_paused(access: Access, app_id: str, group_id: str, since: float |
     access.caller.require(Role.OPERATOR, app_id, group_id)
     async with access.db.write() as conn:
         group = await lock(conn, app_id, group_id)
+        # A repeated pause gets a new time, so that it also holds the orders since the first one.
+        update = groups.update().filter_by(app_id=app_id, id=group_id)
+        await conn.execute(update.values(paused_at=since))
         if (group.paused_at is None) != (since is None):
-            update = groups.update().filter_by(app_id=app_id, id=group_id)
-            await conn.execute(update.values(paused_at=since))
             action = "group.unpaused" if since is None else "group.paused"
             await access.record(conn, action, group_id, app_id, group_id)
     return await get_group(access, app_id, group_id)

@@ -14,7 +14,7 @@ from services.update_server.checks.transaction import (
 )
 from services.update_server.model import BUSY, State
 from services.update_server.model.settings import MAX_PERIOD
-from services.update_server.policy import lifecycle
+from services.update_server.policy import lifecycle, pilots
 from services.update_server.store import audit, machines, participants, samples, schema, strays
 from services.update_server.store.catalog import Catalogs
 from services.update_server.store.database import Database
@@ -63,7 +63,7 @@ async def _age_out(db: Database, retention: Retention, now: float) -> None:
         for mark in (_mark_updating_gone, _mark_gone):
             while await mark(db, (row.app_id, row.id), now, now - retention.gone_after):
                 pass
-        while await _forget(db, (row.app_id, row.id), old):
+        while await _forget(db, (row.app_id, row.id), now, old):
             pass
     while await _delete_events(db, old):
         pass
@@ -142,14 +142,17 @@ async def _delete_audit(db: Database, retention: Retention, now: float) -> bool:
     return deleted.rowcount == _EVENT_CHUNK
 
 
-async def _forget(db: Database, group: tuple[str, str], since: float) -> bool:
-    # A stage that waits for a machine that updated and vanished must not go on by itself.
-    latest, machine = schema.rollouts.c, schema.machines.c
-    current = sa.select(groups.c.rollout_id).filter_by(app_id=group[0], id=group[1])
-    staged = sa.select(latest.version).where(latest.id.in_(current), latest.percent < 100)
-    is_awaited = machine.version.in_(staged) & (machine.target == machine.version)
+async def _forget(db: Database, group: tuple[str, str], now: float, since: float) -> bool:
+    """Delete gone machines, unless a rollout waits for one or an operator has ordered it back."""
+    machine = schema.machines.c
     async with db.write() as conn:
-        found = await machines.lock_unseen(conn, group, [State.GONE], since, _CHUNK, ~is_awaited)
+        locked = await lock_group(conn, Catalogs(), group, lambda: now)
+        kept = machine.left_version != ""
+        if locked and (rollout := locked.rollout):
+            kept |= machine.id.in_(pilots.awaited(locked.group, rollout))
+            if rollout.percent < 100:
+                kept |= (machine.version == rollout.version) & (machine.target == rollout.version)
+        found = await machines.lock_unseen(conn, group, [State.GONE], since, _CHUNK, ~kept)
         if found:
             await strays.note_forgotten(conn, group[0], found)
             await machines.delete(conn, group[0], found)

@@ -598,6 +598,21 @@ async def test_replicas_choose_one_pilot_for_an_empty_stage(site):
     assert not (await site.rollout()).pilots
 
 
+@on_both
+async def test_retention_keeps_a_pilot_and_a_machine_that_was_ordered_back(site):
+    await site.create(plan=Plan((Stage(0), Stage(100)), canaries=("c",)))
+    started = site.now
+    for machine, version in (("c", OLD), ("c", NEW), ("back", NEW)):
+        await site.send(machine, version)
+    await site.do(rollouts.advance, (await site.rollout()).id, site.now)
+    assert await site.send("pilot", board="arm64-usr") == NEW
+    await site.do(orders.order, site.app, "back", OLD, site.now, "op")
+    assert [await site.send("back", version) for version in (NEW, OLD)] == [OLD, "pinned"]
+    site.now += 200
+    await sweep(site.db, Retention(100, 100), site.now, started)
+    assert sorted(await site.column(schema.machines, "id")) == ["back", "pilot"]
+
+
 def test_a_database_that_was_read_only_is_used_again_and_is_unhealthy_meanwhile(cluster):
     url = cluster.create_database()
     name = url.rpartition("/")[2]

@@ -121,7 +121,7 @@ def _steer(action: str, call: Call) -> None:
 def _set_active(call: Call, *, active: bool) -> None:
     rollout = _find(call)
     action, state = ("resume", "running") if active else ("pause", "paused")
-    if rollout["state"] != state:
+    if rollout["state"] != state or not active:  # A new pause also holds the latest orders.
         rollout = call.client.send("POST", path("rollouts", rollout["id"], action))
     call.report(rollout, "rollout activated" if active else "rollout deactivated")
     if rollout["state"] != state:

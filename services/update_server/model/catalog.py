@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from services.update_server.model.rollout import BarrierTrial
 from services.update_server.model.settings import Plan, Policy
 
 
@@ -133,6 +134,7 @@ class Proof:
     failed: tuple[str, ...] = ()
     pilots: dict[str, str] = field(default_factory=dict)
     soak: float = 0.0
+    barriers: tuple[BarrierTrial, ...] = ()
 
     def allows(self, variant: str, machine_id: str) -> bool:
         """Return whether a machine may have the version, perhaps as its variant's pilot."""

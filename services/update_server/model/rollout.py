@@ -31,6 +31,7 @@ class Evidence:
         updated: those that took it, and run it. Of them, `confirmed` were heard from again after
             the soak, and are not `overdue`, which have missed a check.
         queued: the members that wait for one of the group's limits.
+        deferred: the members that have installed the update, and put off the reboot themselves.
         stuck: the members that time will not update, most of them for `stuck_reason`. Of them,
             `lost` have left or are gone.
     """
@@ -40,6 +41,7 @@ class Evidence:
     confirmed: int = 0
     overdue: int = 0
     queued: int = 0
+    deferred: int = 0
     lost: int = 0
     stuck: int = 0
     stuck_reason: str = ""

@@ -177,6 +177,7 @@ def of_stage(
     # The other members of each variant, by the reason for which they are stuck, or by "".
     others: defaultdict[str, Counter[str]] = defaultdict(Counter)
     queued: Counter[str] = Counter()
+    deferred: Counter[str] = Counter()
     waiting = set()
     for cohort in cohorts:
         variant = architecture.counted_as(cohort.variant)
@@ -191,10 +192,12 @@ def of_stage(
             others[variant][_stuck_for(cohort)] += cohort.machines
             if cohort.reason in QUEUED and not cohort.overdue:
                 queued[variant] += cohort.machines
+            elif cohort.state == State.DEFERRED:
+                deferred[variant] += cohort.machines
         elif _was_member(rollout, cohort) and fits and not _has_moved_on(rollout, cohort):
             others[variant][_LOST] += cohort.machines
     evidence = {
-        name: _evidence(updated[name], others[name], queued[name])
+        name: _evidence(updated[name], others[name], queued[name], deferred[name])
         for name in sorted({*updated, *others})
     }
     hopeless = [
@@ -214,7 +217,7 @@ def of_stage(
     )
 
 
-def _evidence(updated: list[Cohort], others: Counter[str], queued: int) -> Evidence:
+def _evidence(updated: list[Cohort], others: Counter[str], queued: int, deferred: int) -> Evidence:
     total = sum(cohort.machines for cohort in updated)
     stuck = Counter({cause: machines for cause, machines in others.items() if cause})
     return Evidence(
@@ -223,6 +226,7 @@ def _evidence(updated: list[Cohort], others: Counter[str], queued: int) -> Evide
         confirmed=sum(cohort.machines for cohort in updated if cohort.confirmed),
         overdue=sum(cohort.machines for cohort in updated if cohort.overdue),
         queued=queued,
+        deferred=deferred,
         lost=stuck[_LOST],
         stuck=stuck.total(),
         stuck_reason=_commonest(stuck),

@@ -195,7 +195,10 @@ def _decide_version(
             else _share_wait(state, machine, source, wanted, version)
         )
         or (pilots.wait(rollout, machine) if rollout and record is None else None)
-        or (rollout and pilots.barrier_wait(rollout, machine, version))
+        or (
+            version != wanted
+            and pilots.barrier_wait(state.group, rollout, machine, wanted, version)
+        )
         or _files_wait(state, machine, source, version, staged=staged)
     )
     if refusal:
@@ -241,6 +244,13 @@ def futile_order(state: GroupState, machine: MachineRecord, report: Report) -> s
         wait = architecture.wait(catalog, report.channel or source, version, own)
     if not wait and not (state.rollout and state.rollout.version == version):
         wait = halts.wait(group, version, version, machine.ordered_at or 0.0)
+        replaced = state.earlier.get(version)
+        if (
+            replaced
+            and replaced.was_paused
+            and (replaced.halted_at or 0) > (machine.ordered_at or 0)
+        ):
+            return f"the rollout of {version} was paused after the order, and then replaced"
     return wait.text if wait else ""
 
 

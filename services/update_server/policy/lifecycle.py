@@ -337,6 +337,8 @@ def _fail(state: GroupState, change: Change, event: Event, outcome: State) -> No
 def _apply_version(state: GroupState, change: Change, version: str) -> None:
     machine, catalog = change.machine, state.catalog
     previous, machine.version = machine.version, version
+    if not above(machine.left_version, version):
+        machine.left_version = ""
     if ordered := machine.ordered_version:
         if catalog.runs(version, ordered):
             newest = max(previous, machine.left_version, key=version_key)

@@ -78,3 +78,14 @@ def restriction(state: GroupState, rollout: Rollout) -> Obstacle | None:
             "run `group update --hold-reboots=false`",
         )
     return None
+
+
+def backlog(rollout: Rollout) -> Obstacle | None:
+    """Return what a ramp's machines queue for. More of them would all update at once later."""
+    evidence = rollout.evidence.values()
+    if any(found.queued for found in evidence):
+        return Obstacle("waits for the group's limits", "see them with `group show`")
+    if any(found.deferred > found.updated for found in evidence):
+        hint = "see their reasons with `instance list --state deferred`"
+        return Obstacle("waits for machines that put off their reboot", hint)
+    return None

@@ -8,6 +8,7 @@ An update barrier that is not proven gets a pilot too.
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import TypeVar
 
 from services.update_server.model import (
     BUSY,
@@ -15,6 +16,7 @@ from services.update_server.model import (
     Group,
     MachineRecord,
     Participant,
+    Proof,
     Reason,
     Rollout,
     State,
@@ -22,6 +24,9 @@ from services.update_server.model import (
 )
 from services.update_server.policy import architecture, rollouts, shares
 from services.update_server.policy.waits import Wait
+
+_Tested = TypeVar("_Tested", Rollout, Proof)
+_Trials = tuple[BarrierTrial, ...]
 
 
 def fills_vacancy(rollout: Rollout, machine: MachineRecord) -> bool:
@@ -54,10 +59,14 @@ def enlist(rollout: Rollout, machine: MachineRecord) -> Rollout:
     )
 
 
-def barrier_wait(rollout: Rollout, machine: MachineRecord, step: str) -> Wait | None:
-    """Return the wait for the pilot of an update barrier that no stage has tried."""
+def barrier_wait(
+    group: Group, rollout: Rollout | None, machine: MachineRecord, goal: str, step: str
+) -> Wait | None:
+    """Return the wait for the pilot of an update barrier on the way to `goal`."""
     variant = architecture.counted_as(machine.variant)
-    for trial in rollouts.untested_barriers(rollout):
+    proof = group.proven.get(goal) or Proof()
+    untested = [trial for trial in proof.barriers if not trial.passed]
+    for trial in rollouts.untested_barriers(rollout) if rollout else untested:
         has_begun = machine.id == trial.pilot or machine.target == step
         if (trial.version, trial.variant) == (step, variant) and not has_begun:
             return Wait(
@@ -70,23 +79,40 @@ def enlist_for_barrier(
     group: Group, rollout: Rollout, machine: MachineRecord, step: str
 ) -> Rollout:
     """Return a rollout after its grant of `step`, which may be a barrier that is not proven."""
-    variant, proof = architecture.counted_as(machine.variant), group.proven.get(step)
-    is_tried = any((trial.version, trial.variant) == (step, variant) for trial in rollout.barriers)
-    if step == rollout.version or is_tried or (proof and variant in proof.cleared):
+    if step == rollout.version:
         return rollout
-    return replace(rollout, barriers=(*rollout.barriers, BarrierTrial(step, variant, machine.id)))
+    return replace(rollout, barriers=_with_trial(group, rollout.barriers, machine, step))
+
+
+def _with_trial(group: Group, trials: _Trials, machine: MachineRecord, step: str) -> _Trials:
+    variant, proof = architecture.counted_as(machine.variant), group.proven.get(step)
+    is_tried = any((trial.version, trial.variant) == (step, variant) for trial in trials)
+    if is_tried or (proof and variant in proof.cleared):
+        return trials
+    return (*trials, BarrierTrial(step, variant, machine.id))
+
+
+def _passed_by(trials: _Trials, machine: MachineRecord) -> _Trials:
+    return tuple(replace(t, passed=True) if t.pilot == machine.id else t for t in trials)
+
+
+def _without_switched(pilots: dict[str, str], machine: MachineRecord) -> dict[str, str]:
+    """Free the place of a pilot whose update has changed its flavor."""
+    variant = architecture.counted_as(machine.variant)
+    return {name: pilot for name, pilot in pilots.items() if pilot != machine.id or name == variant}
 
 
 def heard_from(
     rollout: Rollout, machine: MachineRecord, record: Participant, steady_since: float
 ) -> Rollout:
     """Return a rollout after a request of a machine that runs its version."""
+    if machine.id in rollout.pilots.values():
+        rollout = replace(rollout, pilots=_without_switched(rollout.pilots, machine))
     soaked_at = max(record.changed_at, steady_since) + soak(rollout)
     if not record.succeeded or machine.last_seen < soaked_at:
         return rollout
     if any(trial.pilot == machine.id for trial in rollout.barriers):
-        trials = (replace(t, passed=t.passed or t.pilot == machine.id) for t in rollout.barriers)
-        rollout = replace(rollout, barriers=tuple(trials))
+        rollout = replace(rollout, barriers=_passed_by(rollout.barriers, machine))
     variant = architecture.counted_as(machine.variant)
     if rollout.cleared is None or variant in rollout.cleared:
         return rollout
@@ -95,29 +121,47 @@ def heard_from(
 
 def follow_proven(group: Group, machine: MachineRecord, steady_since: float) -> Group:
     """Do for a group's proven version what `enlist` and `heard_from` do for its rollout."""
-    proof, variant = group.proven.get(machine.granted_for), architecture.counted_as(machine.variant)
-    if proof is None or machine.granted_by != group.id or variant in proof.cleared:
+    goal, variant = machine.granted_for, architecture.counted_as(machine.variant)
+    proof = group.proven.get(goal)
+    if proof is None or machine.granted_by != group.id:
         return group
-    has_updated = same_version(machine.version, machine.granted_for)
-    if has_updated and machine.last_seen >= max(machine.changed_at, steady_since) + proof.soak:
-        proof = replace(proof, cleared=(*proof.cleared, variant))
-    elif variant not in proof.pilots and machine.state in BUSY | {State.HELD}:
-        proof = replace(proof, pilots=proof.pilots | {variant: machine.id})
-    else:
+    cleared, barriers = proof.cleared, proof.barriers
+    pilots = _without_switched(proof.pilots, machine)
+    if same_version(machine.version, goal):
+        if machine.last_seen >= max(machine.changed_at, steady_since) + proof.soak:
+            cleared = tuple(sorted({*cleared, variant}))
+            barriers = _passed_by(barriers, machine)
+    elif machine.state in BUSY | {State.HELD}:
+        if variant not in cleared:
+            pilots.setdefault(variant, machine.id)
+        if machine.target != goal:
+            barriers = _with_trial(group, barriers, machine, machine.target)
+    if (cleared, pilots, barriers) == (proof.cleared, proof.pilots, proof.barriers):
         return group
-    return replace(group, proven=group.proven | {machine.granted_for: proof})
+    proof = replace(proof, cleared=cleared, pilots=pilots, barriers=barriers)
+    return replace(group, proven=group.proven | {goal: proof})
+
+
+def awaited(group: Group, rollout: Rollout) -> set[str]:
+    """Return the IDs of the pilots that other machines of a group may wait for."""
+    found = {rollout.pilots[variant] for variant in rollouts.untested_variants(rollout)}
+    found.update(trial.pilot for trial in rollouts.untested_barriers(rollout))
+    for proof in group.proven.values():
+        found.update(pilot for name, pilot in proof.pilots.items() if name not in proof.cleared)
+        found.update(trial.pilot for trial in proof.barriers if not trial.passed)
+    return found
 
 
 def dismiss(group: Group, rollout: Rollout, machine_id: str) -> tuple[Group, Rollout]:
     """Free the places of a pilot that an operator has deleted."""
 
-    def others(pilots: dict[str, str]) -> dict[str, str]:
-        return {variant: pilot for variant, pilot in pilots.items() if pilot != machine_id}
+    def without(tested: _Tested) -> _Tested:
+        pilots = {name: pilot for name, pilot in tested.pilots.items() if pilot != machine_id}
+        barriers = tuple(t for t in tested.barriers if t.passed or t.pilot != machine_id)
+        return replace(tested, pilots=pilots, barriers=barriers)
 
-    proven = {v: replace(proof, pilots=others(proof.pilots)) for v, proof in group.proven.items()}
-    trials = tuple(trial for trial in rollout.barriers if trial.passed or trial.pilot != machine_id)
-    rollout = replace(rollout, pilots=others(rollout.pilots), barriers=trials)
-    return replace(group, proven=proven), rollout
+    proven = {version: without(proof) for version, proof in group.proven.items()}
+    return replace(group, proven=proven), without(rollout)
 
 
 def soak(rollout: Rollout) -> float:

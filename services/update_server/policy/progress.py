@@ -145,10 +145,8 @@ def _activity(state: GroupState, rollout: Rollout, whole: Census, now: float) ->
     }
     if rollout.plan.ramp:
         text = f"the ramp has reached {rollout.percent:g}% of machines"
-        if any(found.queued for found in rollout.evidence.values()):
-            return Obstacle(
-                f"{text}, and waits for the group's limits", "see them with `group show`"
-            )
+        if backlog := obstacles.backlog(rollout):
+            return Obstacle(f"{text}, and {backlog.text}", backlog.hint)
         if rollouts.is_confirmed(rollout):
             return Obstacle(text)
         noun = next(iter(unconfirmed), "machine")
@@ -184,7 +182,10 @@ def _warnings(state: GroupState, rollout: Rollout, whole: Census) -> Iterator[Ob
     yield from _held_back(rollout, whole)
     head = state.catalog.head(state.group.channel)
     if head != rollout.version and head in state.group.halts:
-        yield Obstacle(f"the channel's version {head} is halted", "publish a fixed release")
+        yield Obstacle(
+            f"the channel's version {head} is halted",
+            f"publish a fixed release, or if it is good, run `rollout start --version {head}`",
+        )
     for version, halt in state.group.halts.items():
         is_ended = halt.back_to and not halt.recalled and not rollout.plan.downgrade
         if is_ended and (machines := whole.versions.get(version)):
@@ -194,11 +195,17 @@ def _warnings(state: GroupState, rollout: Rollout, whole: Census) -> Iterator[Ob
                 f"to finish that, run `rollout start --version {halt.back_to} --downgrade`",
             )
     for version, proof in state.group.proven.items():
-        is_needed = any(above(version, running) for running in whole.versions)
-        for variant in sorted(proof.pilots.keys() - proof.cleared) if is_needed else ():
-            pilot = proof.pilots[variant]
+        if not any(above(version, running) for running in whole.versions):
+            continue
+        trials = [
+            (name, version, pilot)
+            for name, pilot in proof.pilots.items()
+            if name not in proof.cleared
+        ]
+        trials += [(t.variant, t.version, t.pilot) for t in proof.barriers if not t.passed]
+        for variant, tried, pilot in trials:
             yield Obstacle(
-                f"{variant} machines get {version} only after {pilot} has run it", _NEW_PILOT
+                f"{variant} machines get {tried} only after {pilot} has run it", _NEW_PILOT
             )
 
 

@@ -24,7 +24,9 @@ def retire(group: Group, rollout: Rollout, now: float) -> Group:
     group = rollouts.remember(group, rollout, now, current=False)
     version, proven = rollout.version, dict(group.proven)
     if rollouts.is_paused(rollout):
-        proven.pop(version, None)
+        # An inherited pause was meant for another version.
+        if rollout.halted_at != rollout.created_at or rollout.created_by != rollouts.AUTOMATIC:
+            proven.pop(version, None)
     elif rollout.state in rollouts.SERVING and rollout.percent >= 100:
         if rollout.plan.downgrade:
             group = halts.recall(group, version)
@@ -45,6 +47,7 @@ def _proof(rollout: Rollout) -> Proof:
         tuple(name for name, tally in tallies if tally.has_only_failed),
         rollout.pilots,
         pilots.soak(rollout),
+        rollout.barriers,
     )
 
 

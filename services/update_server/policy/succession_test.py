@@ -172,3 +172,37 @@ def test_a_machine_that_was_ordered_back_waits_for_a_newer_release():
     assert (world.check("a", NEW), world.check("a", OLD)) == (OLD, "pinned")
     publish(world)
     assert world.check("a") == NEWEST
+
+
+def test_an_order_does_not_outlast_the_pause_of_its_rollout():
+    world = World(CAREFUL)
+    world.check("a")
+    world.order("a", NEW)
+    world.now += 1
+    world.steer("pause")
+    publish(world)
+    assert (world.check("a"), world.machines["a"].ordered_version) == ("paused", None)
+
+
+def test_an_inherited_pause_does_not_cost_a_proof(world):
+    world.steer("pause")
+    publish(world, withdrawn="bad")
+    publish(world, "4.0.0")
+    assert world.check("a") == NEW
+
+
+def test_the_barrier_of_a_proven_release_has_a_pilot():
+    world = World()
+    publish(world, floor=NEW)
+    for name in ("one", "two"):
+        assert (world.check(name, NEW), world.check(name, NEWEST)) == (NEWEST, "up-to-date")
+    assert world.check("dead") == NEW
+    world.wait(10)
+    publish(world, "4.0.0", percent=0)
+    assert world.check("a") == "signed-percent"
+    assert "2.0.0 only after dead" in world.progress().warnings[0]
+    world.delete("dead")
+    assert [world.check(name) for name in "ab"] == [NEW, "signed-percent"]
+    assert world.check("a", NEW) == NEWEST
+    world.check("a", NEWEST)
+    assert world.check("b") == NEW

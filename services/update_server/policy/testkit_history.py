@@ -116,6 +116,8 @@ class _Memory:
 
     plan: Plan = Plan()
     paused: bool = False
+    last_paused: int | None = None
+    """The rollout that an operator paused. Its successors only inherit the pause."""
     forced: set[str] = field(default_factory=set)
     unfinished: dict[str, tuple[Plan, float] | None] = field(default_factory=dict)
     finished: set[str] = field(default_factory=set)
@@ -339,6 +341,8 @@ class History:
             self.memory.forced.add(before.version)
         else:
             self.memory.paused = self.world.rollout.state == "paused"
+        if action == "pause":
+            self.memory.last_paused = before.id
         if action == "reset":
             self._allow(before.version)
         return True
@@ -421,9 +425,10 @@ class History:
 
     def _replaced(self, rollout: Rollout) -> None:
         restaged = rollout.percent < 100 and rollout.created_by != "server"
-        if restaged or rollout.state == "paused":
+        is_paused = rollout.state == "paused"
+        if restaged or (is_paused and rollout.id == self.memory.last_paused):
             self.memory.held.add(rollout.version)
-        elif rollout.percent == 100:
+        elif rollout.percent == 100 and not is_paused:
             self.memory.held.discard(rollout.version)
         self.memory.held.update(v for v in self.builds if v > self.world.rollout.version)
         if rollout.state == "finished" and not self.closed:

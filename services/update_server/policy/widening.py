@@ -74,8 +74,7 @@ def _finish(rollout: Rollout, census: Census, now: float) -> Rollout:
 
 
 def _climb(rollout: Rollout, ramp: Ramp, passed: float) -> Rollout:
-    is_limited = any(found.queued for found in rollout.evidence.values())
-    if is_limited or not rollouts.is_confirmed(rollout):
+    if obstacles.backlog(rollout) or not rollouts.is_confirmed(rollout):
         return rollout
     elapsed = rollout.elapsed + passed
     return replace(

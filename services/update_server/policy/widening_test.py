@@ -212,3 +212,23 @@ def test_an_advance_does_not_clear_a_variant_whose_canaries_fell_silent():
     soak(world, ["c"])
     world.steer("advance")
     assert [world.check(name, **ARM) for name in "ab"] == [NEW, "unproven"]
+
+
+def test_a_ramp_waits_for_the_machines_own_reboot_windows():
+    world = World(Plan(ramp=Ramp(400, 100)))
+    first, *others = (name for name in IDS if world.check(name) == NEW)
+    for name in others:
+        world.report(name, EventKind.DEFERRED)
+    for _ in range(6):
+        soak(world, [first])
+    assert world.rollout.percent == 25
+    assert world.progress().status.endswith("put off their reboot")
+
+
+def test_a_pilot_that_switches_its_flavor_is_replaced():
+    world = with_canaries("c")
+    world.update(["c"])
+    soak(world, ["c"])
+    assert [world.check(name, board="x86_64-metal") for name in "ab"] == [NEW, "unproven"]
+    world.check("a", NEW, board="x86_64-default")
+    assert world.check("b") == NEW
