@@ -9,7 +9,9 @@ LOGO = b'<svg xmlns="http://www.w3.org/2000/svg"/>'
 
 def test_the_brand_comes_from_the_download_page_unless_flags_replace_it(tmp_path):
     theme = Theme("Tills & <Co>", colour="#8a2be2", logo=LOGO)
-    (tmp_path / "index.html").write_text(frame.document("t", frame.banner(theme, ""), theme))
+    template = tmp_path / "page.html"
+    template.write_text('{% extends "frame.html" %}{% block main %}{% endblock %}')
+    (tmp_path / "index.html").write_text(frame.render(template, theme=theme))
     assert Brand.load(tmp_path) == Brand("Tills & <Co>", "#8a2be2", LOGO)
     (tmp_path / "logo.png").write_bytes(b"\x89PNG\r\n\x1a\n")
     own = Brand.load(tmp_path, "Acme", "#112233", tmp_path / "logo.png")
