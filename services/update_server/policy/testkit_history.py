@@ -122,6 +122,7 @@ class _Memory:
     unfinished: dict[str, tuple[Plan, float] | None] = field(default_factory=dict)
     finished: set[str] = field(default_factory=set)
     held: set[str] = field(default_factory=set)
+    opened_later: set[str] = field(default_factory=set)
     early: set[str] = field(default_factory=set)
     failed: set[str] = field(default_factory=set)
     soaked: set[tuple[str, str]] = field(default_factory=set)
@@ -371,8 +372,12 @@ class History:
     def restore(self) -> bool:
         if self.backup is None:
             return False
+        later = self.memory
         backup, self.memory = self.backup
+        # The replaced database knows which versions went on to reach all machines.
+        self.memory.opened_later = (later.unfinished.keys() - later.held) | later.opened_later
         self.backup = None
+        self.memory.held -= self.memory.opened_later
         self.memory.finished.clear()
         self.world.restore(backup)
         self.open()
@@ -422,9 +427,11 @@ class History:
         self._allow(version)
         self.memory.paused = False
         self.memory.forced.discard(version)
+        self.memory.opened_later.discard(version)
 
     def _replaced(self, rollout: Rollout) -> None:
         restaged = rollout.percent < 100 and rollout.created_by != "server"
+        restaged = restaged and rollout.version not in self.memory.opened_later
         is_paused = rollout.state == "paused"
         if restaged or (is_paused and rollout.id == self.memory.last_paused):
             self.memory.held.add(rollout.version)
