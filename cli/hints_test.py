@@ -19,6 +19,7 @@ from cli.testkit import call, small_tree, stub_slow_operations
 from release.assurance.audit import testkit as audit_kit
 from release.workflows.cut.testkit import FakeTree
 from services.lib.errors import StrakeError
+from tools.buildsystem import doctor
 
 ROOT = Path(__file__).resolve().parents[1]
 PACKAGES = ("cli", "release", "services", "tests", "tools")
@@ -306,6 +307,8 @@ def test_every_suggested_command_runs(
             "./strake keys sign --all",
         ):
             call(*shlex.split(with_caller_options(step, options))[1:])
+    if command == "./strake doctor":  # Its other checks need the network and a whole clone.
+        monkeypatch.setattr("cli.commands.development.doctor.CHECKS", {"git": doctor.git})
     if command == "./strake repository check":
         monkeypatch.setattr("release.repository.public.check", lambda *_: 0)
         command += " --public-url http://127.0.0.1:1"
