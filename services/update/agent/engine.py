@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 
 _HEALTH_POLL_S = 20
 """How often a new release looks whether it is marked good, so that it can tell the server."""
+_FRESH_METADATA = datetime.timedelta(hours=1)
+"""How much older than a new machine the metadata may be, if its owner asks for the update."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +108,9 @@ class Engine:
         try:
             installer = self._env.installer()
             if not channel:
-                state = self._with_channel(installer, settings, state, origin)
+                state, doubt = self._with_channel(installer, settings, state, origin)
+                if doubt and requested is None:
+                    raise doubt
             request = self._request(settings, state, requested, channel, origin)
             link = self._open_link(installer.running, state, channel)
             return installer.preview(follower.for_preview(link, request) if link else request)
@@ -131,11 +135,16 @@ class Engine:
         with self._operation(channel) as installer:
             settings = self._env.settings()
             if not channel and settings.is_channel_open(self.recorder.state):
-                self.recorder.state = self._with_channel(
-                    installer, settings, self.recorder.state, origin
+                self.recorder.state, doubt = self._with_channel(
+                    installer, settings, self.recorder.state, origin, periodic=periodic
                 )
                 status.save(self.recorder.state, self._env.state_path)  # before any installation
                 self._link = self._open_link(installer.running, self.recorder.state, channel)
+                if doubt and periodic:
+                    self.recorder.state = self.recorder.state.after_check(self._env.now())
+                    return Outcome(None, doubt.message)
+                if doubt and requested is None:
+                    raise doubt
             pin = self.recorder.state.pin
             if requested is not None and (pin is not None or requested < installer.running):
                 pin = requested
@@ -201,13 +210,36 @@ class Engine:
             self.recorder.change(pin=version)
 
     def _with_channel(
-        self, installer: Installer, settings: Settings, state: State, origin: Origin
-    ) -> State:
-        """Return the state with the channel of a newly installed machine. Raises StrakeError."""
+        self,
+        installer: Installer,
+        settings: Settings,
+        state: State,
+        origin: Origin,
+        *,
+        periodic: bool = False,
+    ) -> tuple[State, UpdateError | None]:
+        """Return the state with a new machine's channel, and why it must install nothing yet.
+
+        Raises:
+            StrakeError: no channel can be chosen.
+        """
         if not settings.is_channel_open(state):
-            return state
+            return state, None
         chosen = installer.first_channel(self._request(settings, state, None, "", origin))
-        return replace(state, followed=chosen, chosen_for=installer.running)
+        now = self._env.now().replace(microsecond=0)
+        since = min(state.first_chosen or now, now)
+        state = replace(
+            state, followed=chosen.name, chosen_for=installer.running, first_chosen=since
+        )
+        oldest = since if periodic else since - _FRESH_METADATA
+        if chosen.as_of is None or chosen.as_of >= oldest or state.pin:
+            return state, None
+        return state, UpdateError(
+            f"waiting for metadata that is newer than this machine: {installer.running} may have "
+            f"been promoted from {chosen.name} since {chosen.as_of:%Y-%m-%d %H:%M} UTC",
+            "wait until the repository is refreshed, set GROUP, or name the channel",
+            command=f"strakectl update --channel {chosen.name}",
+        )
 
     def _cancel_update(self, installer: Installer, update: Version) -> Outcome:
         installer.cancel_staged()

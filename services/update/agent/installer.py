@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -9,7 +10,7 @@ from functools import partial
 
 from services.lib import trust
 from services.lib.errors import StrakeError
-from services.lib.release.version import Version
+from services.lib.release.version import STABLE, Version
 from services.update.extensions.host import ExtensionHost
 from services.update.history import catalog
 from services.update.history.keep import Keeper
@@ -22,7 +23,7 @@ from services.update.machine import disk, slots
 from services.update.machine.boot import utc_now
 from services.update.machine.status import Operation, Result
 from services.update.repository import sources
-from services.update.repository.first_channel import choose_channel
+from services.update.repository.first_channel import FirstChannel, choose_channel, is_at_stake
 
 _LOOK_S = 10.0
 """How long the return to a local release waits for the repository."""
@@ -59,9 +60,10 @@ class ThisMachine:
         """Return what became of a version that was staged in an earlier boot."""
         return slots.boot_result(self.machine.read_disk_state().entries, version)
 
-    def first_channel(self, request: UpdateRequest) -> str:
+    def first_channel(self, request: UpdateRequest) -> FirstChannel:
         """Return the channel of a new machine, whose image names that of the request."""
         answers: dict[str, Collection[str] | StrakeError] = {}
+        signed: list[datetime.datetime] = []
 
         def roles_at(channel: str) -> Collection[str]:
             location = request.origin.location or request.settings.repository_url(channel)
@@ -69,6 +71,8 @@ class ThisMachine:
                 try:
                     with self._private_session(replace(request, channel=channel)) as session:
                         answers[location] = session.snapshot.meta.keys()
+                        if session.freshness.signed:
+                            signed.append(session.freshness.signed)
                 except StrakeError as error:
                     answers[location] = error
             if isinstance(answer := answers[location], StrakeError):
@@ -76,7 +80,10 @@ class ThisMachine:
             return answer
 
         request.report(Operation.CHECKING_FOR_UPDATE)
-        return choose_channel(request.channel, self.running, roles_at)
+        chosen = choose_channel(request.channel, self.running, roles_at)
+        if chosen != STABLE and is_at_stake(chosen, self.running, roles_at(chosen)):
+            return FirstChannel(chosen, max(signed, default=None))
+        return FirstChannel(chosen)
 
     def attempt(self, request: UpdateRequest) -> Outcome:
         """Check for an update and stage it, or return to a release that is on the machine."""

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Protocol
 from services.lib.release.version import Version
 from services.update.install.request import Outcome, UpdateRequest
 from services.update.machine.status import Result
+from services.update.repository.first_channel import FirstChannel
 
 if TYPE_CHECKING:  # It loads TUF, which status queries do not need.
     from services.update.install.preview import Preview
@@ -28,7 +29,7 @@ class Installer(Protocol):
     def boot_result(self, version: Version) -> Result:
         """Return what became of a version that was staged in an earlier boot."""
 
-    def first_channel(self, request: UpdateRequest) -> str:
+    def first_channel(self, request: UpdateRequest) -> FirstChannel:
         """Return the channel of a new machine, whose image names that of the request."""
 
     def attempt(self, request: UpdateRequest) -> Outcome: ...

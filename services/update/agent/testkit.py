@@ -10,6 +10,7 @@ from services.update.errors import UpdateError
 from services.update.install.preview import Preview
 from services.update.install.request import Outcome, UpdateRequest
 from services.update.machine.status import Operation, Report, Result
+from services.update.repository.first_channel import FirstChannel
 
 ONE, TWO, THREE = map(parse_version, ("324.0.0", "325.0.0", "326.0.0"))
 NOW = datetime.datetime(2026, 12, 21, 8, 0, tzinfo=datetime.UTC)
@@ -30,9 +31,9 @@ class FakeMachine:
         """A version that still boots next was not tried. Any other has failed."""
         return Result.DROPPED if version == self.next_boot_version else Result.FAILED
 
-    def first_channel(self, request: UpdateRequest) -> str:
+    def first_channel(self, request: UpdateRequest) -> FirstChannel:
         """No other channel has carried the running version."""
-        return request.channel
+        return FirstChannel(request.channel)
 
     def attempt(self, request: UpdateRequest) -> Outcome:
         """Stage the requested, pinned or offered version."""

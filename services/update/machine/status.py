@@ -144,6 +144,7 @@ class State:
         followed: the channel of the first update check. It overrides the image's default, because a
             promoted image still names the channel that it was built for.
         chosen_for: the installed version, if the channels that had carried it decided `followed`.
+        first_chosen: when that was first decided. Older metadata may lack a promotion.
         history: the installations, oldest first. A staged version is the last entry.
         failed: versions that were rolled back. They are reinstalled only on explicit request.
         downgraded_from: versions that an update server took the machine back from. They are stored
@@ -173,6 +174,7 @@ class State:
     awaited: Awaited | None = None
     rolled_back_to: Version | None = None
     chosen_for: Version | None = None
+    first_chosen: datetime.datetime | None = None
     unknown: Mapping[str, object] = field(default_factory=dict, repr=False)
 
     @property
@@ -329,6 +331,7 @@ def _state_to_json(state: State) -> dict[str, object]:
         "channel": state.channel,
         "followed": state.followed,
         "chosen_for": _text(state.chosen_for),
+        "first_chosen": _text(state.first_chosen),
         "history": [
             {
                 "version": str(entry.version),
@@ -375,6 +378,7 @@ def _state_from_json(document: dict[str, Any]) -> State:
         channel=str(document.get("channel", "")),
         followed=str(document.get("followed", "")),
         chosen_for=_version(document.get("chosen_for")),
+        first_chosen=_time(document.get("first_chosen")),
         history=tuple(_history(document.get("history", ()))),
         failed=frozenset(map(parse_version, document.get("failed", ()))) - downgraded_from,
         downgraded_from=downgraded_from,

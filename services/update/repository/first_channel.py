@@ -3,19 +3,44 @@
 A promotion changes no byte, so the image still names the channel that it was cut for. The machine
 takes the most stable channel that has ever carried its version. The signed snapshot says which
 have: each release has a role in each of its channels, and TUF never lets a snapshot drop a role.
+
+A mirror may lag behind the promotion of the image. Only metadata that was signed after the machine
+was installed proves that the image did not come from a more stable channel.
 """
 
 from __future__ import annotations
 
+import datetime
 import re
 from collections.abc import Callable, Collection
+from dataclasses import dataclass
 
 from services.lib.errors import StrakeError
-from services.lib.release.version import BRANCHES, Version
+from services.lib.release.version import BRANCHES, Version, parse_version
 from services.update.errors import UpdateError
 from services.update.settings.model import UPDATE_CONF
 
 _HINT = f"if that does not go away, set GROUP in {UPDATE_CONF}"
+
+
+@dataclass(frozen=True, slots=True)
+class FirstChannel:
+    """A choice of channel.
+
+    Attributes:
+        as_of: when the metadata was signed, if a later promotion would change what is installed.
+    """
+
+    name: str
+    as_of: datetime.datetime | None = None
+
+
+def is_at_stake(chosen: str, running: Version, roles: Collection[str]) -> bool:
+    """Return whether a channel has an update that a more stable channel might not want."""
+    stabler = BRANCHES[BRANCHES.index(chosen) + 1 :]
+    releases = (re.fullmatch(rf"{chosen}-(\d+\.[0-2]\.\d+)\.json", role) for role in roles)
+    has_update = any(parse_version(match[1]) > running for match in releases if match)
+    return has_update and any(f"{name}.json" in roles for name in stabler)
 
 
 def choose_channel(

@@ -1,6 +1,8 @@
+import datetime
+
 import pytest
 
-from release.repository import promote, withdraw
+from release.repository import promote, refresh, withdraw
 from release.testkit import NOW, ONE, TWO, make_repository, publish
 from services.lib.errors import StrakeError
 from services.update.agent.engine import Engine, Environment
@@ -55,13 +57,13 @@ def test_other_machines_keep_their_channel(settings, state):
     assert not settings.is_channel_open(state)
 
 
-def new_machine(directory, repository, settings):
+def new_machine(directory, repository, settings, now=NOW):
     disk = SmallMachine(directory, small_release(directory, str(ONE))).machine
     root = repository.keys.path / "1.root.json"
     path = directory / "state.json"
-    installer = ThisMachine(disk, lambda source: Repository(source, root, directory / "work", NOW))
+    installer = ThisMachine(disk, lambda source: Repository(source, root, directory / "work", now))
     return Engine(
-        Environment(lambda: installer, lambda: settings, print, print, "boot", lambda: NOW, path)
+        Environment(lambda: installer, lambda: settings, print, print, "boot", lambda: now, path)
     )
 
 
@@ -96,3 +98,23 @@ def test_an_image_from_stable_takes_no_alpha_even_after_its_withdrawal(tmp_path)
     assert engine.update().staged is None
     assert status.load(path).followed == "stable"
     assert settings.channel_source(status.load(path)) == "release"
+
+
+@pytest.mark.parametrize("is_promoted", [True, False])
+def test_a_mirror_that_is_older_than_the_machine_decides_nothing(tmp_path, is_promoted):
+    repository = make_repository(tmp_path)
+    for version in (ONE, TWO):
+        publish(repository, tmp_path / "cut", version)
+    later = NOW + datetime.timedelta(hours=2)
+    settings = Settings(channel="alpha", server=repository.store.directory.as_uri())
+    engine = new_machine(tmp_path, repository, settings, later)
+    assert "waiting for metadata" in engine.update(periodic=True).why
+    for operation in (engine.update, engine.preview):
+        with pytest.raises(StrakeError, match="may have been promoted from alpha"):
+            operation()
+    if is_promoted:
+        promote(repository, ONE, "alpha", "stable", NOW)
+        assert "newest release in stable" in engine.update(periodic=True).why
+    else:
+        refresh(repository, later)
+        assert engine.preview().version == TWO
