@@ -19,7 +19,6 @@ from cli.options.checkout import open_checkout
 from cli.options.completers import brand_names, complete_brands
 from cli.paths import CallerPath, resolve_from_caller
 from cli.publication import finish_publication
-from release.assurance.qualification.evidence import RESULTS, qualifiers, weigh
 from release.contents.artifacts import BRANDS, DEFAULT_BRAND, FORMATS_FILE
 from release.publishing import theme as face
 from release.publishing.diff import read_slot
@@ -27,9 +26,10 @@ from release.publishing.site import publish as site
 from release.repository import Repository, RepositoryError, State, Store, lineage
 from release.repository.bucket import BucketError, is_bucket, path_at
 from release.repository.publisher import PublishingCheckout
-from release.rules.checks import Results
+from release.rules.requests import ReleaseFacts
 from release.signing.keys import KeyDirectory
 from release.workflows.hotfix.checkout import Checkout
+from release.workflows.hotfix.fallback import facts_in_emergency
 from services.lib import trust
 from services.lib.errors import StrakeError
 from services.lib.release.version import BRANCHES
@@ -192,15 +192,14 @@ def _with_keys(directory: Path, keys: Path | None, brand: str) -> Repository:
         lineage.remember(store, state)
         write_pages(state)
 
-    def results(offer: Offer) -> Results:
-        bundles = RESULTS.read(store, offer.version)
-        return weigh(offer.manifest.sha256, bundles, qualifiers(key_directory)).results
+    def facts(channel: str, offer: Offer) -> ReleaseFacts:
+        return facts_in_emergency(opened, checkout, channel, offer)
 
     publisher = PublishingCheckout(
         cache(lambda: checkout_gates(key_directory.keyring, load_brand(brand_dir(brand)))),
         cache(lambda: checkout.why_not_current() or _uncommitted_rules(checkout)),
         lambda: [*lineage.remembered(store), *checkout.sightings()],
-        results,
+        facts,
     )
     opened = Repository(directory, key_directory, on_publish, publisher)
     if context := click.get_current_context(silent=True):

@@ -180,7 +180,7 @@ class Repository:
         self, published: PublishedState, request: ChangeRequest, now: datetime.datetime
     ) -> ApprovedChange:
         proposal = self._proposal(published, request)
-        return decide(published, proposal, request, now, self.publisher.results)
+        return decide(published, proposal, request, now, self.publisher.facts)
 
     def _proposal(self, published: PublishedState, request: ChangeRequest) -> Proposal:
         is_pause = isinstance(request, SetRollout) and request.policy.rollout == 0

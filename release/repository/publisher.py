@@ -6,9 +6,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from release.repository.lineage import Sighting
-from release.rules.checks import Results
 from release.rules.gates import GateRules
-from services.lib.trust.layout import Offer
+from release.rules.requests import FactsLookup, ReleaseFacts
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,11 +18,10 @@ class PublishingCheckout:
         gates: returns the rules that the checkout has for each channel.
         obstacle: returns why those rules must not be published, or "". It may ask `origin`.
         sightings: returns the evidence of how far the repository has been.
-        results: returns the trusted test results of a release.
+        facts: returns what is known about a release that a request does not name.
     """
 
     gates: Callable[[], Mapping[str, GateRules]] = dict
     obstacle: Callable[[], str] = str
     sightings: Callable[[], Iterable[Sighting]] = tuple
-
-    results: Callable[[Offer], Results] = lambda _: {}
+    facts: FactsLookup = lambda *_: ReleaseFacts()

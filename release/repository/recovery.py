@@ -36,8 +36,9 @@ from release.repository.state import is_root, published_roots
 from release.repository.statements import is_statement_path
 from release.rules.model import PublishedState
 from release.rules.requests import LOST, PauseChannels, RenewChannels, WithdrawRelease
+from release.rules.routes import named_versions
 from services.lib.release.version import parse_version
-from services.lib.trust.layout import release_role
+from services.lib.trust.layout import CHANNELS, release_role
 
 _RESTORING = ".restoring"
 """Holds the version of the newest root at the start of a restore. Machines may have seen it."""
@@ -167,6 +168,7 @@ def move_past_lost_state(
     with store.transaction() as transaction:
         edit = Edit(store, repository.keys, transaction, now)
         _skip_lost_changes(repository, edit, now)
+        _assume_promotions(repository, edit)
         before = edit.published
         names = tuple(name for name, channel in before.channels.items() if channel.offers)
         repository.approved = repository.change(
@@ -175,6 +177,33 @@ def move_past_lost_state(
         repository.publish(edit)
     _resume(repository)
     return before
+
+
+def _assume_promotions(repository: Repository, edit: Edit) -> None:
+    """Make the images of releases that may have been promoted since follow the safest channel.
+
+    A new machine finds its channel by the name of a role, which offers nothing while it is empty.
+    """
+    channels = edit.published.channels
+    used = [channels[name] for name in CHANNELS if name in channels and channels[name].versions]
+    if not used:
+        return
+    *earlier, safest = used
+    current = safest.listing.current
+    uncertain = {
+        version
+        for channel in earlier
+        for version in channel.versions
+        if current is None or version > current.version
+        if release_role(safest.name, version) not in edit.state.roles
+    }
+    for version in uncertain:
+        edit.set(release_role(safest.name, version), Targets())
+    if uncertain:
+        repository.notes.append(
+            f"note: {named_versions(uncertain)} may have been promoted since the backup, so new "
+            f"machines from those images follow {safest.name} unless they set GROUP"
+        )
 
 
 def _require_new_online_keys(repository: Repository) -> None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -77,6 +77,14 @@ class StatementFolder:
         index = store.directory / self.path(version, INDEX)
         names = _names(index.read_bytes()) if index.is_file() else []
         return [name for name in names if not (index.parent / name).is_file()]
+
+    def unavailable(self, version: Version, fetch: Fetch, fetched: Collection[str]) -> list[str]:
+        """Like `vanished`, for a client. An index that lists nothing is itself named."""
+        index = fetch(self.path(version, INDEX), MAX_STATEMENT_SIZE)
+        if index is None:
+            return []
+        names = _names(index)[: self.max_statements]
+        return [name for name in names if name not in fetched] if names else [INDEX]
 
     def fetch(self, version: Version, fetch: Fetch) -> Iterator[tuple[str, bytes]]:
         """Yield the file name and content of each statement that the index lists.

@@ -8,7 +8,6 @@ from dataclasses import replace
 
 from release.errors import AlreadyPublishedError, NotQualifiedError, RefusedError
 from release.rules.checks import (
-    Results,
     Waiver,
     judge_check,
     standing_failures,
@@ -25,7 +24,8 @@ from services.lib.release.version import STABLE, Version
 from services.lib.text.plural import counted
 from services.lib.trust.layout import CHANNELS, Offer, previous_channel
 
-_DAMAGED = "damaged results"
+DAMAGED = "damaged results"
+WITHDRAWAL = "withdrawal"
 
 
 def require_unpublished(state: PublishedState, name: str, offer: Offer) -> None:
@@ -113,6 +113,19 @@ def inherited_rollout(
     return min(limits)
 
 
+def inherited_cohort(channel: ChannelState, version: Version) -> Version | None:
+    """Return the release whose unfinished rollout a hotfix continues, if there is one."""
+    cohort = None
+    for base in reversed(channel.versions):
+        if base.build == version.build and base < version:
+            if channel.history_of(base).rollout == 100:
+                break
+            if offer := channel.listing.offer(base):
+                return offer.cohort or base
+            cohort = base
+    return cohort
+
+
 def qualification(
     state: PublishedState,
     proposal: Proposal,
@@ -145,33 +158,10 @@ def qualification(
     if gate.days:
         findings.append(judge_days(state, name, version, gate.days, now))
     if gate.rebuilders:
-        findings.append(_judge_rebuilders(gate.rebuilders, facts))
+        findings.append(judge_rebuilders(gate.rebuilders, facts))
     if facts.damaged:
-        findings.append(Finding(_DAMAGED, Status.MISSING, ", ".join(facts.damaged)))
+        findings.append(Finding(DAMAGED, Status.MISSING, ", ".join(facts.damaged)))
     return Record(tuple(findings), gate.policy)
-
-
-def new_failures(channel: ChannelState, version: Version, results: Results) -> list[Finding]:
-    """Return the failures of a published release that no retry or waiver has overcome."""
-    if channel.name in EXEMPT:
-        return []
-    record = channel.records.get(version, Record(()))
-    known = {digest for finding in record.findings for digest in finding.results}
-    known.update(channel.history_of(version).waived)
-    before = upgraded_from(channel.listing, version)
-    failures = standing_failures(results, before.manifest.sha256 if before else "")
-    return [found for found in failures if not known.issuperset(found.results)]
-
-
-def new_doubts(judged: Record, entry: Record) -> list[Finding]:
-    """Return the damaged results and rebuilders' disputes that were not waived on entry."""
-    waived = {(finding.name, finding.detail) for finding in entry.findings if finding.waiver}
-    return [
-        finding
-        for finding in judged.blocking
-        if finding.name == _DAMAGED or (finding.name, finding.status) == (REBUILDERS, Status.FAILED)
-        if (finding.name, finding.detail) not in waived
-    ]
 
 
 def judge_days(
@@ -218,7 +208,7 @@ def require_qualified(
     return record
 
 
-def _judge_rebuilders(wanted: int, facts: ReleaseFacts) -> Finding:
+def judge_rebuilders(wanted: int, facts: ReleaseFacts) -> Finding:
     if facts.disputed:
         detail = f"a rebuilder got other digests for {counted(facts.disputed, 'file')}"
         return Finding(REBUILDERS, Status.FAILED, detail)
@@ -232,9 +222,15 @@ def _refusal(
     names = [finding.name for finding in blocking]
     checks = [finding for finding in blocking if finding.name not in RESERVED]
     qualify = f"./strake qualify {version} --for {name}"
-    if names == [_DAMAGED]:
+    if WITHDRAWAL in names:
         return NotQualifiedError(
-            f"a test result is damaged, and may have been a failure: {blocking[0].detail}",
+            f"{version} {blocking[names.index(WITHDRAWAL)].detail}",
+            f"if that does not concern {name}, pass --waive {WITHDRAWAL} --why REASON",
+        )
+    if DAMAGED in names and all(finding.status is not Status.FAILED for finding in blocking):
+        return NotQualifiedError(
+            "a test result is damaged, and may have been a failure: "
+            + blocking[names.index(DAMAGED)].detail,
             "pass --waive all --why REASON, or restore it on the host that ran the check",
             command=qualify,
         )

@@ -126,6 +126,11 @@ def overruled_rollouts(channel: ChannelState) -> set[tuple[Version, Version]]:
     }
 
 
+def offered_behind(channel: ChannelState, barrier: Version) -> set[Version]:
+    """Return the releases on offer whose machines would install a limited barrier."""
+    return {later for later, needed in overruled_rollouts(channel) if needed == barrier}
+
+
 def removal_command(channel: ChannelState, barrier: Version) -> str:
     """Return the command that removes a barrier."""
     return f"./strake rules {channel.name} --remove-barrier {barrier} --why REASON"

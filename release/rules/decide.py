@@ -3,26 +3,28 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from release.errors import RefusedError, RepositoryError
 from release.manifest import Policy
-from release.rules import admission, barriers
-from release.rules.checks import Results, upgraded_from
-from release.rules.exposure import advanced, installed_offers, live_offers
+from release.rules import admission, barriers, objections
+from release.rules.checks import upgraded_from
+from release.rules.exposure import advanced, live_offers
 from release.rules.gates import GateRules, loosenings, stricter
 from release.rules.model import ChannelState, OfferHistory, PublishedState
 from release.rules.pruning import kept_releases
-from release.rules.record import Record, Status
+from release.rules.record import Record
 from release.rules.requests import (
     AddRelease,
     ChangeRequest,
     ChangeRules,
+    FactsLookup,
     PauseChannels,
     Proposal,
     PruneReleases,
     RecordDecisions,
+    ReleaseFacts,
     RenewChannels,
     SetRollout,
     WithdrawRelease,
@@ -31,7 +33,7 @@ from release.rules.routes import named_versions, stranded_versions
 from release.rules.violations import caught_up, describe_stranding
 from services.lib.release.version import Version
 from services.lib.text.controls import replace_unprintable
-from services.lib.trust.layout import Offer, Withdrawal
+from services.lib.trust.layout import Withdrawal
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,11 +59,11 @@ def decide(
     proposal: Proposal,
     request: ChangeRequest,
     now: datetime.datetime,
-    results_of: Callable[[Offer], Results] = lambda _: {},
+    facts_of: FactsLookup = lambda *_: ReleaseFacts(),
 ) -> ApprovedChange:
     """Return the state after a request from a checkout with the rules in `proposal`.
 
-    `results_of` looks up the test results of a release that the request does not name.
+    `facts_of` looks up a release that the request does not name.
 
     Raises:
         ReleaseError: the request is invalid, or would break a rule.
@@ -83,15 +85,17 @@ def decide(
         case RecordDecisions():
             channels = list(draft.record_decisions(request))
         case PauseChannels():
-            channels = [_paused(c, c.versions) for c in map(draft.state.channel, request.channels)]
+            channels = [
+                c.with_paused(c.versions) for c in map(draft.state.channel, request.channels)
+            ]
         case RenewChannels():
             channels = [draft.state.channel(name) for name in request.channels]
     for channel in channels:
         old = before.channels[channel.name]
         if channel.listing != old.listing:
+            channel = draft.with_others_judged(old, channel, request, facts_of)
             _require_rollouts_obeyed(old, channel)
             channel = draft.with_paths_kept(old, channel, request)
-            draft.judge_exposed(old, channel, request, results_of)
             draft.warn_of_later_channels(old, channel)
         draft.put(advanced(channel, now))
     names = tuple(channel.name for channel in channels)
@@ -158,10 +162,14 @@ class _Draft:
         if record.findings:
             self.record = record
             channel = replace(channel, records={**channel.records, version: record})
-        offer = replace(request.offer, since=self.now, rollout=self._first_rollout(request))
-        return barriers.with_all_barriers(
-            channel.with_offers([offer]), upstream, version, request.policy.barrier
+        offer = replace(
+            request.offer,
+            since=self.now,
+            rollout=self._first_rollout(request),
+            cohort=admission.inherited_cohort(channel, version),
         )
+        channel = self._with_bases_paused(channel.with_offers([offer]), version)
+        return barriers.with_all_barriers(channel, upstream, version, request.policy.barrier)
 
     def set_rollout(self, request: SetRollout) -> ChannelState:
         channel, version = self.state.channel(request.channel), request.version
@@ -172,28 +180,21 @@ class _Draft:
         if not is_limit:
             channel.require_images(version, "offered")
             self._require_no_loss(version, request)
-            channel = self._requalified(channel, request)
-            self.notes += (
-                f"warning: {version} was withdrawn from {other.name}: {withdrawal.why}"
-                for other in self.state.channels.values()
-                for withdrawal in other.listing.withdrawn
-                if withdrawal.version == version
-            )
+            channel = objections.requalified(self.state, self.proposal, request, self.now)
         channel = channel.with_offers([replace(offer, rollout=percent)])
         if not is_limit:
+            channel = self._with_bases_paused(channel, version)
             upstream = list(self.state.upstream_of(channel.name))
             channel = barriers.with_all_barriers(channel, upstream, version, request.policy.barrier)
         elif request.policy.barrier:
             channel = barriers.with_barrier(channel, version, request.policy.barrier)
-        behind = {
-            later for later, needed in barriers.overruled_rollouts(channel) if needed == version
-        }
+        behind = barriers.offered_behind(channel, version)
         if behind and not percent:
             self.notes.append(
                 f"note: this also pauses {named_versions(behind)}, because machines would install "
                 f"the barrier {version} on the way there"
             )
-            return _paused(channel, behind)
+            return channel.with_paused(behind)
         return channel
 
     def withdraw(self, request: WithdrawRelease) -> list[ChannelState]:
@@ -219,7 +220,7 @@ class _Draft:
         kept = kept_releases(self.state, self.proposal, request.keep, self.now.date())
         for channel in map(self.state.channel, request.channels):
             if due := {offer.version for offer in channel.offers} - kept.keys() - channel.pruned:
-                yield replace(_paused(channel, due), pruned=channel.pruned | due)
+                yield replace(channel.with_paused(due), pruned=channel.pruned | due)
 
     def change_rules(self, name: str, request: ChangeRules) -> ChannelState:
         channel = self.state.channel(name)
@@ -302,41 +303,22 @@ class _Draft:
         self.notes.append(f"warning: in {new.name}, {problem}")
         return new
 
-    def judge_exposed(
-        self,
-        old: ChannelState,
-        new: ChannelState,
-        request: ChangeRequest,
-        results_of: Callable[[Offer], Results],
-    ) -> None:
-        """Refuse to send machines through a failed release. Falling back to one only warns."""
-        known = {offer.version for offer in installed_offers(old)}
-        is_offer = False
-        if isinstance(request, AddRelease):
-            known.add(request.offer.version)
-            is_offer = True
-        elif isinstance(request, SetRollout):
-            known.add(request.version)
-            percent = new.require(request.version).rollout
-            is_offer = percent >= old.require(request.version).rollout or bool(
-                percent and request.policy.barrier
-            )
-        for offer in installed_offers(new):
-            if offer.version in known:
-                continue
-            for failure in admission.new_failures(new, offer.version, results_of(offer)):
-                problem = (
-                    f"machines on {new.name} would install {offer.version}, "
-                    f"whose check {failure.name} has failed"
-                )
-                if is_offer:
-                    raise RefusedError(
-                        problem,
-                        f"accept that with `rollout {offer.version} {new.name} {offer.rollout} "
-                        f"--waive {failure.name} --why REASON`, or run",
-                        command=f"./strake qualify {offer.version} --for {new.name} --retry",
-                    )
-                self.notes.append(f"warning: {problem}; consider pausing it too")
+    def with_others_judged(
+        self, old: ChannelState, new: ChannelState, request: ChangeRequest, facts_of: FactsLookup
+    ) -> ChannelState:
+        """Keep machines from the releases with objections that a request does not name."""
+        subject = request.offer.version if isinstance(request, AddRelease) else None
+        if isinstance(request, SetRollout | WithdrawRelease):
+            subject = request.version
+            before = old.listing.offer(subject)
+            after = new.listing.offer(subject)
+            if before and (after is None or after.rollout < before.rollout):
+                new, notes = objections.with_safe_fallback(self.state, new, subject, facts_of)
+                self.notes += notes
+                if new.barriers == old.barriers:
+                    return new
+        objections.require_sound_detours(self.state, new, subject, facts_of)
+        return new
 
     def warn_of_later_channels(self, old: ChannelState, new: ChannelState) -> None:
         """Name the releases that were promoted before they got a barrier."""
@@ -364,11 +346,6 @@ class _Draft:
                 f"note: {name} offers {previous.version} to {previous.rollout} %, so many of its "
                 "machines run another release"
             )
-        if previous and previous.version.build == version.build and 0 < previous.rollout < 100:
-            self.notes.append(
-                f"warning: {previous.version} and {version} each draw their own machines, so "
-                f"together they reach more; stop that with `rollout {previous.version} {name} 0`"
-            )
         if request.policy.rollout is not None:
             return request.policy.rollout
         percent, origin = admission.inherited_rollout(self.state, name, version, request.source)
@@ -385,38 +362,22 @@ class _Draft:
                 raise RefusedError(f"{version} would take away {loss.description}", loss.hint)
             self.notes.append(f"warning: {version} takes away {loss.description}")
 
-    def _requalified(self, channel: ChannelState, request: SetRollout) -> ChannelState:
-        """Judge what has failed since a release entered, or all if it was parked or not gated."""
-        name, version, facts = channel.name, request.version, request.facts
-        history = channel.history_of(version)
-        failures = admission.new_failures(channel, version, facts.results or {})
-        judged = admission.qualification(self.state, self.proposal, name, version, facts, self.now)
-        if not history.bypassed:
-            entry = channel.records.get(version, Record(()))
-            excused = {finding.name for finding in entry.findings if finding.waiver}
-            failed = {
-                finding.name for finding in judged.blocking if finding.status is Status.FAILED
-            }
-            failures += admission.new_doubts(judged, entry)
-            failed.update(finding.name for finding in failures)
-            lapsed = [
-                finding for finding in judged.blocking if finding.name not in excused | failed
-            ]
-            is_first_offer = not (history.rollout or history.spans)
-            judged = Record((*failures, *lapsed) if is_first_offer else tuple(failures))
-            if lapsed and not is_first_offer:
-                names = ", ".join(finding.name for finding in lapsed)
-                self.notes.append(
-                    f"warning: today, {version} would not enter {name} without: {names}"
-                )
-        record = admission.require_qualified(judged, name, version, facts, request.overrides.waiver)
-        waived = list(history.waived)
-        for finding in record.findings:
-            if finding.waiver:
-                waived += finding.results
-                what = f"waived {finding.name} for {version}"
-                channel = channel.with_exemption(what, finding.waiver, self.now)
-        return channel.with_history(version, replace(history, bypassed=(), waived=tuple(waived)))
+    def _with_bases_paused(self, channel: ChannelState, version: Version) -> ChannelState:
+        """Let a hotfix take over a partial rollout, which would otherwise go on beside its own."""
+        bases = {
+            offer.version
+            for offer in live_offers(channel)
+            if offer.version.build == version.build and offer.version < version
+            if offer.rollout < 100
+        }
+        if not (bases and channel.require(version).rollout):
+            return channel
+        self.notes.append(
+            f"note: {version} takes over the rollout of {named_versions(bases)}, which is now "
+            "paused. It goes to the same machines, but older agents and update servers select "
+            "their share again."
+        )
+        return channel.with_paused(bases)
 
 
 def tightened_gates(state: PublishedState, gates: Mapping[str, GateRules]) -> dict[str, GateRules]:
@@ -439,12 +400,6 @@ def _require_rollouts_obeyed(old: ChannelState, new: ChannelState) -> None:
                 f"keep {version} at 0 %, or offer the barrier to all machines",
                 command=f"./strake rollout {barrier} {new.name} 100",
             )
-
-
-def _paused(channel: ChannelState, versions: Collection[Version]) -> ChannelState:
-    return channel.with_offers(
-        replace(o, rollout=0) for o in channel.offers if o.version in versions
-    )
 
 
 def _reason(text: str, what: str) -> str:

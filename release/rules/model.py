@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from release.errors import RefusedError, RepositoryError
@@ -34,7 +34,7 @@ class OfferHistory:
         spans: the finished periods in which machines were offered it.
         offered_since: the start of the current period in Unix seconds, or 0.
         bypassed: the rules that older tools got round when they published it.
-        waived: the digests of the failures that were waived after it had entered the channel.
+        waived: what was waived after it had entered the channel, such as the digests of failures.
     """
 
     rollout: int = 100
@@ -121,6 +121,11 @@ class ChannelState:
         offers = {offer.version: offer for offer in (*self.offers, *changed)}
         ordered = tuple(offers[version] for version in sorted(offers, reverse=True))
         return replace(self, listing=replace(self.listing, offers=ordered))
+
+    def with_paused(self, versions: Collection[Version]) -> ChannelState:
+        """Return the state with some releases at 0 %."""
+        paused = (offer for offer in self.offers if offer.version in versions)
+        return self.with_offers(replace(offer, rollout=0) for offer in paused)
 
     def with_exemption(self, what: str, why: str, now: datetime.datetime) -> ChannelState:
         """Return the state with one more published exemption."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from release.manifest import Policy
@@ -53,6 +53,10 @@ class ReleaseFacts:
     rebuilders: int = 0
     disputed: int = 0
     losses: tuple[Loss, ...] = ()
+
+
+FactsLookup = Callable[[str, Offer], ReleaseFacts]
+"""Returns what is known about a release that a channel has. It does not fail."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -97,13 +97,18 @@ def _starts(channel: ChannelState, variant: Variant) -> list[Version]:
 
 
 def _routes(channel: ChannelState, variant: Variant) -> Iterator[UpdateRoute]:
-    """Each release draws its machines anew, from those that no newer release has drawn."""
+    """Each cohort draws its machines from those that no newer release has drawn."""
     starts = _starts(channel, variant)
     left = dict.fromkeys(starts, 100.0)
     remaining = 100.0
+    drawn: dict[Version, int] = {}
     for goal in channel.offers:
-        share = round(remaining * goal.rollout / 100, 1)
-        if not share or not goal.of_variant(variant):
+        cohort = goal.cohort or goal.version
+        taken = drawn.get(cohort, 0)
+        if goal.rollout <= taken or not goal.of_variant(variant):
+            continue
+        drawn[cohort] = goal.rollout
+        if not (share := round(remaining * (goal.rollout - taken) / (100 - taken), 1)):
             continue
         remaining = round(remaining - share, 1)
         paths = _paths(channel, goal, variant)

@@ -27,7 +27,7 @@ from release.rules.routes import update_routes
 from release.rules.violations import find_violations
 from services.lib.release.version import Version
 from services.lib.trust.layout import Blob, Channel, Offer
-from services.update.install.choice import ReleaseCriteria, choose
+from services.update.install.choice import ReleaseCriteria, choose, in_rollout
 
 _START = datetime.datetime(2027, 1, 1, tzinfo=datetime.UTC)
 _DAY = datetime.timedelta(days=1)
@@ -37,13 +37,14 @@ _CHECKS = (Requirement("boot"), Requirement("till"), Requirement("audit", max_ag
 _WEIGHTS = {
     "cut": 6, "hotfix": 3, "qualify": 3, "promote": 10, "rollout": 6, "withdraw": 2, "prune": 1,
     "edit_rules": 2, "pull": 2, "publish_rules": 2, "remove_barrier": 1, "advise": 2,
-    "revoke_key": 1, "back_up": 1, "restore": 1, "wait": 8,
+    "revoke_key": 1, "back_up": 1, "restore": 1, "wait": 8, "widen": 3, "find_fault": 2,
 }  # fmt: skip
 _RULES = (
     "a stale clone obeys", "rules tighten", "rules loosen", "a barrier is carried", "days are met",
     "a hotfix inherits", "a failure blocks", "a pass expires", "a path is kept", "a pause spreads",
     "stranding is accepted", "a machine passes a barrier", "a decision stays retracted",
-    "a fix is kept", "a line stays",
+    "a fix is kept", "a line stays", "a withdrawal counts everywhere", "a fallback is paused",
+    "a hotfix takes over", "a wider rollout is judged",
 )  # fmt: skip
 _REFUSALS = {
     ": failed": "a failure blocks",
@@ -51,6 +52,7 @@ _REFUSALS = {
     "have no path": "a path is kept",
     "retracted": "a decision stays retracted",
     "would take away": "a fix is kept",
+    "was withdrawn": "a withdrawal counts everywhere",
     "another line": "a line stays",
 }
 
@@ -94,9 +96,10 @@ class _Team:
         never = _START + 36500 * _DAY
         channels = {name: ChannelState(Channel(name, never)) for name in _CHANNELS}
         self.account = self.backup = _Account(PublishedState(channels))
-        self.origin = GateRules("short", _CHECKS[:1])
+        self.origin = GateRules("short", _CHECKS[::2])
         self.clones = {"first": self.origin, "second": self.origin}
         self.results: dict[Version, dict[str, Result]] = {}
+        self.waived: set[tuple[str, str]] = set()
         self.machines: dict[tuple[str, float], Version] = {}
 
     def cut(self) -> None:
@@ -128,7 +131,27 @@ class _Team:
 
     def rollout(self) -> None:
         name, version = self._pick_any()
-        percent = self.dice.choice((0, 0, 10, 100, 100))
+        self._roll_out(name, version, self.dice.choice((0, 0, 10, 100, 100)))
+
+    def widen(self) -> None:
+        limited = [
+            (n, o.version) for n in _BEFORE for o in self._channel(n).offers if o.rollout < 100
+        ]
+        if not limited:
+            raise _NoEffect
+        name, version = self.dice.choice(limited)
+        if self._chance(0.5):
+            self.qualify(version)
+        self._roll_out(name, version, 100)
+
+    def find_fault(self) -> None:
+        """A check of a published release fails, and the channel's newest one is paused."""
+        name = self.dice.choice(("beta", "stable"))
+        failure = Result("boot", Outcome.FAILED, "", self.now)
+        self.results[self._pick(name)][str(self.dice.random())] = failure
+        self._roll_out(name, self._channel(name).offers[0].version, 0)
+
+    def _roll_out(self, name: str, version: Version, percent: int) -> None:
         barrier = self._pick(name) if percent and self._chance(0.2) else None
         before = self._channel(name)
         facts = ReleaseFacts(self.results[version])
@@ -138,6 +161,8 @@ class _Team:
             assert percent, "pausing always works"
             raise
         self._note_barrier(name, barrier, version)
+        if percent > before.require(version).rollout:
+            self._check_wider(before, version)
         if not percent:
             assert not _reach(self._channel(name))[version], "nobody gets a paused release"
             self.counts["a pause spreads"] += (
@@ -263,6 +288,8 @@ class _Team:
         own = self._ask(request, version, on_hotfix_branch=version.branch > 0 and not source)
         self._note_barrier(name, barrier, version)
         added = self._channel(name).require(version)
+        if waiver.names:
+            self.waived.update((name, digest) for digest in self.results[version])
         assert not losses, "no fix is taken away"
         self.counts["a barrier is carried"] += bool(added.barrier and not barrier)
         base = max((other for other in before.versions if other < version), default=version)
@@ -270,12 +297,41 @@ class _Team:
         if fixed and base.build == version.build and policy.rollout is None:
             assert added.rollout <= fixed.rollout, "a hotfix reaches no more machines"
             self.counts["a hotfix inherits"] += fixed.rollout < 100
+            if 0 < added.rollout <= fixed.rollout < 100:
+                machines = [m for m in map(str, range(40)) if in_rollout(m, added)]
+                assert all(in_rollout(m, fixed) for m in machines), "a hotfix has the same machines"
+                self.counts["a hotfix takes over"] += 1
         if name == "lts":
             assert all(other.build == version.build for other in before.versions), "a line stays"
         if name != "alpha" and not waiver.names:
             self.counts["a stale clone obeys"] += _asks_more(before.gate, own)
             for gate in filter(None, (before.gate, own)):
                 self._check_gate(gate, request)
+
+    def _check_wider(self, channel: ChannelState, version: Version) -> None:
+        assert not self._is_suspect(channel.name, version), "a suspect release goes no further"
+        record = channel.records.get(version)
+        needs_audit = channel.gate and channel.gate.check("audit")
+        if (
+            needs_audit
+            and record
+            and any(f.name == "audit" and not f.waiver for f in record.findings)
+        ):
+            runs = [run for run in self.results[version].values() if run.check == "audit"]
+            assert any((self.now - run.finished).days <= 2 for run in runs), "a pass has expired"
+            self.counts["a wider rollout is judged"] += 1
+
+    def _is_suspect(self, name: str, version: Version) -> bool:
+        """Return whether a release was withdrawn anywhere, or has a failure that nobody waived."""
+        for channel in self.account.state.channels.values():
+            if version in channel.versions and not channel.listing.offer(version):
+                return True
+        results = self.results[version]
+        passes = [run for run in results.values() if run.outcome is Outcome.PASSED]
+        settled = {digest for run in passes for digest in run.retries}
+        settled.update(digest for channel, digest in self.waived if channel == name)
+        failures = {digest for digest, run in results.items() if run not in passes}
+        return name != "alpha" and not failures <= settled
 
     def _check_gate(self, gate: GateRules, request: requests.AddRelease) -> None:
         results = self.results[request.offer.version]
@@ -309,6 +365,7 @@ class _Team:
                 Proposal(dict.fromkeys(_BEFORE, own), obstacle, absent_keys),
                 request,
                 self.now,
+                lambda _, offer: ReleaseFacts(self.results[offer.version]),
             )
         except ReleaseError as error:
             self.counts.update(rule for text, rule in _REFUSALS.items() if text in error.message)
@@ -341,6 +398,13 @@ class _Team:
         for version, percent in _reach(new).items():
             allowed = (new if version == subject else old).require(version).rollout
             assert percent <= allowed, "no release reaches more machines as a side effect"
+        if isinstance(request, requests.SetRollout | requests.WithdrawRelease):
+            for version in _goals(new) - _goals(old) - {subject}:
+                assert not self._is_suspect(new.name, version), "a suspect release is no fallback"
+            self.counts["a fallback is paused"] += any(
+                offer.version < request.version and self._is_suspect(new.name, offer.version)
+                for offer in {*new.offers} - {*old.offers}
+            )
         if _stuck(new) - _stuck(old):
             assert (
                 isinstance(request, requests.WithdrawRelease) and request.allow_stranding
@@ -417,6 +481,12 @@ def _reach(channel: ChannelState) -> Counter[Version]:
             for version in _walk(channel, running, percent / 100):
                 found[version] = percent
     return found
+
+
+def _goals(channel: ChannelState) -> set[Version]:
+    """Return the releases at which the updates of some machines end."""
+    walks = (_walk(channel, start, place) for start in channel.versions for place in (0.1, 1))
+    return {steps[-1] for steps in walks if steps}
 
 
 def _stuck(channel: ChannelState) -> set[Version]:

@@ -7,18 +7,20 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from release.rules.admission import judge_days, new_failures
+from release.rules.admission import DAMAGED, WITHDRAWAL, judge_days
 from release.rules.barriers import (
     barrier_for,
     overruled_rollouts,
     removal_command,
     with_offered_barriers,
 )
-from release.rules.checks import Results, upgraded_from
+from release.rules.checks import upgraded_from
 from release.rules.exposure import installed_offers, reconciled
 from release.rules.gates import GateRules
 from release.rules.model import ChannelState, PublishedState
+from release.rules.objections import describe_objection, open_objections
 from release.rules.record import Record
+from release.rules.requests import ReleaseFacts
 from release.rules.routes import named_versions, stranded_versions
 from release.signing.keys.policy import DAYS, REBUILDERS
 from services.lib.release.version import Version
@@ -55,9 +57,9 @@ def caught_up(state: PublishedState, now: datetime.datetime) -> PublishedState:
 
 
 def find_violations(
-    state: PublishedState, results: Mapping[Version, Results], now: datetime.datetime
+    state: PublishedState, facts: Mapping[Version, ReleaseFacts], now: datetime.datetime
 ) -> Iterator[Violation]:
-    """Yield what affects machines now. `results` has the test results of the releases on offer."""
+    """Yield what affects machines now. `facts` has the test results of the releases on offer."""
     for name, channel in caught_up(state, now).channels.items():
         stranded = stranded_versions(channel)
         for accepted in (False, True):
@@ -73,9 +75,14 @@ def find_violations(
                 yield Violation(name, f"{version} lacks the barrier {needed}", again)
             if bypassed := ", ".join(channel.history_of(version).bypassed):
                 yield Violation(name, f"older tools published {version} despite {bypassed}", again)
-            for failure in new_failures(channel, version, results.get(version, {})):
-                problem = f"{version} is offered although its check {failure.name} has failed"
-                yield Violation(name, problem, f"./strake qualify {version} --for {name} --retry")
+            known = facts.get(version, ReleaseFacts())
+            for finding in open_objections(state, channel, version, known):
+                problem = f"{version} is offered although {describe_objection(finding)}"
+                repair = f"./strake qualify {version} --for {name} --retry"
+                if finding.name == DAMAGED:
+                    repair = "./strake repository restore --served COPY"
+                if finding.name != WITHDRAWAL:  # Whoever withdrew it has left this channel out.
+                    yield Violation(name, problem, repair)
 
 
 def describe_stranding(channel: ChannelState, versions: Iterable[Version]) -> tuple[str, str]:

@@ -272,8 +272,8 @@ def rollout(
     A PERCENT of 0 pauses the rollout: machines that already run VERSION keep it, and no others are
     offered it. Unlike a withdrawn release, a paused rollout can be resumed.
 
-    A release gets no more machines if a check has failed since it entered CHANNEL, or if it lacks
-    a hotfix that CHANNEL has got since.
+    A release gets no more machines if, since it entered CHANNEL, a check has failed, a pass has
+    expired, another channel has withdrawn it, or CHANNEL has got a hotfix that it lacks.
 
     \b
     ./strake rollout 360.0.0 stable 50
@@ -329,6 +329,7 @@ def withdraw(
     another release. A withdrawn version cannot be published again.
 
     The withdrawal of a release that machines still need, such as an update barrier, is refused.
+    If machines would fall back to a release that has failed or lacks a fix, that one is paused.
     """
     repo = open_repository(repository, keys, brand)
     withdrawn_from = repositories.withdraw(
@@ -340,14 +341,6 @@ def withdraw(
         return
     state = _state(repo)
     _warn_without_images(state, withdrawn_from)
-    for lack in Guard(repo.store, open_checkout(repo_root(), brand), log, fetch=False).lacking(
-        state
-    ):
-        if lack.channel == lack.of_channel and lack.channel in withdrawn_from:
-            log(
-                f"warning: {lack.channel} is back at {lack.version}, which lacks the fixes of "
-                f"{lack.of_version}; consider pausing it"
-            )
     _update_feeds(repo, load_brand(brand_dir(brand)), withdrawn_from)
 
 

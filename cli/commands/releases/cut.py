@@ -49,7 +49,9 @@ from release.signing.sigstore import ArtifactSigner, KeySigner, find_token, keyl
 from release.source_tree import versions
 from release.workflows import cut as cuts
 from release.workflows.cut.cut import plan_cut
+from release.workflows.cut.older_tree import cut_older_tree, with_gate_waived
 from release.workflows.hotfix import contents
+from release.workflows.hotfix.carry import Tools
 from release.workflows.hotfix.checkout import Checkout
 from release.workflows.hotfix.guard import Guard
 from release.workflows.sources import archive
@@ -150,6 +152,9 @@ def cut(
         guard=Guard(repo.store, checkout, log),
         overrides=overrides,
     )
+    is_older_tree = not Tools.at(checkout.built, "HEAD").has_lines
+    if is_older_tree:
+        request = with_gate_waived(request, checkout.own.root)
     if dry_run:
         version, _ = plan_cut(request)
         report_change(repo, "", as_json, **offer_fields(repo, channel, version))
@@ -167,9 +172,13 @@ def cut(
             on_total=bar.set_total,
             generate_delta=generate_delta,
             archive=lambda: _archive(root, selected, repo),
-            qualify=staged_qualifier(repo, checks, overrides.waiver),
+            qualify=staged_qualifier(repo, checks, request.overrides.waiver),
         )
-        result = cuts.cut(request, effects)
+        if is_older_tree:
+            options = ["--trust-config", str(trust_config)] if trust_config else []
+            result = cut_older_tree(request, effects, options)
+        else:
+            result = cuts.cut(request, effects)
     tag = _tag(checkout, selected, result, repo)
     print_admission(result.qualification, channel)
     tally = Store(repo.store.directory).tally(result.manifest, rebuilders(trusted, repo.keys))
@@ -211,7 +220,8 @@ def render(result: cuts.Result, tally: Tally) -> str:
     lines = table_lines(rows, min_widths=(0, 12), right=(1,))
     passed = [v.check.name for v in result.check_results if not v.skipped]
     skipped = [v.check.name for v in result.check_results if v.skipped]
-    lines += textwrap.wrap(f"checks passed: {', '.join(passed)}", 80, subsequent_indent="  ")
+    if passed:
+        lines += textwrap.wrap(f"checks passed: {', '.join(passed)}", 80, subsequent_indent="  ")
     if skipped:
         lines.append(f"skipped for this channel: {', '.join(skipped)}")
     return "\n".join(lines)

@@ -150,10 +150,7 @@ def restore(
         print_effect(repo)
         for channel in () if no_pause else before.channels.values():
             _suggest_resuming(channel)
-        log(
-            "warning: repeat later promotions before alpha offers anything, or their "
-            "images follow alpha"
-        )
+        log("warning: repeat the promotions, withdrawals and barriers that came after the backup")
     if damaged := recovery.damaged_files(repo):
         raise DamagedError(
             f"{repo.store.directory} takes changes again, but has {_describe_damage(damaged)}",

@@ -14,9 +14,13 @@ from release.repository import Store, settings
 from release.repository.documents import with_offer
 from release.repository.edit import Edit
 from release.rules.result import Outcome
+from release.source_tree.git import WorkTree
 from release.testkit import channel_of
+from release.workflows.hotfix.carry import Tools, carry
+from release.workflows.hotfix.checkout import Checkout
 from release.workflows.hotfix.testkit import Vendor
 from services.lib.trust import RollbackError
+from services.update.install.choice import in_rollout
 from tests.runner.verdict import Verdict
 
 PAGE = Path(__file__).resolve().parents[3] / "docs/release/recovery.md"
@@ -177,6 +181,10 @@ def test_a_barrier_and_a_staged_rollout_outlast_a_hotfix(vendor, failing, tmp_pa
     done = vendor.json("cut stable")
     assert (done["rollout"], done["barrier"]) == (10, "325.0.0")
     assert done["qualification"]["checks"][1]["status"] == "passed-after-retry"
+    fix, base, *_ = channel_of(vendor.tree.request().repository, "stable", vendor.now).offers
+    assert base.rollout == 0
+    for machine in map(str, range(100)):
+        assert in_rollout(machine, fix) == in_rollout(machine, replace(base, rollout=10))
 
     repository = vendor.tree.request().repository
     with repository.store.transaction() as transaction:  # as older tools do
@@ -370,7 +378,9 @@ def test_a_failed_release_reaches_no_machine_by_a_detour(vendor, failing):
     barrier = "rollout 326.0.0 stable 100 --barrier 325.0.0"
     assert "boot has failed" in vendor.refused(barrier)
     for words in ("withdraw 326.0.0 --why bad", "rollout 326.0.0 stable 0"):
-        assert "boot has failed" in vendor.run(f"{words} --dry-run")
+        done = vendor.json(f"{words} --dry-run")
+        assert "boot has failed" in done["notes"][0]
+        assert not any(route["steps"] for route in done["effect"]["stable"])
     vendor.run("rollout 325.0.0 stable 100 --waive boot --why harmless")
     vendor.run(barrier)
     failing.add("update")
@@ -411,7 +421,9 @@ def test_a_parked_release_needs_fresh_results(vendor):
     vendor.run("qualify 324.0.0 --for beta")
     vendor.run("rollout 324.0.0 beta 10")
     wait(vendor, 2)
-    assert "would not enter beta without: till" in vendor.run("rollout 324.0.0 beta 100")
+    assert "counts for 1 day" in vendor.refused("rollout 324.0.0 beta 100")
+    vendor.run("rollout 324.0.0 beta 5")
+    vendor.run("rollout 324.0.0 beta 50 --waive till --why urgent")
 
 
 @pytest.mark.parametrize("ahead", [80, 120])
@@ -437,7 +449,7 @@ def test_a_hotfix_is_remembered_behind_a_rollout_and_after_a_withdrawal(vendor):
     vendor.tree.git("switch", "-q", "main")
     assert {lack["channel"] for lack in vendor.json("channels")["lacking"]} == {"alpha", "stable"}
     vendor.run("withdraw 324.2.0 --why slow")
-    assert "withdrawn hotfix 324.2.0" in vendor.run("rollout 325.0.0 stable 100")
+    assert "withdrawn hotfix 324.2.0" in vendor.refused("rollout 325.0.0 stable 100")
 
 
 def truncate(directory, pattern):
@@ -508,6 +520,7 @@ def test_a_restore_remembers_lost_releases(vendor, tmp_path, is_same_host):
     follow(vendor, "Only a backup is left")
     roles = vendor.tree.request().repository.state().snapshot.signed.meta
     assert ("beta-325.0.0.json" in roles) is is_same_host
+    assert "stable-325.0.0.json" in roles
     assert "is missing: Add fix" in vendor.refused(f"promote 325.0.0 alpha stable {URGENT}")
     vendor.run(f"promote 325.0.0 alpha beta {URGENT}")
     vendor.run("verify")
@@ -521,7 +534,11 @@ def test_a_damaged_result_stops_a_wider_rollout(vendor, tmp_path):
     truncate(tmp_path / "repository", "qualifications/*/*.sigstore.json")
     assert "may have been a failure" in vendor.refused("rollout 324.0.0 beta 100")
     vendor.run("withdraw 324.0.0 --channel alpha --why corrupts")
-    assert "from alpha: corrupts" in vendor.run(f"rollout 324.0.0 beta 100 {URGENT}")
+    assert "from alpha: corrupts" in vendor.refused("rollout 324.0.0 beta 100")
+    assert "may have been a failure" in vendor.refused("verify --channel stable")
+    vendor.run(f"rollout 324.0.0 beta 50 {URGENT}")
+    vendor.run("rollout 324.0.0 beta 100")
+    assert [found["channel"] for found in vendor.json("channels")["violations"]] == ["stable"]
 
 
 def test_another_hotfix_stands_in_for_a_barrier_only_on_request(vendor):
@@ -540,3 +557,38 @@ def test_a_detached_hotfix_publishes_no_rules(vendor):
     add_rules(vendor, "\n[qualification.stable]\ndays = 9\n")
     vendor.tree.git("switch", "-q", "--detach")
     assert "are not published" in vendor.run("refresh")
+
+
+def test_a_withdrawal_takes_no_fix_away(vendor):
+    release(vendor, "--rollout 50")
+    vendor.run("hotfix 324.0.0")
+    vendor.has_openssl("3.5-2")
+    vendor.run("cut stable")
+    vendor.tree.git("switch", "-q", "main")
+    release(vendor)
+    done = vendor.json("withdraw 326.0.0 --why bad")
+    assert "also pauses 325.0.0 in stable" in done["notes"][0]
+    assert [route["steps"] for route in done["effect"]["stable"]] == [["324.2.0"], []]
+    vendor.run("withdraw 324.2.0 --why slow")
+    assert "openssl would go back" in vendor.refused("rollout 325.0.0 stable 50")
+    vendor.run("rollout 325.0.0 stable 50 --allow-regressions")
+
+
+def test_the_earliest_tools_publish_only_in_a_temporary_repository(vendor, tmp_path):
+    tree = vendor.tree
+    tree.write("strake", f'#!/bin/sh\ncp -a {tmp_path}/made "$8"\n')
+    (tree.root / "strake").chmod(0o755)
+    vendor.commit("Add a launcher", "note")
+    release(vendor, "--rollout 10 --barrier 324.0.0")
+    vendor.run("hotfix stable")
+    vendor.run(f"cut stable --new-repository --repository {tmp_path}/made {URGENT}")
+    vendor.commit("Have the earliest commands", "release/cut/__init__.py")
+    checkout = Checkout(WorkTree(tree.root), "strake")
+    tools = Tools.at(checkout.own, "HEAD")
+    carry(checkout, "main", {}, tools, print)
+    assert "is not qualified" in vendor.refused("cut stable --dry-run")
+    carry(checkout, "main", {}, tools, print, without_gate=True)
+    done = vendor.json("cut stable")
+    assert (done["version"], done["rollout"], done["barrier"]) == ("325.2.0", 10, "324.0.0")
+    assert "before the gate" in done["qualification"]["checks"][0]["waiver"]
+    vendor.run("verify")

@@ -3,22 +3,21 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 
-from release.assurance.qualification.evidence import RESULTS, qualifiers, weigh
+from release.assurance.qualification.evidence import RESULTS
+from release.assurance.qualification.gate import stored_results, weigh_results
 from release.repository import Repository, State, supplements
 from release.repository.channel_log import read_published
 from release.repository.supplements import DECISIONS
-from release.rules.checks import Results
 from release.rules.exposure import installed_offers, live_offers
 from release.rules.model import ChannelState, PublishedState
+from release.rules.requests import ReleaseFacts
 from release.rules.violations import Violation, find_violations
 from release.signing.sigstore import Verifier
-from services.lib.release.version import Version
-from services.lib.trust import Session, TrustError
+from services.lib.trust import Offer, Session, TrustError
 from services.lib.trust.layout import VULNERABILITIES, custom_fields, previous_channel
 
 
@@ -33,11 +32,16 @@ def violations_in_session(
         others = read_published(session, now, sorted(before.difference(names)))
         state = replace(state, channels={**state.channels, **others.channels})
 
-    def bundles(version: Version) -> Iterator[tuple[str, bytes]]:
+    def results(offer: Offer) -> ReleaseFacts:
+        bundles: dict[str, bytes] = {}
+        absent: list[str] = []
         with suppress(TrustError):  # The report about the release names that error.
-            yield from RESULTS.fetch(version, session.unsigned)
+            bundles.update(RESULTS.fetch(offer.version, session.unsigned))
+            absent = RESULTS.unavailable(offer.version, session.unsigned, bundles)
+        return weigh_results(offer.version, offer.manifest.sha256, bundles.items(), absent, signers)
 
-    found = list(find_violations(state, _results(state, bundles, signers), now))
+    facts = {offer.version: results(offer) for offer in _installed(state)}
+    found = list(find_violations(state, facts, now))
     for name in names:
         lists = session.supplement(name, VULNERABILITIES).values()
         found += _foreign_advisories(state.channels[name], (file.custom for file in lists))
@@ -49,26 +53,19 @@ def violations_in_directory(
 ) -> list[Violation]:
     """Judge all channels of the publisher's repository."""
     published = state.for_rules(now)
-    results = _results(
-        published, partial(RESULTS.read, repository.store), qualifiers(repository.keys)
-    )
-    found = list(find_violations(published, results, now))
+    facts = {
+        offer.version: stored_results(repository, offer.version, offer.manifest.sha256)
+        for offer in _installed(published)
+    }
+    found = list(find_violations(published, facts, now))
     for name, channel in published.channels.items():
         lists = supplements.listed(state, name, VULNERABILITIES).values()
         found += _foreign_advisories(channel, (file.custom for file in lists))
     return found
 
 
-def _results(
-    state: PublishedState,
-    bundles: Callable[[Version], Iterable[tuple[str, bytes]]],
-    signers: Verifier,
-) -> dict[Version, Results]:
-    return {
-        offer.version: weigh(offer.manifest.sha256, bundles(offer.version), signers).results
-        for channel in state.channels.values()
-        for offer in installed_offers(channel)
-    }
+def _installed(state: PublishedState) -> list[Offer]:
+    return [offer for channel in state.channels.values() for offer in installed_offers(channel)]
 
 
 def _foreign_advisories(channel: ChannelState, lists: Iterable[object]) -> Iterator[Violation]:

@@ -8,6 +8,7 @@ results stay cached, so a retry is fast. A lock makes a second, concurrent cut f
 
 The parts, from top to bottom:
 
+    older_tree       publishes what the commands of an early release have cut
     cut              runs the steps in order
     stage            manages the staging directory
     promotion        asks the gate and runs the checks that a cut skipped, before a promotion

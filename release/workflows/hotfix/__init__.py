@@ -10,6 +10,7 @@ commit. These rules hold:
 
 The parts, from top to bottom:
 
+    fallback        examines the release that takes the place of a stopped one
     guard           looks for regressions in the channels of a repository
     start           creates or resumes the branch
     regressions     compares two releases

@@ -39,7 +39,7 @@ _KEY, _CERTIFICATE = "secure_boot_key", "secure_boot_certificate"
 
 @dataclass(frozen=True, slots=True)
 class Tools:
-    """What the release commands of a commit can do. They are the ones that run on its branch."""
+    """What the release commands of a commit can do."""
 
     has_lines: bool = True
     has_gate: bool = True
@@ -78,6 +78,8 @@ def carry(
     tools: Tools,
     log: Callable[[str], None],
     checks: Iterable[str] = (),
+    *,
+    without_gate: bool = False,
 ) -> bool:
     """Commit the key directory of the commit `source`, and its signing and publishing settings.
 
@@ -110,8 +112,8 @@ def carry(
     programs += [audit, *(Path(os.path.normpath(checkout.brand_path / name)) for name in checks)]
     if not tree.has_path(source, audit) and tree.has_path("HEAD", audit):
         (tree.root / audit).write_text("")
-    if tools.has_lines and not tools.has_rules:
-        launcher.forward_to(tree, source)
+    if not tools.has_rules:
+        launcher.forward_to(tree, source, without_gate=without_gate and not tools.has_gate)
     programs = [path for path in programs if tree.has_path(source, path)]
     for path in programs:
         tree.take(source, path)

@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,8 +19,10 @@ from release.repository import State, Store, supplements
 from release.repository.publish import published_file
 from release.signing.sigstore import BundleError, parse_bundle, parse_statement
 from release.signing.sigstore.bundle import Envelope
+from services.lib.errors import StrakeError
 from services.lib.release.version import Version
 from services.lib.trust import MetadataError, vulnerabilities
+from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import (
     VULNERABILITIES,
     Blob,
@@ -71,17 +74,29 @@ def manifest_of(store: Store, channel: str, offer: Offer) -> Manifest:
 
 def of_published(store: Store, state: State, channel: str, offer: Offer) -> Contents:
     """Read a published release, comparing each file with its signed digest. Raises DamagedError."""
-
-    def locate(artifact: Artifact) -> Path:
-        blob = Blob(artifact.name, artifact.sha256, artifact.size)
-        return published_file(store, channel, offer.version, blob)
-
+    locate = partial(_locate, store, channel, offer.version)
     return Contents(
         offer.version,
         published_commit(store, state, channel, offer.version),
         _packages(manifest_of(store, channel, offer), locate),
         assessments(store, state, channel, offer.version),
     )
+
+
+def of_withdrawn(store: Store, state: State, channel: str, version: Version) -> Contents | None:
+    """Read a withdrawn release, or return None if its files have been removed."""
+    with suppress(StrakeError, OSError):
+        if commit := published_commit(store, state, channel, version):
+            for path in (store.targets / channel / str(version)).glob(f"*.{MANIFEST}"):
+                manifest = parse_manifest(path.read_bytes(), str(path))
+                locate = partial(_locate, store, channel, version)
+                return Contents(version, commit, _packages(manifest, locate))
+    return None
+
+
+def _locate(store: Store, channel: str, version: Version, artifact: Artifact) -> Path:
+    blob = Blob(artifact.name, artifact.sha256, artifact.size)
+    return published_file(store, channel, version, blob)
 
 
 def of_staged(directory: Path, manifest: Manifest, commit: str) -> Contents:

@@ -7,12 +7,14 @@ from dataclasses import dataclass, field, replace
 from itertools import combinations
 
 from release.repository import DamagedError, State, Store
-from release.rules.requests import LOST, Loss
+from release.rules.requests import Loss
 from release.source_tree.git import GitError
 from release.workflows.hotfix import commits, contents
 from release.workflows.hotfix.checkout import Checkout
 from release.workflows.hotfix.contents import Contents
 from release.workflows.hotfix.regressions import Kind, Regression, listing, older_packages, reopened
+from release.workflows.sources import archive
+from services.lib.errors import StrakeError
 from services.lib.release.version import Version
 from services.lib.trust.layout import CHANNELS, Channel, Offer
 
@@ -68,22 +70,11 @@ class Guard:
                 f"warning: {name} has the higher version {channel.current.version}, so machines "
                 f"in its rollout will not get or keep what only {new.version} has"
             )
-        base = next(replaced(channel, new.version), None)
-        lost = []
-        for gone in channel.withdrawn:
-            is_last = base is None or base.version < gone.version
-            if is_last and gone.version.branch and gone.why == LOST and gone.version < new.version:
-                if found := self._missing_from_tag(gone.version, new):
-                    lost.append(
-                        Loss(f"what {name} had in {gone.version}:{listing(found)}", _hint(found))
-                    )
-            elif is_last and gone.version.branch and gone.version.build < new.version.build:
-                self._say(
-                    f"warning: machines on {name} may still run the withdrawn hotfix "
-                    f"{gone.version}; "
-                    f"check that {new.version} has its fixes: git log "
-                    f"{self.checkout.tag_name(gone.version)}"
-                )
+        lost = (
+            Loss(f"what {name} had in the withdrawn hotfix {gone}:{listing(found)}", _hint(found))
+            for gone in _withdrawn_hotfixes(channel, new.version)
+            if (found := self._compare_withdrawn(state, name, gone, new))
+        )
         return tuple(lost) + tuple(
             Loss(f"what {name} has in {offer.version}:{listing(found)}", _hint(found))
             for offer in replaced(channel, new.version)
@@ -138,13 +129,34 @@ class Guard:
             self._commits[old.commit, new.commit] = self._missing_commits(old, new)
         return [*self._commits[old.commit, new.commit], *packages, *again]
 
-    def _missing_from_tag(self, version: Version, new: Contents) -> list[Regression]:
+    def _compare_withdrawn(
+        self, state: State, channel: str, version: Version, new: Contents
+    ) -> list[Regression]:
+        """Compare with the release's files while they last, and then with its tag."""
+        if old := contents.of_withdrawn(self.store, state, channel, version):
+            return [*self._missing_commits(old, new), *older_packages(old, new)]
         tag = self.checkout.tag_name(version)
+        if self.fetch and not self.checkout.own.resolve(tag):
+            self.checkout.fetch()
         if not (commit := self.checkout.own.resolve(tag)):
             return [_unknown(version, f"this clone lacks the tag {tag}")]
         if self.checkout.product:
             commit = self.checkout.product.merged_commit(commit)
-        return self._missing_commits(replace(new, version=version, commit=commit), new)
+        old = Contents(version, commit)
+        missing = self._missing_commits(old, new)
+        try:
+            return [*missing, *older_packages(self._as_locked(old), self._as_locked(new))]
+        except StrakeError as error:
+            return [*missing, _unknown(version, error.message)]
+
+    def _as_locked(self, release: Contents) -> Contents:
+        locked = archive.locked_at(self.checkout.built, release.commit, self.checkout.brand)
+        by_set: dict[str, dict[str, contents.Package]] = {}
+        for package in locked:
+            for name in package.sets:
+                packages = by_set.setdefault(f"{name} {package.arch}", {})
+                packages[package.name] = {"version": package.version}
+        return replace(release, packages=by_set)
 
     def _missing_commits(self, old: Contents, new: Contents) -> list[Regression]:
         if not (old.commit and new.commit):
@@ -189,6 +201,20 @@ def replaced(channel: Channel, version: Version) -> Iterator[Offer]:
             yield offer
             if offer.rollout == 100:
                 return
+
+
+def _withdrawn_hotfixes(channel: Channel, version: Version) -> Iterator[Version]:
+    """Yield the withdrawn hotfixes whose machines have `version` as their next release."""
+    own = channel.offer(version)
+    for gone in channel.withdrawn:
+        is_last = not any(
+            gone.version < offer.version < version
+            and (offer.rollout == 100 or offer.since > gone.when)
+            for offer in channel.offers
+        )
+        was_compared = own is not None and gone.when < own.since
+        if gone.version.branch and gone.version < version and is_last and not was_compared:
+            yield gone.version
 
 
 def _earlier(channel: Channel, version: Version) -> list[Version]:

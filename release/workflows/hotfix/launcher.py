@@ -14,7 +14,10 @@ from pathlib import Path
 from release.source_tree.git import WorkTree
 
 LAUNCHER = Path("strake")
+OWN_COMMANDS_ENV = "STRAKE_OWN_COMMANDS"
+"""Makes the launcher keep a command, as when the current tools have it build a release."""
 
+_WITHOUT_GATE = "# Started with --without-gate: a cut waives what the channel requires.\n"
 _COMMANDS = (
     *("advise", "audit", "channels", "cut", "hotfix", "keys", "promote", "qualify", "refresh"),
     *("repository", "rollout", "rules", "verify", "withdraw"),
@@ -32,7 +35,8 @@ command_name() {
 here=$(dirname "$(readlink -f "$0")")
 case $(command_name "$@") in
   @COMMANDS@)
-    if [ -e "$here/.git" ] && [ -z "${STRAKE_PRODUCT:-}${STRAKE_LAID_OUT_FOR:-}" ]; then
+    if [ -e "$here/.git" ] && [ -z "${STRAKE_PRODUCT:-}${STRAKE_LAID_OUT_FOR:-}" ] &&
+      [ -z "${STRAKE_OWN_COMMANDS:-}" ]; then
       set -e
       tools=${XDG_CACHE_HOME:-$HOME/.cache}/strake/release-tools/$commit
       if [ ! -x "$tools/strake" ]; then
@@ -57,7 +61,7 @@ esac
 """
 
 
-def forward_to(tree: WorkTree, source: str) -> None:
+def forward_to(tree: WorkTree, source: str, *, without_gate: bool = False) -> None:
     """Point the work tree's launcher at the tools of the commit `source`. Raises GitError."""
     path = tree.root / LAUNCHER
     if not path.is_file():
@@ -65,6 +69,8 @@ def forward_to(tree: WorkTree, source: str) -> None:
     forwarded = _BLOCK.search(tree.read(source, LAUNCHER))
     block = _TEMPLATE.replace("@COMMIT@", forwarded[1] if forwarded else source)
     block = block.replace("@COMMANDS@", " | ".join(_COMMANDS))
+    if without_gate:
+        block = block.replace("\ncommit=", f"\n{_WITHOUT_GATE}commit=")
     shebang, _, rest = _BLOCK.sub("", path.read_text("utf-8")).partition("\n")
     path.write_text(f"{shebang}\n{block}{rest}", "utf-8")
 
@@ -77,3 +83,9 @@ def forwards(root: Path, arguments: Sequence[str]) -> bool:
     path = root / LAUNCHER
     is_release_command = bool(words) and words[0] in _COMMANDS
     return is_release_command and path.is_file() and bool(_BLOCK.search(path.read_text("utf-8")))
+
+
+def is_without_gate(root: Path) -> bool:
+    """Return whether a hotfix was started with `--without-gate`."""
+    path = root / LAUNCHER
+    return path.is_file() and _WITHOUT_GATE in path.read_text("utf-8")

@@ -178,23 +178,15 @@ def _check_tools(
     channel: str,
     log: Callable[[str], None],
 ) -> None:
+    if not tools.has_rules:
+        log(f"note: the commands of {version} know no published rules, so the branch uses yours")
     if tools.has_lines:
-        if not tools.has_rules:
-            log(
-                f"note: the commands of {version} know no published rules, so the branch uses yours"
-            )
         return
     keyring, old = request.repository.keys.keyring, f"the release commands of {version}"
     if channel not in CHANNELS:
         raise HotfixError(
             f"{old} cannot cut for {channel}",
             f"promote {version} into {channel}, or start the line from a newer release",
-        )
-    if request.repository.store.is_bucket:  # They would take its URL for a new directory.
-        raise HotfixError(
-            f"{old} cannot publish in a bucket",
-            "copy the repository to a directory, make the hotfix there, and move it back",
-            command="./strake repository move DIR",
         )
     published = request.repository.published(state, state.timestamp.signed.expires).channel(channel)
     is_gated = keyring.gates(channel) or bool(published.gate and published.gate.policy)
@@ -204,15 +196,9 @@ def _check_tools(
             "to let the hotfix enter it unqualified, pass --without-gate",
         )
     log(
-        f"warning: this branch has {old}. They make no tag, do not look for lost fixes, and know "
-        "neither buckets nor key services. Run refresh, promote and keys only on your main branch."
+        f"warning: {old} build and sign the hotfix. They know no key services, and get a shorter "
+        "keyring. Run refresh, promote and keys only on your main branch."
     )
-    if (offer := published.listing.offer(version)) and (offer.barrier or offer.rollout < 100):
-        barrier = f" --floor {offer.barrier}" if offer.barrier else ""
-        log(
-            f"warning: their cut forgets the limits of {version}; pass --rollout "
-            f"{offer.rollout}{barrier}"
-        )
 
 
 def _warn_about_newer(
@@ -295,7 +281,9 @@ def _switch(
     tree.switch(branch, commit if is_new else "")
     try:
         lines = request.brand.lines
-        if before != branch and carry.carry(request.checkout, head, lines, tools, log, checks):
+        if before != branch and carry.carry(
+            request.checkout, head, lines, tools, log, checks, without_gate=request.without_gate
+        ):
             log("committed the current keys and channels, which have changed since the release")
     except BaseException:
         with suppress(GitError):

@@ -140,6 +140,7 @@ class Offer:
         rollout: the percentage of machines that get the release. See `release.manifest.Policy`.
         flavors: the files of the flavors other than the default one.
         architectures: the files of the architectures other than x86-64.
+        cohort: the earlier release whose rollout this one continues, with the same machines.
     """
 
     version: Version
@@ -151,6 +152,7 @@ class Offer:
     rollout: int = 100
     flavors: tuple[FlavorFiles, ...] = ()
     architectures: tuple[FlavorFiles, ...] = ()
+    cohort: Version | None = None
 
     @property
     def floor(self) -> Version | None:
@@ -198,6 +200,7 @@ class Offer:
                 "since": format_time(self.since),
                 "floor": str(self.barrier) if self.barrier else None,
                 "rollout": self.rollout,
+                **({"cohort": str(self.cohort)} if self.cohort else {}),
                 **({"flavors": flavors} if flavors else {}),
                 **({"architectures": others} if others else {}),
             }
@@ -396,6 +399,7 @@ def parse_offer(channel: str, path: str, sha256: str, size: int, custom: object)
             since=parse_time(fields["since"]),
             barrier=None if barrier is None else parse_version(str(barrier)),
             rollout=rollout,
+            cohort=parse_version(str(fields["cohort"])) if "cohort" in fields else None,
             flavors=_flavor_files(fields.get("flavors", {}), architectures.DEFAULT),
             architectures=tuple(
                 files

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from services.lib.release.version import Version
@@ -111,7 +111,8 @@ def _choose_granted(channel: Channel, grant: Grant, criteria: ReleaseCriteria) -
         return ReleaseChoice(None, f"{offer.version} previously failed on this machine")
     if offer.version < criteria.running:
         return ReleaseChoice(offer, grant.why)
-    if not (grant.ordered or in_rollout(criteria.machine_id, offer, criteria.wariness)):
+    as_granted = replace(offer, cohort=None)  # Update servers select machines by the version alone.
+    if not (grant.ordered or in_rollout(criteria.machine_id, as_granted, criteria.wariness)):
         return ReleaseChoice(None, _not_included(offer))
     return _respect_barriers(channel, offer, criteria, grant.why)
 
@@ -124,10 +125,10 @@ def _not_included(offer: Offer) -> str:
 
 
 def in_rollout(machine_id: str, offer: Offer, wariness: float | None = None) -> bool:
-    """Return whether a phased rollout includes a machine. The order differs per release."""
+    """Return whether a phased rollout includes a machine. The order differs per cohort."""
     if wariness is not None:
         return offer.rollout > 0 and offer.rollout / 100 >= wariness
-    digest = hashlib.sha256(f"{machine_id} {offer.version}".encode()).digest()
+    digest = hashlib.sha256(f"{machine_id} {offer.cohort or offer.version}".encode()).digest()
     return int.from_bytes(digest[:4], "big") * 100 < offer.rollout << 32
 
 

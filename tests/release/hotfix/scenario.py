@@ -109,6 +109,7 @@ def _cut_hotfix(vendor: Vendor) -> None:
 
 
 def _advise(vendor: Vendor) -> None:
+    vendor.git("switch", "--quiet", MAIN)
     _check_hotfix(vendor)
     vendor.on_bucket("audit", "stable", *_feeds(vendor))
     vendor.vault.signed.clear()
@@ -136,7 +137,6 @@ def _check_hotfix(vendor: Vendor) -> None:
 
 def _refuse_beta(vendor: Vendor) -> None:
     """Every check is waived, so that only the missing fix stands in the way."""
-    vendor.git("switch", "--quiet", MAIN)
     beta, hotfix = vendor.facts["beta"], vendor.facts["hotfix"]
     refusal = vendor.on_bucket("promote", beta, "beta", "stable", *_WAIVE_ALL, status=1)
     vendor.log(text := refusal.stderr.decode())

@@ -1,0 +1,183 @@
+"""What has come to speak against a release since it entered a channel.
+
+Such a release reaches no more machines without a waiver: not by a wider rollout, not as a barrier,
+and not because a newer release was stopped.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterator
+from dataclasses import replace
+
+from release.errors import RefusedError
+from release.rules import admission, barriers
+from release.rules.admission import DAMAGED, WITHDRAWAL
+from release.rules.checks import standing_failures, upgraded_from
+from release.rules.exposure import installed_offers, live_offers
+from release.rules.model import ChannelState, PublishedState
+from release.rules.record import Finding, Record, Status
+from release.rules.requests import LOST, FactsLookup, Proposal, ReleaseFacts, SetRollout
+from release.rules.routes import named_versions
+from release.signing.keys.policy import DAYS, EXEMPT, REBUILDERS
+from services.lib.release.version import Version
+from services.lib.trust.layout import Offer
+
+
+def open_objections(
+    state: PublishedState, channel: ChannelState, version: Version, facts: ReleaseFacts
+) -> list[Finding]:
+    """Return the failures, damaged results, disputes and withdrawals that nobody has waived."""
+    entry = channel.records.get(version, Record(()))
+    known = {mark for finding in entry.findings for mark in _marks(finding)}
+    known.update(channel.history_of(version).waived)
+    found = _objections(state, channel, version, facts)
+    return [finding for finding in found if not known.issuperset(_marks(finding))]
+
+
+def describe_objection(finding: Finding) -> str:
+    """Return an objection as a clause about its release, such as `its check boot has failed`."""
+    return {
+        DAMAGED: f"a test result is damaged, and may have been a failure: {finding.detail}",
+        WITHDRAWAL: f"it {finding.detail}",
+        REBUILDERS: finding.detail,
+    }.get(finding.name, f"its check {finding.name} has failed")
+
+
+def requalified(
+    state: PublishedState, proposal: Proposal, request: SetRollout, now: datetime.datetime
+) -> ChannelState:
+    """Judge a release again for a rollout, and record the waivers. Raises RefusedError."""
+    channel = state.channel(request.channel)
+    version = request.version
+    today = admission.qualification(state, proposal, channel.name, version, request.facts, now)
+    findings = {
+        finding.name: finding
+        if _is_due(channel, request, finding)
+        else Finding(finding.name, Status.NOT_APPLICABLE)
+        for finding in today.findings
+    }
+    for finding in open_objections(state, channel, version, request.facts):
+        findings[finding.name] = finding
+    judged = Record(tuple(findings.values()))
+    record = admission.require_qualified(
+        judged, channel.name, version, request.facts, request.overrides.waiver
+    )
+    history = channel.history_of(version)
+    waived = list(history.waived)
+    for finding in record.findings:
+        if finding.waiver:
+            waived += _marks(finding)
+            what = f"waived {finding.name} for {version}"
+            channel = channel.with_exemption(what, finding.waiver, now)
+    return channel.with_history(version, replace(history, bypassed=(), waived=tuple(waived)))
+
+
+def require_sound_detours(
+    state: PublishedState, new: ChannelState, subject: Version | None, facts_of: FactsLookup
+) -> None:
+    """Raise RefusedError if a change sends machines through a barrier with an objection."""
+    old = state.channel(new.name)
+    known = {offer.version for offer in installed_offers(old)}
+    for offer in installed_offers(new):
+        if offer.version in known or offer.version == subject:
+            continue
+        for finding in open_objections(state, new, offer.version, facts_of(new.name, offer)):
+            raise RefusedError(
+                f"machines on {new.name} would install {offer.version}, "
+                f"although {describe_objection(finding)}",
+                "name another barrier, or first settle that; this command says how",
+                command=f"./strake rollout {offer.version} {new.name} {offer.rollout}",
+            )
+
+
+def with_safe_fallback(
+    state: PublishedState, new: ChannelState, stopped: Version, facts_of: FactsLookup
+) -> tuple[ChannelState, list[str]]:
+    """Pause the releases with objections that machines would take in place of a stopped one.
+
+    An emergency must not be refused. Return the channel, and a note about each further pause.
+    """
+    old = state.channel(new.name)
+    notes: list[str] = []
+    if stopped not in {offer.version for offer in installed_offers(old)}:
+        return new, notes
+    for offer in new.offers:
+        if offer.version >= stopped or offer not in live_offers(new):
+            continue
+        if reason := next(_reasons_against_path(state, new, offer, facts_of), ""):
+            new = new.with_paused({offer.version})
+            behind = barriers.offered_behind(new, offer.version)
+            new = new.with_paused(behind)
+            notes.append(
+                f"warning: this also pauses {named_versions({offer.version, *behind})} in "
+                f"{new.name}, because machines would fall back to {reason}"
+            )
+    return new, notes
+
+
+def _reasons_against_path(
+    state: PublishedState, channel: ChannelState, goal: Offer, facts_of: FactsLookup
+) -> Iterator[str]:
+    installed = {offer.version for offer in installed_offers(state.channel(channel.name))}
+    step = goal.version
+    for offer in installed_offers(channel):
+        if offer.version != step:
+            continue
+        if offer == goal or step not in installed:
+            facts = facts_of(channel.name, offer)
+            for finding in open_objections(state, channel, step, facts):
+                yield f"{step}, although {describe_objection(finding)}"
+            if offer == goal:
+                yield from (f"{step}, which lacks {loss.description}" for loss in facts.losses)
+        step = offer.barrier or step
+
+
+def _is_due(channel: ChannelState, request: SetRollout, finding: Finding) -> bool:
+    """Return whether a rollout must meet one of today's requirements.
+
+    A pass must still count when more machines get the release. What was waived stays so,
+    and a requirement that came later applies only if no machine has been offered the release yet.
+    """
+    history = channel.history_of(request.version)
+    if history.bypassed:
+        return True
+    entry = {f.name: f for f in channel.records.get(request.version, Record(())).findings}
+    is_objection = finding.status is Status.FAILED or finding.name == DAMAGED
+    if is_objection or (finding.name in entry and entry[finding.name].waiver):
+        return False
+    if set(history.waived).issuperset(_marks(finding)):
+        return False
+    if not (history.rollout or history.spans):
+        return True
+    has_run = any(run.check == finding.name for run in (request.facts.results or {}).values())
+    is_wider = (request.policy.rollout or 0) > channel.require(request.version).rollout
+    return is_wider and finding.name != DAYS and (has_run or finding.name in entry)
+
+
+def _objections(
+    state: PublishedState, channel: ChannelState, version: Version, facts: ReleaseFacts
+) -> Iterator[Finding]:
+    withdrawals = [
+        f"was withdrawn from {other.name}: {withdrawal.why}"
+        for other in state.channels.values()
+        for withdrawal in other.listing.withdrawn
+        if withdrawal.version == version and withdrawal.why != LOST
+    ]
+    if withdrawals:
+        yield Finding(WITHDRAWAL, Status.FAILED, "; ".join(sorted(withdrawals)))
+    if channel.name in EXEMPT:
+        return
+    before = upgraded_from(channel.listing, version)
+    yield from standing_failures(facts.results or {}, before.manifest.sha256 if before else "")
+    if facts.damaged:
+        yield Finding(DAMAGED, Status.MISSING, ", ".join(facts.damaged))
+    if facts.disputed and channel.gate and channel.gate.rebuilders:
+        yield admission.judge_rebuilders(channel.gate.rebuilders, facts)
+
+
+def _marks(finding: Finding) -> tuple[str, ...]:
+    """Return what a waiver remembers of a finding, so that it covers no later one."""
+    if finding.name == DAMAGED:
+        return tuple(finding.detail.split(", "))
+    return finding.results or (f"{finding.name}: {finding.detail}",)

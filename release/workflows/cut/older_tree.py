@@ -1,0 +1,103 @@
+"""Cut a hotfix in a tree that only its own commands can build: that of commit 3e2dd324 or earlier.
+
+Those commands know no rules, so they never see the repository. They publish in a temporary one,
+from which the release is taken unchanged.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from release.assurance.qualification.gate import gather_facts
+from release.manifest import Manifest, Release
+from release.repository import DeltaGenerator, Repository, State, add
+from release.repository.documents import location
+from release.rules.checks import Waiver
+from release.rules.requests import ReleaseFacts
+from release.signing.keys.policy import ALL
+from release.source_tree.git import WorkTree
+from release.workflows.cut.cut import CutError, Request, Result, SideEffects, plan_cut
+from release.workflows.cut.stage import Stage, staging
+from release.workflows.hotfix import contents, launcher
+from services.lib.files import link_or_copy
+from services.lib.release.version import Version
+from services.lib.trust.file_names import MANIFEST
+from services.lib.trust.layout import release_role
+
+
+def with_gate_waived(request: Request, own_root: Path) -> Request:
+    """Turn the branch's `hotfix --without-gate` into a waiver, which is published."""
+    repository = request.repository
+    gate = repository.published(repository.state(), request.now).channel(request.channel).gate
+    if not (gate and gate.policy and launcher.is_without_gate(own_root)):
+        return request
+    reason = request.overrides.waiver.reason or "A hotfix of a release from before the gate"
+    return replace(request, overrides=replace(request.overrides, waiver=Waiver((ALL,), reason)))
+
+
+def cut_older_tree(request: Request, effects: SideEffects, options: Sequence[str] = ()) -> Result:
+    """Like `cut`. `options` go to the tree's own command. Raises ReleaseError."""
+    repository = request.repository
+    version, _ = plan_cut(request)
+    with staging(repository.store.local_directory, version) as stage:
+        temporary = Repository(stage.files.with_name("repository"), repository.keys)
+        effects.log(f"cut {version} with the tree's own commands, into a temporary repository")
+        _run_own_cut(request, version, temporary.store.directory, options)
+        manifest = _take_release(temporary, request.channel, version, stage)
+        staged = contents.of_staged(stage.files, manifest, WorkTree(request.root).head())
+
+        def examine(state: State) -> ReleaseFacts:
+            losses = request.guard.losses(state, request.channel, staged) if request.guard else ()
+            return replace(gather_facts(repository, manifest), losses=losses)
+
+        effects.log(f"publish in {request.channel}")
+        effects.on_total(sum(artifact.size for artifact in manifest.artifacts))
+        add(
+            repository,
+            Release(version, stage.files, stage.statements, True, manifest.digest),
+            request.channel,
+            request.policy,
+            effects.clock(),
+            effects.progress,
+            DeltaGenerator(effects.generate_delta, effects.log) if effects.generate_delta else None,
+            examine,
+            request.overrides,
+        )
+    record = repository.approved.record if repository.approved else None
+    return Result(version, manifest, (), staged.commit, record)
+
+
+def _run_own_cut(request: Request, version: Version, into: Path, options: Sequence[str]) -> None:
+    argv = [str(request.root / launcher.LAUNCHER), "cut", request.channel, *options]
+    argv += ["--version", str(version), "--brand", request.brand.directory.name]
+    argv += ["--repository", str(into.resolve())]
+    argv += ["--keys", str(request.repository.keys.path.resolve())]
+    environment = {**os.environ, launcher.OWN_COMMANDS_ENV: "1"}
+    # With --json, it prints its progress, but no hints about the temporary repository.
+    done = subprocess.run(
+        [*argv, "--json"], env=environment, cwd=request.root, stdout=subprocess.DEVNULL, check=False
+    )
+    if done.returncode:
+        raise CutError(
+            f"the tree's own cut ended with status {done.returncode}",
+            "nothing was published; correct the error above, and cut again",
+        )
+
+
+def _take_release(source: Repository, channel: str, version: Version, stage: Stage) -> Manifest:
+    state = source.state()
+    listing = state.channel(channel) if state else None
+    if not (state and listing and (offer := listing.offer(version))):
+        raise CutError(f"the tree's own cut has not made {version}", "nothing was published")
+    manifest = contents.manifest_of(source.store, channel, offer)
+    (stage.files / MANIFEST).write_bytes(manifest.encode())
+    artifacts = {artifact.name for artifact in manifest.artifacts}
+    for path, file in state.roles[release_role(channel, version)].signed.targets.items():
+        name = path.rpartition("/")[2]
+        folder = stage.files if name in artifacts else stage.statements
+        link_or_copy(source.store.targets / location(file), folder / name)
+    return manifest
