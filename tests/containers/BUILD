@@ -16,6 +16,12 @@ machine_tests(
     builds=[],
 )
 
+machine_tests(
+    name="compose-machine",
+    sources=["compose_machine_test.py"],
+    builds=["os/image:strake"],
+)
+
 lab_tests(name="image-signing", sources=["image_signing_test.py"], dependencies=["//:docs"])
 
 machine_tests(

@@ -145,6 +145,27 @@ class RandomProject(random.Random):
             "raw.env": f"# c\nD='{self.text(TEXT)}'\n",
         }
 
+    def files_with_references(self):
+        """`web` also comes from other directories, through `extends`, `include` or both."""
+        files = self.files()
+        for directory in ("base", "part"):
+            files |= {f"{directory}/{name}": text for name, text in self.files().items()}
+        extends = "  web:\n    extends: {{file: {}base/compose.yaml, service: web}}\n"
+        include = self.choice(
+            [
+                "",
+                "part/compose.yaml",
+                "{path: [part/compose.yaml, part/prod.yaml], env_file: a.env}",
+                "{path: part/compose.yaml, project_directory: base}",
+            ]
+        )
+        if include:
+            files["compose.yaml"] = f"include: [{include}]\n{self.choice(['', self.service([''])])}"
+        if not include or self.random() < 0.5:
+            name, up = ("part/compose.yaml", "../") if include else ("compose.yaml", "")
+            files[name] = files[name].replace("  web:\n", extends.format(up))
+        return files
+
 
 def as_compose_reads(directory):
     argv = ["unshare", "--map-root-user", "--net", docker_compose(), "config", "--format=json"]
@@ -206,7 +227,9 @@ def as_gear_reads(directory):
 
 
 @pytest.mark.parametrize("seed", range(150))
-def test_gear_reads_a_project_as_compose_does(tmp_path, seed):
-    for name, text in RandomProject(seed).files().items():
+@pytest.mark.parametrize("files", [RandomProject.files, RandomProject.files_with_references])
+def test_gear_reads_a_project_as_compose_does(tmp_path, files, seed):
+    for name, text in files(RandomProject(seed)).items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(text)
     assert as_gear_reads(tmp_path) == as_compose_reads(tmp_path)

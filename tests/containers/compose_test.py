@@ -184,7 +184,15 @@ volumes: {files: }
         "old",
     )
 
-    blog.run("gear stop blog; ln -s data link")
+    blog.run(rival.format("blog_files").replace("-d", "-d --restart unless-stopped"))
+    assert "keeps blog-db-1 from starting" in blog.run("gear status blog")
+    system.reboot()
+    retry(system, "journalctl -u ctr-blog-db-1 | grep 'cannot start.*rival also writes'", 60)
+    blog.refused("gear exec blog-db-1 ls", "is not running")
+    blog.run("podman rm -f rival")
+    blog.get("/", 8081)
+
+    blog.run("gear stop --with compose.yaml; ln -s data link")
     file = "/var/lib/containers/storage/volumes/blog_files/_data/open"
     blog.refused(f"exec 7>{file}; gear start blog 7>&-; true", r"the process \d+ .* also writes")
     blog.run(rival.format("/srv/blog/link"))
@@ -249,10 +257,41 @@ volumes:
     assert all(text in inside for text in ("1400", "example.org", "ndots:2", "/memory tmpfs"))
     net.refused("gear install python six -p 80:[::]:90", "none of its networks has IPv6")
 
-    for command in ("true", "nft flush ruleset"):
+    probe = "-v ./log:/log python python3 /log/probe.py plain -"
+    net.run(f"podman run -d --name plain -p 91:80 {probe}")
+    firewall = (f"systemctl {verb} nftables" for verb in ("start", "restart"))
+    for command in ("true", "nft flush ruleset", *firewall):
         net.run(command)
+        net.get("/", 91)
         net.get("/", 88)
         retry(system, connection("net-web-1", system.address, 88), 60)
         retry(system, connection("net-other-1", system.address, 88), 60)
         net.refused(connection("net-other-1", "172.30.0.9", 80), "timed out")
+    # The firewall's own transaction has the rules, so there is no moment without them.
+    net.run("systemctl stop gear-networks")
+    for verb in ("reload", "stop"):
+        net.run(f"systemctl {verb} nftables; nft list table inet gear_networks | grep drop")
+    net.run("systemctl start podman-firewall; podman rm -f plain")
     net.run("gear deploy --remove compose.yaml")
+
+
+def test_a_service_follows_the_network_of_another_which_may_publish_port_53(system):
+    services = """
+services:
+  vpn: {<<: *probe, command: vpn -, ports: ["53:80", "53:53/udp"], labels: {v: "${VERSION:-1}"}}
+  client: {<<: *probe, entrypoint: sleep 9999, stop_signal: SIGKILL, network_mode: "service:vpn"}
+"""
+    pair = Project(system, "pair", services)
+    deploy = "gear deploy --allow-host-access compose.yaml"
+    for command in (
+        deploy,
+        f"VERSION=2 {deploy}",
+        "kill -9 $(cat /run/ctr-pair-vpn-1.pid)",
+        "gear stop pair-vpn-1; gear start pair-vpn-1",
+    ):
+        pair.run(command)
+        assert "vpn" in pair.get("/", 53)
+        for address in ("127.0.0.1", "vpn"):
+            retry(system, connection("pair-client-1", address, 80), 60)
+    assert pair.run("gear exec pair-client-1 cat /proc/sys/kernel/hostname") == "ctr-pair-vpn-1"
+    pair.run("gear deploy --remove compose.yaml")

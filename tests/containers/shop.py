@@ -36,6 +36,7 @@ services:
   worker:
     <<: *app
     command: [python3, /app.py, "${{WORKER:-worker}}"]
+    restart: always
     depends_on: [web]
   migrate:
     <<: *app

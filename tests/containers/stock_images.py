@@ -1,4 +1,4 @@
-"""Images of PostgreSQL, Redis and Caddy, made from locked Debian packages.
+"""Images of PostgreSQL, Redis, Caddy and nginx, made from locked Debian packages.
 
 Each has the name, the volumes and the default command of the official image that it stands for.
 """
@@ -18,10 +18,12 @@ from tools.lab import System
 POSTGRES = "docker.io/library/postgres:17"
 REDIS = "docker.io/library/redis:8"
 CADDY = "docker.io/library/caddy:2"
+NGINX = "docker.io/library/nginx:1"
 DATA = "/var/lib/postgresql/data"
 
 _POSTGRES_UID = 999
 _UNUSED = ("usr/share/doc", "usr/share/locale", "usr/share/man", "usr/lib/x86_64-linux-gnu/gconv")
+_JIT_LIBRARIES = ("libLLVM", "libz3")
 _START_POSTGRES = """\
 #!/bin/sh
 if [ ! -s "$PGDATA/PG_VERSION" ]; then
@@ -32,9 +34,18 @@ exec postgres -c 'listen_addresses=*' -c jit=off -c shared_buffers=16MB
 """
 
 
-def load(system: System) -> None:
-    """Store the three images in a system's podman."""
-    tools = package_tree("application")
+def load_nginx(system: System) -> None:
+    _import(
+        system,
+        NGINX,
+        package_tree("proxy"),
+        ["ENV=PATH=/usr/sbin", "STOPSIGNAL=SIGQUIT", 'CMD ["nginx", "-g", "daemon off;"]'],
+        files={"etc/passwd": "nobody:x:65534:65534::/:\n", "etc/group": "nogroup:x:65534:\n"},
+        owned=("var/lib/nginx", "var/log/nginx"),
+    )
+
+
+def load_postgres(system: System) -> None:
     _import(
         system,
         POSTGRES,
@@ -54,6 +65,12 @@ def load(system: System) -> None:
         },
         owned=(DATA.lstrip("/"), "var/run/postgresql"),
     )
+
+
+def load(system: System) -> None:
+    """Store PostgreSQL, Redis and Caddy in a system's podman."""
+    load_postgres(system)
+    tools = package_tree("application")
     path = "ENV=PATH=/usr/bin"
     _import(
         system,
@@ -85,7 +102,8 @@ def _import(
         info.uid = info.gid = 0
         info.uname = info.gname = ""
         info.mode |= 0o555 if info.isdir() or info.mode & 0o100 else 0o444
-        return None if info.name in (*_UNUSED, *without) else info
+        is_for_jit = Path(info.name).name.startswith(_JIT_LIBRARIES)
+        return None if is_for_jit or info.name in (*_UNUSED, *without) else info
 
     data = io.BytesIO()
     with tarfile.open(fileobj=data, mode="w") as archive:

@@ -16,7 +16,7 @@ def add_names(parser: ArgumentParser, metavar: str = "[HOST/]NAME") -> None:
         "--with",
         dest="deployment",
         metavar="FILE",
-        help="also act on every container in this result file of `gear deploy`",
+        help="also act on every container in this result file or deployed Compose file",
     )
 
 
@@ -29,14 +29,24 @@ def add_allow_shared(parser: ArgumentParser) -> None:
 
 
 def locators(
-    args: Namespace, names: Sequence[str] | None = None, kinds: Sequence[str] = ("ctr",)
+    args: Namespace,
+    names: Sequence[str] | None = None,
+    kinds: Sequence[str] = ("ctr",),
+    *,
+    stopping: bool = False,
 ) -> list[Locator]:
-    """Return each container once. `names` replaces `args.names` if that also holds other words."""
+    """Return each container once. `names` replaces `args.names` if that also holds other words.
+
+    Those of a Compose project are in start order, or in the reverse one for `stopping`.
+    """
     texts = list(args.names if names is None else names)
     if args.deployment:
-        from services.containers.deploy import result
+        from services.containers.deploy import project_results, result
 
-        texts += result.locators(args.deployment)
+        members = project_results.locators(args.deployment)
+        if stopping:
+            members.reverse()
+        texts += members or result.locators(args.deployment)
     elif not texts:
         raise UsageError("no container is named", "add NAME or HOST/NAME")
     return list(dict.fromkeys(parse_locator(text, kinds) for text in texts))

@@ -26,6 +26,7 @@ The parts, from top to bottom:
     images                brings each host its images
     data, network         the volumes, and the addresses between hosts, without I/O
     result                the result file
+    project_results       the result files of Compose projects
     fleet_unit            the fleet units of a deployment
     source                reads a file from a path or a URL
     routes, verify_route  the hosts' side

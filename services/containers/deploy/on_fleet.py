@@ -20,6 +20,9 @@ from services.containers.deploy.result import FLEET
 from services.fleet.client import Cluster, FleetError, Unit, normalized
 from services.lib.errors import StrakeError
 
+_MAX_UNIT_BYTES = 1_400_000
+"""fleet stores a unit with one request to etcd, whose default limit is 1.5 MiB."""
+
 
 class _Step(NamedTuple):
     action: Action
@@ -44,6 +47,8 @@ def deploy(order: DeployRequest, say: Progress, cluster: Cluster | None = None) 
     wanted = _placed(order.target(record), record, units, cluster.machine_count())
     has_links = any(component.links for component in wanted.components.values())
     steps = _steps(wanted, record, units, cluster.domain() if has_links else "")
+    if not order.remove:
+        _check_size(wanted, record)
     if not order.allow_empty:
         _check_successors(wanted, record.deployed)
     if not order.dry_run:
@@ -91,6 +96,19 @@ def _placed(
                 message = f"no machine is left for {instance.id}: port {port.external} is taken"
                 raise Conflict(message, "add a machine, or set External to 0")
     return wanted
+
+
+def _check_size(wanted: Description, record: Record) -> None:
+    """Refuse a version that the cluster could not store, now or at its next update."""
+    new = Revision(wanted)
+    for previous in (record.current, new):
+        text = fleet_unit.record_text(replace(record, current=new, previous=previous))
+        if len(text) > _MAX_UNIT_BYTES:
+            raise Conflict(
+                f"two versions of {record.name} take {len(text)} bytes, but fleet can store"
+                f" {_MAX_UNIT_BYTES}",
+                "put large variables into a volume, or split the deployment",
+            )
 
 
 def _check_successors(wanted: Description, deployed: Description) -> None:

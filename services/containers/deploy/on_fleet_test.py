@@ -1,3 +1,4 @@
+import random
 import shlex
 
 import pytest
@@ -97,3 +98,14 @@ def test_bad_input_changes_nothing(cluster, fields, error, text):
 def test_free_ports_avoid_those_that_gear_install_chooses(cluster):
     deploy(cluster, DB)
     assert "--publish=20000:5432" in cluster.units()["db-1.service"].text
+
+
+def test_what_the_cluster_could_not_update_is_refused_by_the_dry_run(cluster):
+    values = (random.Random(seed).randbytes(15_000).hex() for seed in range(10))
+    variables = [{"Name": f"V{n}", "Value": value} for n, value in enumerate(values)]
+    with pytest.raises(Conflict, match="two versions of app take"):
+        deploy(
+            cluster,
+            *(component(name, Count=0, Environment=variables) for name in "abcd"),
+            dry_run=True,
+        )

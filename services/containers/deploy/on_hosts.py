@@ -214,6 +214,7 @@ class _Deployment:
     def _warnings(self, steps: Sequence[Step]) -> Iterator[str]:
         """Yield the warnings about a plan. Raises Conflict if it would lose data."""
         yield from (*self._scope.warnings, *self._order.ignored_images(self._record))
+        yield from self._differences(steps)
         if self._order.pull and any(it.build for it in self._wanted.components.values()):
             yield "--pull leaves out the base images of builds; pull those on the host with podman"
         requested = set(self._order.moves)
@@ -251,6 +252,22 @@ class _Deployment:
             for it in self._record.deployed.components.values()
         ):
             yield "a rollback does not undo what release steps have done to the data"
+
+    def _differences(self, steps: Sequence[Step]) -> Iterator[str]:
+        """Yield the differences from Compose. An update of only the images brings no new ones."""
+        if not self._wanted.one_host or self._order.rollback:
+            return
+        reasons = (reason for step in steps for reason in step.reasons)
+        if (
+            self._order.dry_run
+            or self._wanted.components.keys() - self._record.deployed.components.keys()
+            or any(not reason.startswith("image ") for reason in reasons)
+        ):
+            yield from self._order.differences
+        deleted = {step.name for step in steps if step.action is Action.DELETE}
+        for instance in self._record.deployed.instances:
+            if instance.id in deleted and instance.component not in self._wanted.components:
+                yield f"{instance.id} has left the file, so gear deletes it; its volumes stay"
 
     def _check(self, machine: SurveyedHost, steps: Sequence[Step]) -> None:
         bodies = [

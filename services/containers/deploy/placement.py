@@ -20,8 +20,8 @@ from services.containers.deploy.description import (
     Instance,
     PortMapping,
 )
-from services.containers.lifecycle.allocation import DNS_PORT, DNS_PORT_HINT
-from services.containers.model.container import Port
+from services.containers.lifecycle.allocation import DNS_PORT_HINT
+from services.containers.model.container import DNS_PORT, Port
 from services.containers.model.names import check_name
 
 _EXTERNAL_PORTS = tuple(port for port in range(4000, 30000) if port not in (4001, 7001))

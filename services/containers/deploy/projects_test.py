@@ -10,6 +10,7 @@ from services.containers.client import Host, parse_locator, projects
 from services.containers.deploy import (
     images,
     on_hosts,
+    project_results,
     relocation,
     rollout,
     source,
@@ -178,3 +179,23 @@ def test_a_fixed_address_is_kept_from_the_services_that_start_earlier(hosts, dep
     deploy({"a": {}, "b": {"networks": {"default": {"ipv4_address": "10.9.0.250"}}}})
     networks = [it.container.settings.networks[0] for it in hosts.one.containers.values()]
     assert [network.reserved for network in networks] == [("10.9.0.250",), ()]
+
+
+def test_differences_are_named_before_the_first_change_but_not_for_a_new_image(hosts, deploy):
+    deploy({"a": {}, "b": {}}, differences=["unlike"])
+    assert hosts.said[0] == "warning: unlike"
+    (warning,) = deploy({"a": {"image": "app:2"}}, differences=["unlike"]).warnings
+    assert warning.startswith("shop-b-1 has left the file")
+
+
+def test_a_compose_file_leads_to_its_containers(deploy, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    services = {"web": {"depends_on": ["db"]}, "db": {}}
+    for options in ({}, TO_TWO):
+        project_results.update(deploy(services, **options), "compose.yaml")
+    assert project_results.locators("./compose.yaml") == ["two/shop-db-1", "two/shop-web-1"]
+    second = project_results.update(deploy(services, name="test"), "compose.yaml")
+    with pytest.raises(ApiError, match="several names"):
+        project_results.locators("compose.yaml")
+    project_results.update(deploy(services, hosts="two", remove=True), "compose.yaml")
+    assert project_results.locators("compose.yaml") == project_results.locators(second)

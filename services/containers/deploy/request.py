@@ -39,6 +39,9 @@ class DeployRequest:
     allow_shared: bool = False
     """Whether a container may start although something else writes to its data."""
 
+    differences: Sequence[str] = ()
+    """What gear does with the file that Docker Compose would not."""
+
     def target(self, record: Record, installed: Collection[str] = ()) -> Description:
         """Return the description to deploy. Raises ApiError if there is nothing to go back to.
 

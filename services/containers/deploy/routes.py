@@ -30,8 +30,8 @@ from services.containers.lifecycle.change import has_newer_variables, is_unfinis
 from services.containers.lifecycle.deployments import deployed_images
 from services.containers.links import runtime as links
 from services.containers.model import documents
-from services.containers.model.container import Container
-from services.containers.model.names import check_image, check_name
+from services.containers.model.container import DNS_PORT, Container
+from services.containers.model.names import check_image, check_name, podman_name
 from services.containers.units import sockets
 from services.lib import files, proc
 from services.lib.errors import StrakeError
@@ -45,7 +45,8 @@ _LISTEN = "0A"
 
 def survey(request: Request) -> Response:
     """Report the host's identity, the names and ports that are taken, and its deployments."""
-    ports = dict.fromkeys(_listening_ports(), "")
+    # Resolvers have port 53 only at addresses of their own, so `check` decides about it.
+    ports = {port: "" for port in _listening_ports() if port != DNS_PORT}
     for container, *_ in store.records():
         numbers = (
             number for it in container.ports if not it.suffix for number in it[1:3] if number
@@ -110,15 +111,29 @@ def check(request: Request) -> Response:
     `Peers` names the deployment's present containers, whose ports and data they may take over.
     """
     fields = known_fields(request.json(), "the request", Containers=list, Peers=list)
+    known = set(map(podman_name, store.names()))
     for body in fields.get("Containers", ()):
         name = body.get("Id") if isinstance(body, dict) else None
         wanted = documents.install_request(str(name), body)
         operations.check_host(wanted.container, wanted.create_paths)
+        _check_network_owner(wanted.container, known)
+        known.add(wanted.container.podman_name)
         if wanted.container.links:
             links.check_host()
         if "Peers" in fields:
             _check_start(wanted, list(map(str, fields["Peers"])))
     return Response()
+
+
+def _check_network_owner(container: Container, known: Collection[str]) -> None:
+    owner = container.settings.network_owner
+    if not owner or owner in known:
+        return
+    if podman.run("container", "exists", owner, check=False).returncode:
+        raise Conflict(
+            f"{container.name} joins the network of {owner}, but podman has no such container",
+            "start it first; podman calls a service of gear ctr-PROJECT-SERVICE-1",
+        )
 
 
 def _check_start(wanted: documents.InstallRequest, peers: Collection[str]) -> None:
@@ -131,7 +146,7 @@ def _check_start(wanted: documents.InstallRequest, peers: Collection[str]) -> No
     for port in new.ports:
         owner = next((name for other, name in taken if other.collides(port)), "")
         if not owner:
-            allocation.require_free(port, network.is_port_free)
+            allocation.require_free(port, network.port_probe(new))
         elif owner not in peers:
             message = f"port {port.external}{port.suffix} is taken by the container {owner}"
             raise Conflict(message, "publish another port of the host")

@@ -31,6 +31,8 @@ class Source(NamedTuple):
     warnings: Sequence[str] = ()
     is_compose: bool = False
     has_derived_name: bool = False
+    differences: Sequence[str] = ()
+    """What gear does with the file that Docker Compose would not."""
 
 
 def read(
@@ -49,7 +51,8 @@ def read(
     """
     text, where = _text(source, timeout, insecure), shown_location(source)
     path = None if source.startswith(_REMOTE) else Path(os.path.abspath(_path(source)))
-    files, origin = LocalFiles(path and path.parent), str(path or where)
+    files = LocalFiles(path and path.parent)
+    origin = origin_of(source)
     if not _is_compose(source, text):
         if env_files:
             raise Invalid("--env-file is only for Compose files", "list it in EnvironmentFiles")
@@ -65,7 +68,14 @@ def read(
     found = project.read(
         text, where, files, os.environ if path else {}, env_files, name, host_access
     )
-    return Source(found.description, origin, found.warnings, True, found.has_derived_name)
+    return Source(
+        found.description, origin, found.warnings, True, found.has_derived_name, found.differences
+    )
+
+
+def origin_of(source: str) -> str:
+    """Return a file's full path, or its URL without secrets."""
+    return shown_location(source) if source.startswith(_REMOTE) else os.path.abspath(_path(source))
 
 
 def load(source: str) -> Description:
@@ -73,7 +83,7 @@ def load(source: str) -> Description:
     text = _text(source, 300, insecure=False)
     if _is_compose(source, text):
         raise Invalid(
-            f"{shown_location(source)} is a Compose file, which lists no deployed instances",
+            f"{shown_location(source)} is a Compose file that you have not deployed from here",
             "name the project instead, as [HOST/]PROJECT",
         )
     return _from_json(text, shown_location(source), Unread())

@@ -48,7 +48,7 @@ def verify(request: Request) -> Response:
                 if (
                     container.may_finish
                     and container.settings.restart == "no"
-                    and not _listens(name)
+                    and not _listens(container)
                 ):
                     return ["it still runs, so its result is unknown, and it starts at every boot"]
                 return []
@@ -69,8 +69,10 @@ def verify(request: Request) -> Response:
         return Response(dict(zip(roles, pool.map(warnings, roles), strict=True)))
 
 
-def _listens(name: str) -> bool:
-    return bool(network.listening_ports(network.process_of(name)))
+def _listens(container: Container) -> bool:
+    if container.shares_network:  # The sockets may be those of others.
+        return False
+    return bool(network.listening_ports(network.process_of(container.name)))
 
 
 def _has_succeeded(container: Container) -> bool:
@@ -80,7 +82,7 @@ def _has_succeeded(container: Container) -> bool:
     while (state := systemd.active_state(container.service)) not in ("inactive", "failed"):
         if state != "active":  # It may succeed when systemd has restarted it.
             limit = container.health.timeout
-        if _listens(container.name) or time.monotonic() - began >= limit:
+        if _listens(container) or time.monotonic() - began >= limit:
             break
         time.sleep(_INTERVAL_S)
     return state == "inactive"

@@ -6,12 +6,13 @@ import errno
 import json
 import shutil
 import socket
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from ipaddress import ip_network
 from pathlib import Path
 from typing import NamedTuple
 
-from services.containers.host import paths
+from services.containers.host import network_support, paths
+from services.containers.model.container import DNS_PORT, Container
 from services.containers.model.settings import Subnet
 from services.lib import proc
 from services.lib.machine import podman
@@ -47,6 +48,18 @@ def is_port_free(port: int, address: str = "", protocol: str = "tcp") -> bool:
             if error.errno == errno.EADDRINUSE:
                 return False
     return True
+
+
+def port_probe(container: Container) -> Callable[[int, str, str], bool]:
+    """Return `is_port_free` for the addresses at which a container's unit publishes its ports."""
+
+    def is_free(port: int, address: str, protocol: str) -> bool:
+        addresses = [address]
+        if port == DNS_PORT and not address and container.dns_ports:
+            addresses = proc.run(["sh", "-c", network_support.OWN_ADDRESSES]).text.split()
+        return all(is_port_free(port, own, protocol) for own in addresses)
+
+    return is_free
 
 
 def has_address(address: str) -> bool:

@@ -22,10 +22,15 @@ HAIRPIN = (
 With br_netfilter, the bridge would drop those packets, because they leave through the port on which
 they arrived. `ip` calls the host's end of a veth pair `ifINDEX`, and accepts that as a name.
 """
+OWN_ADDRESSES = (
+    "echo 127.0.0.1; ip -o -4 address show scope global | while read -r _ name _ address _;"
+    " do case $name in podman* | docker* | cni*) ;; *) echo ${address%/*}; esac; done | sort -u"
+)
+"""A script that prints the host's IPv4 addresses, without those of its own resolvers."""
 _SCRIPT = r"""
 RULES=/run/gear-networks
 
-# Applies the rules $2 of the bridge $1, and keeps them for "watch".
+# Applies the rules $2 of the bridge $1, and keeps them for "watch" and for nftables.service.
 isolate() {
     mkdir -p $RULES && echo "$2" >"$RULES/.$1.$$" && mv "$RULES/.$1.$$" "$RULES/$1" && nft "$2"
 }
@@ -34,11 +39,21 @@ hairpin() {
     @HAIRPIN@
 }
 
+hairpins() {
+    for file in /run/ctr-*.pid; do
+        [ ! -e "$file" ] || hairpin "$file"
+    done
+}
+
+# Covers all containers, because whoever finds podman's table again takes it to be complete.
+reload() {
+    podman network reload --all
+    hairpins
+}
+
 # "flush ruleset" also removes podman's rules for published ports and outgoing connections.
 reconnect() {
-    for file in /run/ctr-*.pid; do
-        [ -e "$file" ] && podman network reload "$(basename "$file" .pid)" && hairpin "$file"
-    done
+    systemctl start podman-firewall.service 2>/dev/null || reload
 }
 
 # Restores the rules whenever their table is deleted, or nft reports that it has lost events.
@@ -46,7 +61,8 @@ watch() {
     nft monitor tables | while read -r event; do
         case $event in delete*gear_networks* | *ERROR*)
             cat $RULES/* | nft -f -
-            flock $RULES sh "$0" reconnect >/dev/null &
+            # A flush during a reconnection leaves podman's table incomplete.
+            { flock -n $RULES sh "$0" reconnect || flock $RULES sh "$0" reload; } >/dev/null &
         esac
     done
 }
@@ -71,7 +87,13 @@ _SCOPES = f"""
 [Unit]
 Before={SERVICE}
 """
+_AFTER_RELOAD = f"""
+# A reload gives each container a new network interface.
+[Service]
+ExecStartPost=-sh {SCRIPT} hairpins
+"""
 _FILES = {
+    paths.UNITS / "podman-firewall.service.d/gear-networks.conf": _AFTER_RELOAD,
     SCRIPT: _SCRIPT.replace("@HAIRPIN@", HAIRPIN),
     paths.UNITS / SERVICE: _SERVICE,
     paths.UNITS / "run-.scope.d/gear-networks.conf": _SCOPES,

@@ -25,6 +25,11 @@ def pid_file(name: str) -> PurePosixPath:
     return PurePosixPath(f"/run/ctr-{name}.pid")
 
 
+def port_options(name: str) -> PurePosixPath:
+    """Return the file with the ports that a container's unit works out when it starts."""
+    return PurePosixPath(f"/run/ctr-{name}.ports")
+
+
 def handover_lock(name: str) -> PurePosixPath:
     """Return the file that is locked while a container restarts behind its running proxies."""
     return PurePosixPath(f"/run/ctr-{name}.lock")

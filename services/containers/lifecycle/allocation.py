@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
 from services.containers.api.errors import Conflict
-from services.containers.model.container import Container, Port
+from services.containers.model.container import DNS_PORT, Container, Port
 from services.containers.units.options import UID_COUNT
 
 IsFree = Callable[[int, str, str], bool]
@@ -16,7 +16,6 @@ IsFree = Callable[[int, str, str], bool]
 EXTERNAL_PORTS = range(4000, 30000)
 BACKEND_PORTS = range(30000, 32768)
 """Both ranges are below the ports that Linux gives to outgoing connections."""
-DNS_PORT = 53
 DNS_PORT_HINT = (
     "the resolvers of the host and of podman have that port at their own addresses; put the host's"
     " address in front of the published port, as in 192.0.2.7:53"

@@ -73,7 +73,7 @@ class Change:
         self._was_up = systemd.running([old.service, *sockets.socket_names(old)]) if old else ()
         if old and new.started and not self._was_up:
             for port in new.ports:
-                allocation.require_free(port, network.is_port_free)
+                allocation.require_free(port, network.port_probe(new))
         if old and (pid := network.process_of(old.name)):
             self._old_ports = old.tcp_ports & network.listening_ports(pid)
         replaces = bool(old and self._was_up and (self.restart or self._is_outdated(old)))

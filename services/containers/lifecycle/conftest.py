@@ -28,6 +28,9 @@ class Host:
 
     def __init__(self, root, capsys):
         self.root, self._capsys = root, capsys
+        self.reset()
+
+    def reset(self):
         self.images, self.registry, self.pinned, self.volumes = {}, {}, set(), set()
         self.loaded, self.active, self.running, self.busy_ports = {}, set(), {}, set()
         self.events, self.configs, self.holds, self.journal = [], {}, {}, ""

@@ -325,6 +325,10 @@ def _install(
     inventory.remove_leftovers([canary_name(wanted.name), *([] if old else [wanted.name])])
     others = _others(wanted.name)
     new = _completed(wanted, image, old, others)
+    undone_to = before.previous if before and history is not None else None
+    if old and undone_to and old.settings.networks != new.settings.networks:
+        # Peers that the failed deployment has not reached still use the earlier addresses.
+        new = addressing.attached(new, undone_to, others)
     stored = store.find_variables(new.environment_id)
     if variables is None and stored is None and new.environment_id != new.name:
         raise environments.unknown(new.environment_id)
@@ -434,7 +438,7 @@ def _completed(
     new = replace(new, unmapped_sources=tuple(filterfalse(can_map_ids, sources)))
     subordinate = "".join(str(read(PurePosixPath(f"/etc/sub{kind}id"))) for kind in "ug")
     new = allocation.assign_uids(new, old, others, subordinate)
-    new = allocation.assign_ports(new, old, others, network.is_port_free)
+    new = allocation.assign_ports(new, old, others, network.port_probe(new))
     return addressing.attached(new, old, others)
 
 

@@ -6,16 +6,18 @@ help, because each container has its own process IDs.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 from services.containers.api.errors import Conflict
 from services.containers.api.messages import Progress
-from services.containers.host import storage, writers
+from services.containers.host import paths, storage, writers
 from services.containers.host.writers import Writer
 from services.containers.lifecycle import deployments, store
 from services.containers.model.container import Container, Volume
-from services.containers.model.names import repository_of
+from services.containers.model.names import PREFIX, repository_of
+
+_TEMPORARY = ("gear-run-", "gear-release-")
 
 
 def admit(
@@ -26,12 +28,7 @@ def admit(
     Args:
         peers: containers with which it may share data, besides those of its deployment.
     """
-    places = {
-        str(path): it
-        for it in new.mounts
-        if not it.read_only and (path := storage.locate(it.source))
-    }
-    if not places:
+    if not (places := _places(new)):
         return new
     installed = {it.podman_name: it for it, *_ in store.records()}
     old = installed.get(new.podman_name)
@@ -40,13 +37,12 @@ def admit(
     related = {new.name, *peers, *deployments.peers_of(new.name)}
     for writer in writers.find(places):
         mount = places[writer.directory]
-        if mount.source in shared or writer.name.startswith(("gear-run-", "gear-release-")):
+        if mount.source in shared or writer.name.startswith(_TEMPORARY):
             continue
         other = installed.get(writer.name)
         if other and (other.name in related or not _is_twin(new, mount, other, writer)):
             continue
-        verb = "also writes" if writer.is_running else "starts at the next boot, and then writes"
-        fact = f"{other.name if other else writer.name} {verb} to {mount.source}"
+        fact = _fact(other.name if other else writer.name, writer, mount)
         if allow_shared:
             shared.add(mount.source)
         elif _is_rival(new, mount, writer) and not (other and mount in in_use):
@@ -57,6 +53,43 @@ def admit(
             )
         progress(f"warning: {fact}")
     return replace(new, shared_sources=tuple(sorted(shared)))
+
+
+def foreign_writers(container: Container) -> Iterator[str]:
+    """Describe the writers that keep a container from starting, and that gear has not admitted."""
+    places = _places(container)
+    for writer in writers.find(places):
+        mount = places[writer.directory]
+        has_unit = paths.real(paths.QUADLETS / f"{writer.name}.container").exists()
+        is_admitted = writer.name.startswith(_TEMPORARY) or (
+            writer.name.startswith(PREFIX) and has_unit
+        )
+        is_allowed = is_admitted or mount.source in container.shared_sources
+        if not is_allowed and _is_rival(container, mount, writer):
+            yield _fact(writer.name, writer, mount)
+
+
+def require_no_foreign_writer(container: Container) -> None:
+    """Raise Conflict if an installed container has got another writer since it was admitted."""
+    for fact in foreign_writers(container):
+        raise Conflict(
+            f"cannot start {container.name}: {fact}",
+            "remove that; or, if both can safely write there, allow it",
+            command=f"gear start --allow-shared {container.name}",
+        )
+
+
+def _places(container: Container) -> dict[str, Volume]:
+    return {
+        str(path): mount
+        for mount in container.mounts
+        if not mount.read_only and (path := storage.locate(mount.source))
+    }
+
+
+def _fact(name: str, writer: Writer, mount: Volume) -> str:
+    verb = "also writes" if writer.is_running else "starts at the next boot, and then writes"
+    return f"{name} {verb} to {mount.source}"
 
 
 def _is_twin(new: Container, mount: Volume, other: Container, writer: Writer) -> bool:

@@ -9,7 +9,7 @@ from typing import Any
 
 from services.containers.host import network, systemd
 from services.containers.host.systemd import UnitState
-from services.containers.lifecycle import health, store
+from services.containers.lifecycle import health, single_writer, store
 from services.containers.lifecycle.change import has_newer_variables, is_unfinished
 from services.containers.lifecycle.store import Record
 from services.containers.lifecycle.transaction import read
@@ -91,6 +91,11 @@ def _warnings(container: Container, probe: bool) -> Iterator[str]:
             )
     except store.Damaged as error:
         yield error.message
+    for fact in single_writer.foreign_writers(container) if probe else ():
+        yield (
+            f"{fact}, which keeps {name} from starting, also at boot; remove that, or allow it:"
+            f" gear start --allow-shared {name}"
+        )
     if probe and (pid := network.process_of(name)):
         listening = network.listening_ports(pid)
         for port in container.ports:

@@ -17,6 +17,7 @@ from services.containers.model.settings import DEFAULT, Settings, Subnet
 DEFAULT_SLICE = "container-small"
 UNLIMITED_SLICE = "container"
 DEFAULT_HEALTH_TIMEOUT_S = 60
+DNS_PORT = 53
 _PORT_FORM = "write INTERNAL:[ADDRESS:]EXTERNAL[/udp], such as 80:8080, or 80:0 for any free port"
 _PORT = r"([0-9]{1,9})(?::(?:([0-9.]+|\[[0-9a-fA-F:.]+\]):)?([0-9]{1,9}))?(?:/(tcp|udp))?"
 _VOLUME_FORM = "write /PATH, /HOST_PATH:/PATH[:ro] or VOLUME:/PATH[:ro]"
@@ -152,9 +153,24 @@ class Container:
     @property
     def hostname(self) -> str:
         """The host name inside, or an empty string if podman chooses it."""
-        if self.settings.hostname or not self.has_identity or self.settings.network_mode == "host":
+        if self.settings.hostname or not self.has_identity or self.shares_network:
             return self.settings.hostname
         return names.host_name(self.name)
+
+    @property
+    def shares_network(self) -> bool:
+        """Whether it is in the network namespace of the host or of another container."""
+        return self.settings.network_mode not in ("", "none")
+
+    @property
+    def dns_ports(self) -> list[Port]:
+        """The ports that are published at each of the host's addresses in place of all at once.
+
+        A named network's resolver has port 53 at the network's gateway, so no wildcard can.
+        """
+        if self.socket_activated or not self.settings.networks:
+            return []
+        return [port for port in self.ports if port.external == DNS_PORT and not port.address]
 
     @property
     def may_finish(self) -> bool:

@@ -115,6 +115,12 @@ def install_request(name: str, document: object) -> InstallRequest:
         raise Invalid(f"{fields['Image']} is not a tag in a registry, so it cannot be followed")
     if process.network_mode and (ports or process.networks or fields.get("NetworkLinks")):
         raise Invalid("a container with a NetworkMode has no ports, networks or links")
+    resolver = (*process.name_servers, *process.search_domains, *process.resolver_options)
+    if process.network_owner and (resolver or process.extra_hosts):
+        message = f"{name} gets its DNS settings and extra hosts from {process.network_owner}"
+        raise Invalid(message, "set them there")
+    if process.network_owner and fields.get("Isolate"):
+        raise Invalid(f"{name} joins another container's network, so it cannot be isolated")
     container = Container(
         name=check_name(name),
         image=check_image(fields["Image"]),

@@ -113,12 +113,17 @@ class Settings:
     def host_access(self) -> list[str]:
         """The fields that weaken the container's separation from its host."""
         fields = {
-            "NetworkMode": self.network_mode == "host",
+            "NetworkMode": self.network_mode not in ("", "none"),
             "Devices": self.devices,
             "Privileged": self.privileged,
             "SecurityOptions": self.security_options,
         }
         return [name for name, value in fields.items() if value]
+
+    @property
+    def network_owner(self) -> str:
+        """podman's name for the container whose network namespace this one joins, if any."""
+        return self.network_mode.partition(":")[2]
 
     def options_of_volume(self, volume: str) -> dict[str, str]:
         own = (it.partition(":")[2] for it in self.volume_options if it.startswith(f"{volume}:"))
@@ -318,7 +323,11 @@ _SINCE_LEVEL_3: Mapping[str, _Field] = {
     "VolumeOptions": _Field(
         "volume_options", list, _texts(r"[\w.-]+:(type|device|o)=.*", "media:type=nfs")
     ),
-    "NetworkMode": _Field("network_mode", str, _text("|host|none", "host or none")),
+    "NetworkMode": _Field(
+        "network_mode",
+        str,
+        _text("|host|none|container:[A-Za-z0-9][A-Za-z0-9_.-]*", "host, none or container:NAME"),
+    ),
     "Devices": _Field("devices", list, _texts(r"/[^:,]+(:/[^:,]+)?(:[rwm]{1,3})?", "/dev/dri")),
     "Privileged": _Field("privileged", bool),
     "SecurityOptions": _Field(

@@ -1,6 +1,6 @@
 """The files that are derived from a container's record. Nothing here does I/O.
 
-Only the timer needs gear, so containers also start on a release of the OS that lacks it.
+Containers also start on a release of the OS that lacks gear, or one of the commands in their units.
 
 The parts, from top to bottom:
 

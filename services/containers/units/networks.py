@@ -22,7 +22,7 @@ def commands(network: Network, attachment: Attachment | None = None) -> list[lis
         return [creation(network, network.subnets), ["nft", _firewall(_bridge(network.name))]]
     # A bridge with another name is the owner's, and may lead to the local network.
     bridge = attachment.bridge if attachment.bridge.startswith("podman") else _bridge(network.name)
-    isolate = ["sh", str(network_support.SCRIPT), "isolate", bridge, _firewall(bridge)]
+    isolate = ["sh", str(network_support.SCRIPT), "isolate", bridge, _firewall(bridge, strict=True)]
     return [creation(network, attachment.subnets, bridge), isolate]
 
 
@@ -52,6 +52,8 @@ def run_options(container: Container) -> Iterator[str]:
     """Yield the options of `podman run` with which a container joins its networks."""
     if container.settings.network_mode:
         yield f"--network={container.settings.network_mode}"
+    if container.settings.network_owner and not container.hostname:
+        yield f"--uts={container.settings.network_mode}"
     for network in container.settings.networks:
         parts = [f"alias={alias}" for alias in network.aliases]
         attachment = container.attachment(network.name)
@@ -65,10 +67,12 @@ def run_options(container: Container) -> Iterator[str]:
         yield f"--network={network.name}:{','.join(parts)}".removesuffix(":")
 
 
-def _firewall(bridge: str) -> str:
+def _firewall(bridge: str, *, strict: bool = False) -> str:
+    """Return a bridge's rules. `strict` also ends connections that began without them."""
     chain = f"{_TABLE} {bridge}"
+    replies = ("ct direction reply accept", "ct state related accept")
     rules = (
-        "ct state established,related accept",
+        *(replies if strict else ["ct state established,related accept"]),
         "ct status dnat accept",  # A published port.
         f"iifname {bridge} oifname {bridge} accept",
         f"oifname {bridge} drop",

@@ -12,13 +12,16 @@ from collections.abc import Iterator
 from pathlib import PurePosixPath
 
 from services.containers.host import gear_command, network_support, paths
-from services.containers.model.container import Container
+from services.containers.host.storage import is_system_path
+from services.containers.model.container import Container, Port, Volume
 from services.containers.model.environment import Variables
 from services.containers.model.link import podman_arguments
-from services.containers.model.names import podman_name, service_name
+from services.containers.model.names import PREFIX, podman_name, service_name
 from services.containers.model.settings import DEFAULT_STOP_TIMEOUT_S
 from services.containers.units import networks, options, secrets, sockets, syntax, updates
 
+OTHER_WRITER_STATUS = 3
+"""The exit status with which `gear check-writers` keeps a container from starting."""
 _STOP_MARGIN_S = 60
 _DEPENDENCY_WAIT_S = 180
 
@@ -46,6 +49,7 @@ def text(container: Container, variables: Variables | None = None, *more_options
     has_own_timeout = process.stop_timeout != DEFAULT_STOP_TIMEOUT_S
     host_paths = [mount.source for mount in container.mounts if mount.source.startswith("/")]
     at_boot = container.started and not container.socket_activated
+    starters = ["multi-user.target", *_network_owners(container)]
     sections = {
         "Unit": [
             f"Description=Container {container.name}",
@@ -63,7 +67,9 @@ def text(container: Container, variables: Variables | None = None, *more_options
                 if container.socket_activated
                 else f"PublishPort={port.host_side}:{port.internal}{port.suffix}"
                 for port in container.ports
+                if port not in _dns_ports(container)
             ),
+            *(["PodmanArgs=$GEAR_PORTS"] if _dns_ports(container) else []),
             *(f"PodmanArgs={syntax.command_word(option)}" for option in arguments),
             *([f"Exec={_command(process.command)}"] if process.command else []),
         ],
@@ -93,11 +99,13 @@ def text(container: Container, variables: Variables | None = None, *more_options
                 for command in networks.commands(network, container.attachment(network.name))
             ),
             *_health_waits(container),
+            *_writer_check(container),
+            *_dns_port_settings(container),
             *_hairpin_settings(container),
             *_udp_settings(container),
             *secrets.unit_settings(hidden),
         ],
-        "Install": ["WantedBy=multi-user.target"] if at_boot else [],
+        "Install": [f"WantedBy={unit}" for unit in starters] if at_boot else [],
     }
     return syntax.unit(container.name, sections)
 
@@ -125,6 +133,56 @@ def _dependencies(container: Container) -> Iterator[str]:
         yield f"Wants={network_support.SERVICE}"
         yield f"After={network_support.SERVICE}"
     yield from (f"After={service_name(other)}" for other in container.after)
+    for unit in _network_owners(container):
+        yield f"PartOf={unit}"
+        yield f"After={unit}"
+    if _guarded_mounts(container):
+        # The check for other writers must see the containers that these start at boot.
+        yield "After=podman-restart.service docker.service"
+
+
+def _network_owners(container: Container) -> list[str]:
+    """Return the unit whose network namespace a container joins. Each start makes a new one."""
+    owner = container.settings.network_owner
+    return [f"{owner}.service"] if owner.startswith(PREFIX) else []
+
+
+def _guarded_mounts(container: Container) -> list[Volume]:
+    return [
+        mount
+        for mount in (container.mounts if container.has_identity else ())
+        if not (mount.read_only or is_system_path(mount.source))
+        and mount.source not in container.shared_sources
+    ]
+
+
+def _writer_check(container: Container) -> Iterator[str]:
+    """Look for other writers at every start. The record is saved later, so it cannot be used."""
+    if mounts := _guarded_mounts(container):
+        words = (
+            *("sh", "-c", f'"$@"; [ $? != {OTHER_WRITER_STATUS} ]', "sh"),
+            *(*gear_command(), "check-writers", container.name, container.image),
+            *(f"--volume={mount.source}:{mount.path}" for mount in mounts),
+            *(f"--declared={path}" for path in container.image_volumes),
+        )
+        yield f"ExecStartPre={_command(words)}"
+
+
+def _dns_ports(container: Container) -> list[Port]:
+    return container.dns_ports if container.has_identity else []
+
+
+def _dns_port_settings(container: Container) -> Iterator[str]:
+    """Find the host's addresses at each start, because DHCP may have changed them."""
+    if ports := _dns_ports(container):
+        file = paths.port_options(container.name)
+        words = (f"--publish=$own:{port.external}:{port.internal}{port.suffix}" for port in ports)
+        script = (
+            f"{{ {network_support.OWN_ADDRESSES}; }} | while read -r own;"
+            f" do echo {' '.join(words)}; done | echo GEAR_PORTS=$(cat) >{file}"
+        )
+        yield f"ExecStartPre={_command(('sh', '-c', script))}"
+        yield f"EnvironmentFile=-{file}"
 
 
 def _health_waits(container: Container) -> Iterator[str]:

@@ -12,7 +12,7 @@ from pathlib import Path
 from services.lib.proc import ProgramFailed
 from tests.compatibility.released import recorded
 from tests.harness.scenario import ScenarioError, expect_in, wait_until
-from tests.harness.scenario.shell import PODMAN_SETUP
+from tests.harness.scenario.shell import PODMAN_SETUP, succeed
 from tools.lab import System
 
 _SAMPLE = "/var/tmp/sample"
@@ -99,9 +99,27 @@ def check_gear(archive: Path, system: System, work: Path) -> str:
 
     summary = recorded.expect_outputs(commands, output, _OF_RUNNING_CONTAINERS)
     if not (expected.parent / "files/db.zip").exists():  # The first samples have no backup.
-        return summary
+        _update_deployment(system)
+        return f"{summary}, shop.json updated"
     _restore_volume(system, expected)
     return f"{summary}, db.zip restored and deployed"
+
+
+def _update_deployment(system: System) -> None:
+    """Give the deployment new images. The sample has neither its old ones nor its volume."""
+    script = f"""
+        cd {_SAMPLE}/files
+        echo new >version
+        programs='/usr/bin/cat /usr/bin/sleep /bin/sh'
+        tar -ch version $programs $(ldd /bin/sh | grep -o '/[^ ]*') |
+            podman import -q -c 'CMD ["sleep", "600"]' -c STOPSIGNAL=9 - localhost/app:1
+        podman tag app:1 app:2
+        volume=$(podman volume create $(grep db-1 volumes.txt))
+        echo kept >$(podman volume inspect --format '{{{{.Mountpoint}}}}' $volume)/row
+        gear deploy shop.json
+    """
+    expect_in("update db-1", succeed(system, f"{PODMAN_SETUP}\n{script}"))
+    expect_in("new\nkept", succeed(system, "gear exec db-1 cat /version /data/row"))
 
 
 def _restore_volume(system: System, expected: Path) -> None:

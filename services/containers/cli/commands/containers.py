@@ -272,7 +272,7 @@ def _each(
         path = f"/container/{target.name}{suffix}"
         return client.request(target.host, method, path, body, query=query)
 
-    targets = locators(args)
+    targets = locators(args, stopping=suffix == "/stopped" or method == "DELETE")
     for target in targets:
         check_name(target.name)
     outcomes = []

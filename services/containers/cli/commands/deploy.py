@@ -12,7 +12,7 @@ from services.containers.cli import output
 from services.containers.cli.names import add_allow_shared
 from services.containers.cli.parser import UsageError
 from services.containers.client import Client, Host, parse_host
-from services.containers.deploy import file_format, on_hosts, plan, result, source
+from services.containers.deploy import file_format, on_hosts, plan, project_results, result, source
 from services.containers.deploy.description import Description
 from services.containers.deploy.request import DeployRequest, Report
 from services.containers.model.names import check_name
@@ -39,7 +39,7 @@ def deploy_arguments(parser: ArgumentParser) -> None:
     add(
         "--allow-host-access",
         action="store_true",
-        help="accept privileged containers, devices, and the host's network",
+        help="accept privileged containers, devices, and the network of the host or a container",
     )
     add(
         "--use-outdated",
@@ -104,17 +104,19 @@ def deploy(args: Namespace, client: Client) -> int:
         if f"warning: {warning}" not in said:
             _warn(warning)
     path = ""
-    # A Compose file's directory is often a build's context, which a new file would change.
-    if not (order.dry_run or order.remove or file.is_compose):
+    if not order.dry_run:
         try:
-            path = str(result.write(report.deployed, args.source))
+            if file.is_compose:
+                path = project_results.update(report, args.source)
+            elif not order.remove:
+                path = str(result.write(report.deployed, args.source))
         except OSError as error:
             _warn(f"cannot write the result file {error.filename}: {error.strerror}")
     if args.json:
         document = file_format.to_json(report.deployed)
         output.print_json({**document, "Steps": report.steps, "ResultFile": path or None})
     else:
-        _print(order, report, path)
+        _print(order, report, "" if file.is_compose else path)
     return 0
 
 
@@ -147,6 +149,7 @@ def _order(args: Namespace) -> tuple[DeployRequest, source.Source]:
         args.allow_empty,
         args.use_outdated,
         args.allow_shared,
+        file.differences,
     )
     return order, file
 

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import io
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from difflib import get_close_matches
+from typing import cast
 
 import yaml
 
 from services.containers.api.errors import Invalid
 from services.containers.deploy.compose.variables import interpolate, names_in
+from services.containers.deploy.local_files import LocalFiles
 from services.lib.cli.durations import parse_duration
 
 _MAX_VALUES = 100_000
@@ -47,6 +49,18 @@ class Obstacles(Misplaced):
         return "\n".join(error.render() for error in self.errors)
 
 
+@dataclass(frozen=True, eq=False)
+class ComposeFile:
+    """A file of a project. `include` and `extends` give it variables and paths of its own."""
+
+    name: str
+    variables: Mapping[str, str]
+    neighbours: LocalFiles
+    """The directory to which its paths are relative."""
+    project_files: LocalFiles
+    """The directory of the project or of the included part, which is a build's default context."""
+
+
 @dataclass
 class Document:
     """What the values of a project's files share."""
@@ -71,9 +85,11 @@ class Document:
         if self.errors:
             raise Obstacles(list(self.errors.values()))
 
-    def parse(self, text: str, where: str) -> Value:
+    def parse(self, text: str, file: ComposeFile) -> Value:
+        where = file.name
         stream = io.StringIO(text)
-        stream.name = where
+        # PyYAML puts a stream's name into each node's mark, so merged values keep their file.
+        stream.name = cast(str, file)
         try:
             # Scalars stay text, so `no` is no Boolean and `22:22` no number in base 60.
             root = yaml.compose(stream, yaml.BaseLoader)
@@ -84,7 +100,7 @@ class Document:
         except (yaml.YAMLError, RecursionError):
             message = "not valid YAML: it has a control character, or is nested too deeply"
             raise Invalid(f"{where}: {message}") from None
-        mark = yaml.Mark(where, 0, 0, 0, None, 0)
+        mark = yaml.Mark(stream.name, 0, 0, 0, None, 0)
         return Value(self, root or yaml.ScalarNode("", "", mark), "", mark)
 
 
@@ -99,6 +115,10 @@ class Value:
     path: str
     mark: yaml.Mark
     """The file and the line of the value, or of its key."""
+
+    @property
+    def file(self) -> ComposeFile:
+        return cast(ComposeFile, self.mark.name)
 
     @property
     def is_null(self) -> bool:
@@ -147,9 +167,7 @@ class Value:
         """Return the variables whose values get into a value, or into its elements."""
         parts = self.entries().values() if self.is_mapping else self.items()
         texts = (it.node.value for it in parts if isinstance(it.node, yaml.ScalarNode))
-        return [
-            name for text in texts for name in names_in(text) if self.document.variables.get(name)
-        ]
+        return [name for text in texts for name in names_in(text) if self.file.variables.get(name)]
 
     def text(self) -> str:
         if not isinstance(self.node, yaml.ScalarNode):
@@ -164,7 +182,7 @@ class Value:
         if self.is_null:
             return ""
         with self.located():
-            text = interpolate(self.node.value, self.document.variables, on_unset)
+            text = interpolate(self.node.value, self.file.variables, on_unset)
         self.document.characters_read += max(len(text), len(self.node.value))
         if self.document.characters_read > _MAX_CHARACTERS:
             raise TooLarge(self._placed(f"the values have more than {_MAX_CHARACTERS} characters"))
@@ -246,7 +264,7 @@ class Value:
         return {name: value[0] if value else None for name, *value in split}
 
     def _placed(self, problem: str) -> str:
-        place = f"{self.mark.name}:{self.mark.line + 1}"
+        place = f"{self.file.name}:{self.mark.line + 1}"
         return ": ".join(filter(None, (place, self.path, problem)))
 
     def _child(self, node: yaml.Node, path: str, start: yaml.Node) -> Value:

@@ -7,12 +7,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from services.containers.api.errors import Invalid
-from services.containers.deploy.compose import merge, variables
-from services.containers.deploy.compose.document import Document, Value
-from services.containers.deploy.local_files import LocalFiles, read_text
-from services.containers.model.environment import MAX_TOTAL_BYTES
+from services.containers.deploy.compose.document import ComposeFile, Document, Value
+from services.containers.deploy.compose.references import ProjectLoader
+from services.containers.deploy.local_files import LocalFiles
 
-_MAX_FILE_BYTES = 1 << 20
 _STEMS = ("compose", "docker-compose")
 _OVERRIDES = [f"{stem}.override.{suffix}" for stem in _STEMS for suffix in ("yml", "yaml")]
 
@@ -26,19 +24,14 @@ def load(
 ) -> Value:
     """Return the top level of a project's merged files. Raises Invalid."""
     document = Document({})
-    found: dict[str, str] = {}
-    for path in _variable_files(files, environment, env_files):
-        contents = read_text(path, MAX_TOTAL_BYTES)
-        found = variables.parse_file(contents, str(path), environment, document.warn, found)
+    loader = ProjectLoader(document)
+    found = loader.read_variables(_variable_files(files, environment, env_files), environment)
     document.variables = found | dict(environment)
-    root = document.parse(text, where)
+    root = document.parse(text, ComposeFile(where, document.variables, files, files))
     if root.is_null:
         raise Invalid(f"{where}: the file is empty")
-    for path in (
-        _further_files(files.path(Path(where).name), files, document) if files.directory else ()
-    ):
-        root = merge.merged(root, document.parse(read_text(path, _MAX_FILE_BYTES), str(path)))
-    return root
+    paths = _further_files(files.path(Path(where).name), files, document) if files.directory else []
+    return loader.joined([root, *(loader.read(path, root.file) for path in paths)])
 
 
 def _variable_files(

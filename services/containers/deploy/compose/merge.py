@@ -46,6 +46,13 @@ def merged(base: Value, override: Value, keys: Sequence[str] = ()) -> Value:
     return _mapping(base, entries)
 
 
+def with_entries(original: Value, entries: Mapping[str, Value]) -> Value:
+    """Return a mapping that has the place and the tag of another."""
+    changed = _mapping(original, entries)
+    changed.node.tag = original.node.tag
+    return changed
+
+
 def _without_resets(base: Value, override: Value) -> Value:
     if not override.is_mapping:
         return base

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from services.containers.deploy import file_format
-from services.containers.deploy.compose import inputs, networking, service
+from services.containers.deploy.compose import differences, inputs, networking, service
 from services.containers.deploy.compose.document import Value
 from services.containers.deploy.compose.storage import DeclaredVolume
 from services.containers.deploy.description import Component, Description
@@ -23,6 +23,7 @@ class Read(NamedTuple):
     description: Description
     warnings: Sequence[str]
     has_derived_name: bool
+    differences: Sequence[str]
 
 
 def read(
@@ -58,22 +59,27 @@ def read(
     volumes = dict.fromkeys(sections["volumes"], DeclaredVolume("unreadable"))
     for key, value in sections["volumes"].items():
         with value.collected():
-            volumes[key] = _volume(name, key, value, files)
+            volumes[key] = _volume(name, key, value)
     networks = {key: {"Name": f"{name}_{key}"} for key in ("default", *sections["networks"])}
     for key, value in sections["networks"].items():
         with value.collected():
             networks[key] = _network(name, key, value)
     project = service.Project(
-        name, files, volumes, networks, sections["secrets"], sections["configs"], host_access
+        name, volumes, networks, sections["secrets"], sections["configs"], host_access
     )
-    description = _description(top.get("services", root), sections["services"], project)
-    return Read(description, list(document.warnings.values()), has_derived_name)
+    place = top.get("services", root)
+    active = _active(place, sections["services"])
+    description = _description(place, sections["services"], active, project)
+    unlike = list(differences.of(description, active, sections["networks"]))
+    return Read(description, list(document.warnings.values()), has_derived_name, unlike)
 
 
 def _description(
-    place: Value, services: Mapping[str, Value], project: service.Project
+    place: Value,
+    services: Mapping[str, Value],
+    active: Mapping[str, Mapping[str, Value]],
+    project: service.Project,
 ) -> Description:
-    active = _active(place, services)
     components = _components(services, active, project)
     description = Description(
         {name: _with_ipv6(it, project.ipv6_networks) for name, it in components.items()},
@@ -91,19 +97,13 @@ def _description(
             services[name].refuse(
                 "the project's name is too long for this service", "pass a shorter one with --name"
             )
+        owner = components.get(service.network_owner(active[name], active, project))
+        if owner and (owner.is_job or not owner.count):
+            active[name]["network_mode"].refuse(f"{owner.name} has no container that keeps running")
     if len(components) == len(active):
         with place.collected():
             file_format.checked(description)
     place.document.check()
-    needed = {name for it in components.values() for name in it.depends_on}
-    for name, fields in active.items():
-        is_undecided = fields.keys().isdisjoint(
-            ("restart", "deploy", "ports", "expose", "healthcheck")
-        )
-        if is_undecided and name not in needed and fields.keys() & {"command", "entrypoint"}:
-            services[name].warn(
-                'gear restarts it whenever it exits; if it should run once, set restart: "no"'
-            )
     return description
 
 
@@ -135,10 +135,15 @@ def _components(
     """Return the components of the services that can be read."""
     needs: dict[str, list[service.Dependency]] = {name: [] for name in active}
     images = dict.fromkeys(active, "unreadable")
+    derived: dict[str, dict[str, str]] = {name: {} for name in active}
     built = {}  # A service without a build may name the image that another one builds.
     for name, fields in active.items():
         with services[name].collected():
-            for need in service.dependencies(fields):
+            listed = list(service.dependencies(fields))
+            if owner := service.network_owner(fields, active, project):
+                listed.append(service.Dependency(owner, fields["network_mode"]))
+                derived[name]["NetworkMode"] = service.network_mode_for(owner, project)
+            for need in listed:
                 if need.service in active:
                     needs[name].append(need)
                 elif need.is_required:
@@ -150,9 +155,12 @@ def _components(
             if "build" in fields and "image" in fields:
                 built[fields["image"].text()] = images[name]
     jobs = {it.service for own in needs.values() for it in own if it.condition == service.COMPLETED}
+    needed = {need.service for own in needs.values() for need in own}
     components = {}
     for name, fields in active.items():
         with services[name].collected():
+            if name not in jobs and service.may_be_job(fields, is_needed=name in needed):
+                derived[name]["Restart"] = "on-failure"
             component = service.component(
                 name,
                 services[name],
@@ -161,6 +169,7 @@ def _components(
                 Image=built.get(images[name], images[name]),
                 DependsOn=list(dict.fromkeys(need.service for need in needs[name])),
                 Once=name in jobs,
+                **derived[name],
             )
             restarts_with = tuple(need.service for need in needs[name] if need.restarts)
             components[name] = replace(component, restarts_with=restarts_with)
@@ -190,7 +199,7 @@ def _check_driver(fields: Mapping[str, Value], supported: str) -> None:
         fields["driver"].refuse(f"gear supports only the driver {supported}")
 
 
-def _volume(project: str, key: str, value: Value, files: LocalFiles) -> DeclaredVolume:
+def _volume(project: str, key: str, value: Value) -> DeclaredVolume:
     fields = value.fields(("name", "external", "driver", "driver_opts"), ("labels",))
     _check_driver(fields, "local")
     name, is_external = _name(project, key, fields)
@@ -202,6 +211,7 @@ def _volume(project: str, key: str, value: Value, files: LocalFiles) -> Declared
         path := options.get("device")
     ):
         value.warn("gear mounts the directory itself, and does not fill it from the image")
+        files = given["device"].file.neighbours
         return DeclaredVolume(path if path.startswith("/") else str(files.path(path)))
     if "pass" in options.get("o", ""):
         given["o"].warn("a password here appears in gear's output; use an external volume")

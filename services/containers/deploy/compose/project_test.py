@@ -119,7 +119,13 @@ def test_a_project_runs_on_one_host_and_moves_as_a_whole(read, monkeypatch):
     ("line", "problem"),
     [
         ("network_mode: host", "network_mode: this gives access to the host"),
-        ("network_mode: service:b", "only the modes host, none and bridge"),
+        ("network_mode: service:b", "there is no service b"),
+        ("network_mode: container:b", "access to another container's network"),
+        ("network_mode: other", "supports the modes host, none, bridge"),
+        ("extends: a", "the services extend each other"),
+        ("extends: b", "no service 'b' to extend"),
+        ("extends: {file: none.yaml, service: b}", "none.yaml: cannot be read"),
+        ("extends: {file: 'oci://a.example/b', service: b}", "only local files"),
         ("security_opt: ['label:disable']", "this gives access to the host"),
         ("devices: [/dev/sda]", "devices: this gives access to the host"),
         ("volumse: [a:/b]", "volumse: gear does not support"),
@@ -243,3 +249,40 @@ def test_a_huge_file_is_not_read(tmp_path, name):
         file.truncate(3 << 30)
     with pytest.raises(Invalid, match=f"{name} is larger than"):
         source.read(str(tmp_path / "compose.yaml"))
+
+
+def test_other_files_bring_their_own_paths_and_included_ones_their_variables(read, tmp_path):
+    (tmp_path / ".env").write_text("TAG=2\nABSENT=own")
+    part = "services: {db: {image: 'db:$TAG$ABSENT', volumes: [./rows:/data]}}"
+    (tmp_path / "part.yaml").write_text(part)
+    text = "include: [../part.yaml]\nservices: {a: {extends: {file: ../part.yaml, service: db}}}"
+    db, a = (component.template for component in read(text).description.components.values())
+    assert (db.image, a.image) == ("db:1own", "db:1")
+    assert db.volumes == a.volumes == (Volume("/data", str(tmp_path / "rows")),)
+
+
+def test_includes_cannot_be_endless(read):
+    with pytest.raises(Invalid, match="include each other"):
+        read("include: [compose.yaml]")
+    files = {f"{n}.yaml": f"include: [{n + 1}.yaml, {n + 1}.yaml]" for n in range(20)}
+    with pytest.raises(Invalid, match="can have 500 files"):
+        read("include: [0.yaml]", **files)
+
+
+@pytest.mark.parametrize("mode", ["service:vpn", "container:tunnel"])
+def test_a_service_joins_the_network_of_another(mode):
+    text = service(f"network_mode: {mode}") + "  vpn: {image: vpn, container_name: tunnel}"
+    found = project.read(text, "URL", LocalFiles(None), {}, name="p", host_access=True)
+    joiner = found.description.components["a"]
+    assert (joiner.template.settings.network_owner, joiner.depends_on) == ("ctr-p-vpn-1", ("vpn",))
+
+
+def test_differences_name_the_services_that_they_concern(read):
+    found = "\n".join(read(SHOP).differences)
+    assert "web, db: unlike in Compose, the default for restart is always" in found
+    assert "web: unlike in Compose, port 53" in found
+    assert len(read(service("restart: always")).differences) == 1
+
+
+def test_a_command_without_a_restart_policy_may_finish(read):
+    assert read(service("command: seed")).description.components["a"].template.may_finish

@@ -13,14 +13,13 @@ from services.containers.deploy import file_format
 from services.containers.deploy.compose import networking, shell_words, variables
 from services.containers.deploy.compose.document import Value
 from services.containers.deploy.compose.storage import DeclaredVolume, Storage, last_per_target
-from services.containers.deploy.description import Build, Component
-from services.containers.deploy.local_files import LocalFiles
+from services.containers.deploy.description import Build, Component, Description
 from services.containers.model import documents, settings
 from services.containers.model.container import (
     DEFAULT_HEALTH_TIMEOUT_S,
     UNLIMITED_SLICE,
 )
-from services.containers.model.names import check_name
+from services.containers.model.names import check_name, podman_name
 
 _Fields = Mapping[str, Value]
 _SECRET_NAME = re.compile(r"PASS|PW|SECRET|TOKEN|KEY|AUTH|CREDENTIAL", re.IGNORECASE)
@@ -32,7 +31,6 @@ class Project:
     """What the services of a file share."""
 
     name: str
-    files: LocalFiles
     volumes: Mapping[str, DeclaredVolume]
     networks: Mapping[str, Mapping[str, Any]]
     secrets: _Fields
@@ -43,7 +41,7 @@ class Project:
 
 
 class Dependency(NamedTuple):
-    """An entry of `depends_on` or of `links`."""
+    """An entry of `depends_on` or of `links`, or the service that `network_mode` names."""
 
     service: str
     place: Value
@@ -97,6 +95,8 @@ def _ulimits(value: Value) -> list[str]:
 
 def _security(value: Value) -> dict[str, Any]:
     options = [text.replace(":", "=", 1) for text in value.distinct_texts()]
+    # That is Docker's default, so the container gets podman's default confinement.
+    options = [option for option in options if option != "apparmor=docker-default"]
     switches = [it for it in options if re.fullmatch(r"no-new-privileges(=true|=false)?", it)]
     return {
         "NoNewPrivileges": bool(switches) and not switches[-1].endswith("false"),
@@ -177,6 +177,36 @@ def dependencies(fields: _Fields) -> Iterator[Dependency]:
         yield Dependency(name, entry, condition, is_required, restarts)
 
 
+def network_owner(fields: _Fields, services: Mapping[str, _Fields], project: Project) -> str:
+    """Return the service whose network namespace a service joins, or an empty string."""
+    mode = fields["network_mode"].text() if "network_mode" in fields else ""
+    kind, _, target = mode.partition(":")
+    for name, other in services.items() if kind == "container" else ():
+        given = other.get("container_name")
+        if target == (given.text() if given else f"{project.name}-{name}-1"):
+            return name
+    return target if kind == "service" else ""
+
+
+def network_mode_for(owner: str, project: Project) -> str:
+    """Return the field `NetworkMode` that joins a service's first container."""
+    instance = Description(id_prefix=f"{project.name}-").instance_id(owner, 1)
+    return f"container:{podman_name(instance)}"
+
+
+def states_restart(fields: _Fields) -> bool:
+    return "restart" in fields or (
+        "deploy" in fields and "restart_policy" in fields["deploy"].entries()
+    )
+
+
+def may_be_job(fields: _Fields, *, is_needed: bool) -> bool:
+    """Return whether a service without a restart policy shows no sign of being a server."""
+    if states_restart(fields) or fields.keys() & {"ports", "expose", "healthcheck"}:
+        return False
+    return not is_needed or "command" in fields or "entrypoint" in fields
+
+
 def image_of(name: str, value: Value, fields: _Fields, project: Project) -> str:
     """Return the name of a service's image. A built one gets the name that podman gives it."""
     given = fields["image"].text() if "image" in fields else ""
@@ -196,8 +226,10 @@ def component(
     def put(new: Mapping[str, object], place: Value) -> None:
         with place.collected():
             if settings.from_json(new).host_access and not project.allows_host_access:
-                raise place.error("this gives access to the host", file_format.HOST_ACCESS_HINT)
-            found.update(new)
+                is_joining = new.get("NetworkMode", "host") != "host"
+                what = "another container's network" if is_joining else "the host"
+                raise place.error(f"this gives access to {what}", file_format.HOST_ACCESS_HINT)
+            found.update({**new, **given})
 
     # `deploy` comes last, because it overrides other keys.
     for key, entry in sorted(fields.items(), key=lambda it: it[0] == "deploy"):
@@ -220,10 +252,10 @@ def component(
     put(mounts, fields.get("volumes", value))
     with value.collected():
         # They may come from files or from the shell, and so stay out of what gear prints.
-        found["FileVariables"] = documents.variables_to_json(_environment(fields, project))
+        found["FileVariables"] = documents.variables_to_json(_environment(fields))
     build = None
     with value.collected():
-        build = _build(fields["build"], project) if "build" in fields else None
+        build = _build(fields["build"]) if "build" in fields else None
     return replace(
         file_format.component_from_json({"Name": check_name(name, "service name"), **found}),
         build=build,
@@ -257,10 +289,12 @@ def _translated(key: str, value: Value) -> Iterator[tuple[dict[str, Any], Value]
             value.warn("the name works in the networks, but gear names the container")
         case "network_mode" if value.text() in ("host", "none"):
             yield {"NetworkMode": value.text()}, value
+        case "network_mode" if value.text().startswith(("service:", "container:")):
+            yield {"NetworkMode": f"container:{value.text().partition(':')[2]}"}, value
         case "network_mode" if value.text() not in ("", "bridge", "default"):
             value.refuse(
-                "gear supports only the modes host, none and bridge",
-                "let the services share a network",
+                "gear supports the modes host, none, bridge, service:NAME and container:NAME",
+                "list a network under networks",
             )
 
 
@@ -342,7 +376,7 @@ def _networks(
 
 
 def _storage(fields: _Fields, project: Project) -> Storage:
-    storage = Storage(project.files, project.volumes)
+    storage = Storage(project.volumes)
     for item in last_per_target(fields["volumes"]) if "volumes" in fields else ():
         with item.collected():
             storage.add_volume(item)
@@ -355,7 +389,10 @@ def _storage(fields: _Fields, project: Project) -> Storage:
 
 def _ports(fields: _Fields, network_mode: str) -> networking.PublishedPorts:
     ports = networking.PublishedPorts()
-    if "ports" in fields and network_mode:
+    if "ports" in fields and network_mode.startswith("container:"):
+        for item in fields["ports"].items():
+            item.refuse("the service has another one's network", "publish the port there")
+    elif "ports" in fields and network_mode:
         fields["ports"].warn(f"as in Compose, they have no effect with network_mode {network_mode}")
     elif "ports" in fields:
         for item in fields["ports"].items():
@@ -366,27 +403,29 @@ def _ports(fields: _Fields, network_mode: str) -> networking.PublishedPorts:
 
 def _with_known_values(value: Value) -> dict[str, str]:
     """A name without a value takes the one from the shell or from `.env`, if there is one."""
-    known = value.document.variables
     pairs = {
-        name: known.get(name) if text is None else text for name, text in value.pairs().items()
+        name: part.file.variables.get(name) if text is None else text
+        for part in ([value] if value.is_mapping else value.items())
+        for name, text in part.pairs().items()
     }
     return {name: text for name, text in pairs.items() if text is not None}
 
 
-def _environment(fields: _Fields, project: Project) -> dict[str, str]:
+def _environment(fields: _Fields) -> dict[str, str]:
     own = fields.get("environment")
     given = _with_known_values(own) if own else {}
     files = {}
     for item in fields["env_file"].items() if "env_file" in fields else ():
         options = item.fields(("path", "required", "format")) if item.is_mapping else {"path": item}
-        files[options["path"].text() if "path" in options else ""] = item, options
-    found: dict[str, str] = {}
-    for name, (item, options) in files.items():
         with item.collected():
-            path = project.files.path(name)
+            name = options["path"].text() if "path" in options else ""
+            files[item.file.neighbours.path(name)] = item, options
+    found: dict[str, str] = {}
+    for path, (item, options) in files.items():
+        with item.collected():
             if "required" in options and not options["required"].flag() and not path.exists():
                 continue
-            text = project.files.text(name)
+            text = item.file.neighbours.text(str(path))
             known = given | item.document.variables
             if "format" not in options:
                 found = variables.parse_file(text, str(path), known, item.document.warn, found)
@@ -399,7 +438,7 @@ def _environment(fields: _Fields, project: Project) -> dict[str, str]:
     return {name: text for name, text in found.items() if name not in named} | given
 
 
-def _build(value: Value, project: Project) -> Build:
+def _build(value: Value) -> Build:
     harmless = (
         "cache_from",
         "cache_to",
@@ -417,7 +456,8 @@ def _build(value: Value, project: Project) -> Build:
     if "://" in context or context.startswith("git@"):
         raise place.error("gear builds only from a directory", "build the URL with `gear build`")
     with place.located():
-        directory = project.files.path(context or ".")
+        files = place.file.neighbours if context else place.file.project_files
+        directory = files.path(context or ".")
     names = [file] if file else ["Dockerfile", "Containerfile"]
     path = next((directory / it for it in names if (directory / it).is_file()), None)
     if not path:

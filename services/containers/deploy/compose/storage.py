@@ -44,7 +44,7 @@ def last_per_target(volumes: Value) -> list[Value]:
                 path = normal_path(target.text())
             else:
                 raise item.error("the volume has no target")
-            if path in found and found[path].mark.name == item.mark.name:
+            if path in found and found[path].file is item.file:
                 item.warn(f"the file has two volumes at {path}, and gear mounts this one")
             found[path] = item
     return list(found.values())
@@ -54,7 +54,6 @@ def last_per_target(volumes: Value) -> list[Value]:
 class Storage:
     """Collects the mounts and the secret files of one container."""
 
-    files: LocalFiles
     declared: Mapping[str, DeclaredVolume]
     volumes: list[str] = field(default_factory=list)
     tmpfs: list[str] = field(default_factory=list)
@@ -78,7 +77,7 @@ class Storage:
             is_bind = source.startswith((".", "/", "~"))
             self._add_options(value, target, set(options) - {"ro"}, is_bind)
             if is_bind:
-                self._bind(source, target, "ro" in options, create=True)
+                self._bind(value.file.neighbours, source, target, "ro" in options, create=True)
             else:
                 self._add(self._named(value, source), target, "ro" in options)
 
@@ -128,8 +127,8 @@ class Storage:
         ((kind, source),) = fields.items()
         if kind == "file":
             with source.located():
-                return self.files.secret(source.text())[1]
-        text = source.text() if kind == "content" else value.document.variables.get(source.text())
+                return source.file.neighbours.secret(source.text())[1]
+        text = source.text() if kind == "content" else source.file.variables.get(source.text())
         if text is None:
             raise source.error(f"the variable {source.text()} is not set")
         return text.encode(errors="surrogateescape")
@@ -167,7 +166,7 @@ class Storage:
             self._add(self._named(value, source), target, read_only)
         elif source:
             create = "create_host_path" in options and options["create_host_path"].flag()
-            self._bind(source, target, read_only, create=create)
+            self._bind(value.file.neighbours, source, target, read_only, create=create)
         else:
             raise value.error("a bind mount needs a source")
 
@@ -178,15 +177,17 @@ class Storage:
         self.volume_options += (f"{volume.source}:{option}" for option in volume.options)
         return volume.source
 
-    def _bind(self, source: str, target: str, read_only: bool, *, create: bool) -> None:
+    def _bind(
+        self, files: LocalFiles, source: str, target: str, read_only: bool, *, create: bool
+    ) -> None:
         is_own = not source.startswith("/")
-        path = str(self.files.path(source)) if is_own else source
+        path = str(files.path(source)) if is_own else source
         is_small = (
             is_own and os.path.isfile(path) and 0 < os.path.getsize(path) <= _MAX_CARRIED_BYTES
         )
         if read_only and is_small and re.fullmatch(r"/[\w./@+-]+", target):
             # gear carries the file, so that it reaches other hosts, and a change takes effect.
-            data = base64.b64encode(self.files.secret(path)[1]).decode()
+            data = base64.b64encode(files.secret(path)[1]).decode()
             self.secrets.append({"Name": target, "Data": data, **_permissions(path)})
             return
         # An empty directory on another host must not take the place of the project's files.

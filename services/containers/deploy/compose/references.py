@@ -1,0 +1,125 @@
+"""Read a project's files, and replace `include` and `extends` with what they refer to."""
+
+from __future__ import annotations
+
+from collections import ChainMap
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import reduce
+from pathlib import Path
+
+from services.containers.deploy.compose import merge, variables
+from services.containers.deploy.compose.document import ComposeFile, Document, TooLarge, Value
+from services.containers.deploy.local_files import LocalFiles, read_text
+from services.containers.model.environment import MAX_TOTAL_BYTES
+
+_MAX_FILE_BYTES = 1 << 20
+_MAX_FILES = 500
+_MAX_CHARACTERS = 4 << 20
+_MAX_DEPTH = 30
+_INCLUDED = ("services", "volumes", "networks", "secrets", "configs")
+
+
+@dataclass
+class ProjectLoader:
+    """Reads the files of one project, within limits for all of them together."""
+
+    document: Document
+    _sizes: list[int] = field(default_factory=list)
+    _extended: dict[tuple[ComposeFile, Path], Value] = field(default_factory=dict)
+
+    def read(self, path: Path, like: ComposeFile) -> Value:
+        """Parse a file that has the variables and the directory of another."""
+        return self.document.parse(self._text(path, _MAX_FILE_BYTES), replace(like, name=str(path)))
+
+    def read_variables(self, paths: Iterable[Path], known: Mapping[str, str]) -> dict[str, str]:
+        found: dict[str, str] = {}
+        for path in paths:
+            text = self._text(path, MAX_TOTAL_BYTES)
+            found = variables.parse_file(text, str(path), known, self.document.warn, found)
+        return found
+
+    def joined(self, roots: Iterable[Value], includers: Sequence[str] = ()) -> Value:
+        """Return the top level of a file and its override files, without any references."""
+        resolved = (self._with_bases(self._with_includes(root, includers)) for root in roots)
+        return reduce(merge.merged, resolved)
+
+    def _text(self, path: Path, limit: int) -> str:
+        text = read_text(path, limit)
+        self._sizes.append(len(text))
+        if len(self._sizes) > _MAX_FILES or sum(self._sizes) > _MAX_CHARACTERS:
+            raise TooLarge(
+                f"{path}: a project can have {_MAX_FILES} files, with {_MAX_CHARACTERS} characters"
+            )
+        return text
+
+    def _with_includes(self, root: Value, includers: Sequence[str]) -> Value:
+        top = root.entries_and_resets()
+        if not (include := top.pop("include", None)):
+            return root
+        for item in include.items():
+            with item.collected():
+                included = self._included(item, (*includers, root.file.name))
+                for key, section in included.fields((*_INCLUDED, "name", "version")).items():
+                    if key in _INCLUDED:
+                        top[key] = merge.merged(section, top[key], [key]) if key in top else section
+        return merge.with_entries(root, top)
+
+    def _included(self, item: Value, includers: Sequence[str]) -> Value:
+        keys = ("path", "project_directory", "env_file")
+        fields = item.fields(keys) if item.is_mapping else {"path": item}
+        paths = {key: list(map(_local_path, value.items())) for key, value in fields.items()}
+        if not paths.get("path"):
+            raise item.error("it needs a path")
+        if any(str(path) in includers for path in paths["path"]) or len(includers) > _MAX_DEPTH:
+            raise item.error("the files include each other, or are nested too deeply")
+        directory, *_ = paths.get("project_directory") or [paths["path"][0].parent]
+        env_files = paths.get("env_file") or filter(Path.is_file, [directory / ".env"])
+        own = self.read_variables(env_files, item.file.variables) | dict(item.file.variables)
+        files = LocalFiles(directory)
+        # The project's name is added to the document's variables later.
+        like = ComposeFile("", ChainMap(self.document.variables, own), files, files)
+        return self.joined((self.read(path, like) for path in paths["path"]), includers)
+
+    def _with_bases(self, root: Value) -> Value:
+        top = root.entries_and_resets()
+        if "services" not in top:
+            return root
+        services = top["services"].entries_and_resets()
+        for name, service in services.items():
+            with service.collected():
+                services[name] = self._with_base(service, services)
+        top["services"] = merge.with_entries(top["services"], services)
+        return merge.with_entries(root, top)
+
+    def _with_base(self, service: Value, services: Mapping[str, Value], depth: int = 0) -> Value:
+        own = service.entries_and_resets()
+        if not (extends := own.pop("extends", None)):
+            return service
+        with extends.collected():
+            keys = ("service", "file")
+            fields = extends.fields(keys) if extends.is_mapping else {"service": extends}
+            if depth > _MAX_DEPTH:
+                raise extends.error("the services extend each other, or are nested too deeply")
+            if "file" in fields:
+                services = self._services_in(fields["file"])
+            if (name := fields["service"].text() if "service" in fields else "") not in services:
+                raise extends.error(f"there is no service {name!r} to extend")
+            base = self._with_base(services[name], services, depth + 1)
+            both = merge.merged(base, merge.with_entries(service, own), ("services", name))
+            own = both.entries_and_resets()
+        return merge.with_entries(service, own)
+
+    def _services_in(self, reference: Value) -> dict[str, Value]:
+        path = _local_path(reference)
+        if (key := (reference.file, path)) not in self._extended:
+            like = replace(reference.file, neighbours=LocalFiles(path.parent))
+            self._extended[key] = self.read(path, like)
+        section = self._extended[key].entries().get("services")
+        return section.entries() if section else {}
+
+
+def _local_path(value: Value) -> Path:
+    if "://" in value.text() or value.text().startswith("git@"):
+        raise value.error("gear reads only local files here", "download it first")
+    return value.file.neighbours.path(value.text())

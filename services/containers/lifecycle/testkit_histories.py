@@ -1,0 +1,214 @@
+"""Random histories of two Compose projects on one host, through gear's real commands.
+
+Only systemd, podman and the kernel's tables are simulated. The projects share a small network with
+another tool's container, which may also mount the database's directory. These rules always hold:
+
+- A database never starts beside another writer, unless the owner has allowed that.
+- An installed service keeps its host name, and its address unless the file gives it another.
+- No two containers have the same address.
+- After a reboot, each service that was running runs again, after those that it depends on.
+- What the dry run accepts can be deployed, and a refusal changes nothing.
+"""
+
+from __future__ import annotations
+
+import itertools
+import random
+import re
+import shlex
+import shutil
+from collections import Counter
+from collections.abc import Collection, Iterator
+from contextlib import ExitStack, contextmanager, redirect_stderr, redirect_stdout, suppress
+from graphlib import TopologicalSorter
+from io import StringIO
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import patch
+
+from services.containers.cli import __main__ as gear
+from services.containers.deploy import routes, verify_route
+from services.containers.host import network, writers
+from services.containers.model.settings import Subnet
+from services.lib import proc
+from services.lib.errors import StrakeError
+from services.lib.systemd import machine_id
+
+_OPERATIONS = ("deploy", "rollback", "remove", "stop", "start", "restart", "allow")
+_SURROUNDINGS = ("reboot", "foreign writer", "foreign address")
+_RULES = ("one writer", "identity", "distinct", "order", "back", "refusal", "undo", "held back")
+EVENTS = frozenset((*_OPERATIONS, *_SURROUNDINGS, *_RULES, "fixed address"))
+"""What a search must have done or checked at least once."""
+_ADDRESSES = [f"10.9.0.{last}" for last in range(7, 15)]
+_FIXED = {"shop": "10.9.0.2", "blog": "10.9.0.3"}
+_FILE = """
+networks: {{default: {{name: edge}}}}
+services:
+  web: {{image: "{web}", restart: always, depends_on: [db], scale: {scale}}}
+  db:
+    image: "{db}"
+    volumes: ["/srv/{project}:/data"]
+    networks: {{default: {{ipv4_address: {address} }}}}
+"""
+
+
+def search(host: Any, seeds: range, steps: int) -> Counter[str]:
+    """Run a history for each seed on the fixture `host`, and count its `EVENTS`."""
+    counts = Counter[str]()
+    for seed in seeds:
+        shutil.rmtree(host.root)
+        host.root.mkdir()
+        host.reset()
+        history = _HostHistory(host, seed, counts)
+        with history.simulated():
+            history.command("deploy", "shop")
+            for _ in range(steps):
+                history.step()
+                assert not history.broken, "\n".join([*history.log, history.broken[0]])
+    return counts
+
+
+class _HostHistory:
+    def __init__(self, host: Any, seed: int, counts: Counter[str]) -> None:
+        self.host = host
+        self.random = random.Random(seed)
+        self.counts = counts
+        self.log = [f"seed {seed}"]
+        self.broken: list[str] = []
+        self.contested: set[str] = set()
+        """The projects to whose data the other tool's container writes."""
+        self.allowed: set[str] = set()
+        self.foreign_address = ""
+        for project in _FIXED:
+            (host.root / "srv" / project).mkdir(parents=True)
+
+    @contextmanager
+    def simulated(self) -> Iterator[None]:
+        edge = network.PodmanNetwork("podman1", (Subnet("10.9.0.0/28", "10.9.0.1"),))
+        clock = SimpleNamespace(monotonic=itertools.count(step=9).__next__, sleep=lambda _: None)
+        with ExitStack() as stack:
+            for owner, name, value in (
+                (network, "podman_networks", lambda: {"edge": edge}),
+                (network, "used_addresses", lambda _: {self.foreign_address: "other"}),
+                (writers, "find", self._writers),
+                (routes, "_image", self._image),
+                (routes, "_listening_ports", list),
+                (machine_id, "find", lambda: "machine"),
+                (verify_route, "time", clock),
+                (self.host, "before_start", self._before_start),
+            ):
+                stack.enter_context(patch.object(owner, name, value))
+            stack.enter_context(patch.dict("os.environ", XDG_STATE_HOME=str(self.host.root)))
+            yield
+
+    def step(self) -> None:
+        operation = self.random.choice((*_OPERATIONS, *_SURROUNDINGS, "deploy", "deploy", "reboot"))
+        project = self.random.choice(("shop", "shop", "blog"))
+        self.log.append(f"{operation} {project}")
+        before = self._identities()
+        succeeded = True
+        if operation == "reboot":
+            self._reboot()
+        elif operation == "foreign writer":
+            self.contested = {project} - self.contested
+            if self.random.random() < 0.5:
+                self._reboot()
+        elif operation == "foreign address":
+            used = {address for _, address in before.values()}
+            self.foreign_address = self.random.choice(sorted(set(_ADDRESSES) - used))
+        else:
+            succeeded = self.command(operation, project)
+        if succeeded:
+            self.counts[operation] += 1
+        after = self._identities()
+        for unit in before.keys() & after.keys():
+            if succeeded and after[unit] == (before[unit][0], _FIXED[project]):
+                self.counts["fixed address"] += 1
+            else:
+                self._check("identity", before[unit] == after[unit], f"{unit} has a new identity")
+        addresses = [self.foreign_address, *(address for _, address in after.values())]
+        self._check("distinct", len(set(addresses)) == len(addresses), "an address is used twice")
+
+    def command(self, operation: str, project: str) -> bool:
+        """Run one of `_OPERATIONS`, and return whether it has succeeded."""
+        if operation == "allow":
+            self.allowed |= self.contested & {project}
+            return not self._gear("start", "--allow-shared", project)
+        if operation in ("stop", "start", "restart"):
+            return not self._gear(operation, project)
+        choice = self.random.choice
+        web = choice(("web:1", "web:2", "web:2", "crash"))
+        address = choice(("", "", _FIXED[project]))
+        database = choice(("web:1", "web:2"))
+        text = _FILE.format(
+            project=project, web=web, db=database, scale=choice("12"), address=address
+        )
+        (file := self.host.root / "compose.yaml").write_text(text)
+        words = ["deploy", str(file), "--name", project]
+        if operation != "deploy":
+            words.append(f"--{operation}")
+        running = dict(self.host.running)
+        if self._gear(*words, "--dry-run"):
+            is_refused = bool(self._gear(*words)) and running == self.host.running
+            self._check("refusal", is_refused, "what the dry run refuses has changed the host")
+            return False
+        if self._gear(*words):
+            self._check("undo", (operation, web) == ("deploy", "crash"), "the dry run has passed")
+            self._check("undo", running.items() <= self.host.running.items(), "it is not undone")
+            return False
+        if operation == "remove":
+            self.allowed.discard(project)
+        return True
+
+    def _gear(self, *words: str) -> int:
+        with redirect_stdout(output := StringIO()), redirect_stderr(output):
+            try:
+                return gear.run(words)
+            except StrakeError as error:
+                self.log.append(error.message)
+                return 1
+
+    def _reboot(self) -> None:
+        """Start the units in any order that their `After=` allows."""
+        was_running = set(self.host.running)
+        self.host.active.clear()
+        self.host.running.clear()
+        units = sorted(unit for unit, text in self.host.loaded.items() if "WantedBy=" in text)
+        self.random.shuffle(units)
+        graph = {unit: re.findall("After=(.*)", self.host.loaded[unit]) for unit in units}
+        order = [unit for unit in TopologicalSorter(graph).static_order() if unit in units]
+        for index, unit in enumerate(order):
+            database = re.sub(r"web-\d", "db-1", unit)
+            self._check("order", database not in order[index + 1 :], f"{unit} starts too early")
+            with suppress(proc.ProgramFailed):
+                self.host.run(["systemctl", "start", unit])
+        expected = was_running - {f"{project}-db-1" for project in self.contested}
+        self._check("back", expected <= self.host.running.keys(), "a service is not back")
+
+    def _before_start(self, unit: str) -> None:
+        for line in re.findall("(?m)^ExecStartPre=.* (check-writers .*)", self.host.loaded[unit]):
+            if self._gear(*shlex.split(line)) == 3:
+                self.counts["held back"] += 1
+                raise proc.ProgramFailed(["systemctl"], 1, "failed")
+        _, project, service, _ = unit.split("-")
+        if service == "db":
+            is_alone = project not in self.contested - self.allowed
+            self._check("one writer", is_alone, f"{unit} starts beside another writer")
+
+    def _identities(self) -> dict[str, tuple[str, str]]:
+        return {
+            unit: (re.findall("--hostname=(.*)", text)[0], re.findall(r"ip=([\d.]+)", text)[0])
+            for unit, text in self.host.loaded.items()
+        }
+
+    def _writers(self, directories: Collection[str]) -> list[writers.Writer]:
+        endings = tuple(self.contested)
+        return [writers.Writer(path, "other") for path in directories if path.endswith(endings)]
+
+    def _image(self, name: str) -> dict[str, object]:
+        return {"Id": self.host.images.get(name, name), "Created": 0, "Built": False}
+
+    def _check(self, event: str, holds: bool, problem: str) -> None:
+        self.counts[event] += 1
+        if not holds:
+            self.broken.append(problem)
