@@ -29,10 +29,14 @@ def _append(path: str, line: str) -> None:
 def _observations() -> dict[str, object]:
     return {
         "arguments": sys.argv[1:],
-        "variables": {name: it for name, it in os.environ.items() if name.startswith("APP_")},
+        "variables": {name: value for name, value in os.environ.items() if name.startswith("APP_")},
         "groups": sorted(os.getgroups()),
         "directory": os.getcwd(),
-        "files": {it.name: oct(it.stat().st_mode) for it in os.scandir("/") if ".conf" in it.name},
+        "files": {
+            entry.name: oct(entry.stat().st_mode)
+            for entry in os.scandir("/")
+            if ".conf" in entry.name
+        },
     }
 
 

@@ -121,7 +121,9 @@ class RandomProject(random.Random):
             keys[key] = self.choice([f"run {self.text(WORDS)}", ["run", self.text(TEXT)]])
         if self.random() < 0.5:
             keys["networks"] = dict.fromkeys(keys["networks"])
-            keys["depends_on"] = {it: {"condition": "service_healthy"} for it in keys["depends_on"]}
+            keys["depends_on"] = {
+                name: {"condition": "service_healthy"} for name in keys["depends_on"]
+            }
         lines = (
             f"    {key}: {self.choice(tags)} {json.dumps(value)}\n"
             for key, value in keys.items()
@@ -176,27 +178,32 @@ def as_compose_reads(directory):
     assert not done.returncode, done.stderr
     config = json.loads(done.stdout.replace("$$", "$"))
     web = config["services"]["web"]
-    names = {key: it["name"] for key, it in config.get("volumes", {}).items()}
+    names = {key: volume["name"] for key, volume in config.get("volumes", {}).items()}
     return {
         "services": set(config["services"]),
         "image": web["image"],
         "command": web["command"] or [],
         "entrypoint": web["entrypoint"] or [],
         "environment": {
-            key: it for key, it in web.get("environment", {}).items() if it is not None
+            key: value for key, value in web.get("environment", {}).items() if value is not None
         },
         "labels": web.get("labels", {}),
         "ports": {
-            (it["target"], int(it.get("published", 0)), it.get("host_ip", ""), it["protocol"])
-            for it in web.get("ports", ())
+            (
+                port["target"],
+                int(port.get("published", 0)),
+                port.get("host_ip", ""),
+                port["protocol"],
+            )
+            for port in web.get("ports", ())
         },
         "volumes": {
             (
-                it["target"],
-                names.get(it.get("source"), it.get("source", "")),
-                it.get("read_only", False),
+                volume["target"],
+                names.get(volume.get("source"), volume.get("source", "")),
+                volume.get("read_only", False),
             )
-            for it in web.get("volumes", ())
+            for volume in web.get("volumes", ())
         },
         "cap_add": web.get("cap_add", []),
         "dns_search": web.get("dns_search", []),
@@ -217,7 +224,10 @@ def as_gear_reads(directory):
         "entrypoint": list(process.entrypoint or ()),
         "environment": web.file_variables,
         "labels": dict(label.split("=", 1) for label in process.labels),
-        "ports": {(it.internal, it.external, it.address, it.protocol) for it in web.template.ports},
+        "ports": {
+            (port.internal, port.external, port.address, port.protocol)
+            for port in web.template.ports
+        },
         "volumes": set(web.template.volumes),
         "cap_add": list(process.add_capabilities),
         "dns_search": list(process.search_domains),

@@ -117,7 +117,9 @@ def run(context: Context) -> None:
             machine.wait_ssh()
             outcomes.append(list(try_all(machine)))
             context.log(machine.ssh("sudo strakectl denials").text)
-            expected = [each.expected if chosen is image else each.control for each in ATTEMPTS]
+            expected = [
+                attempt.expected if chosen is image else attempt.control for attempt in ATTEMPTS
+            ]
             context.check(outcomes[-1] == expected, f"the outcomes on {name} are as expected")
     table, passed = compare(*outcomes)
     context.show(table)

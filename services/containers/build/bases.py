@@ -71,7 +71,7 @@ def is_private(name: str, image: Stored, pusher: Pusher, others: Iterable[Use]) 
         return True
     if image.origin:
         return image.origin != pusher.origin
-    own = {names.repository(it) for it in image.names if not it.startswith(admission.PINNED)}
+    own = {names.repository(name) for name in image.names if not name.startswith(admission.PINNED)}
     return not own or any(
         use.id == image.id
         or own & {names.repository(names.qualified(use.name)), names.repository(_local(use.name))}
@@ -81,7 +81,7 @@ def is_private(name: str, image: Stored, pusher: Pusher, others: Iterable[Use]) 
 
 def other_uses(pusher: Pusher) -> list[Use]:
     """Return the images of gear's other containers, and of those that podman runs for others."""
-    uses = [Use(*it) for it in pusher.other_images]
+    uses = [Use(*other_image) for other_image in pusher.other_images]
     for container in json.loads(podman.run("ps", "--all", "--format=json").stdout):
         is_gears = container["Names"][0].startswith(("ctr-", "gear-build-"))
         if container.get("ImageID") and not is_gears:
@@ -91,8 +91,10 @@ def other_uses(pusher: Pusher) -> list[Use]:
 
 def has_login(name: str) -> bool:
     """Return whether root is logged in to an image's registry, or to a part of it."""
-    scopes = [it for it in names.enclosing(names.repository(name)) if "*" not in it]
-    return any(not podman.run("login", "--get-login", it, check=False).returncode for it in scopes)
+    scopes = [scope for scope in names.enclosing(names.repository(name)) if "*" not in scope]
+    return any(
+        not podman.run("login", "--get-login", scope, check=False).returncode for scope in scopes
+    )
 
 
 def refusal(name: str, pusher: Pusher, reason: str) -> Forbidden:

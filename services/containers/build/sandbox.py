@@ -154,7 +154,7 @@ class Sandbox:
             f"BindReadOnlyPaths={self.resolv_conf}:{os.path.realpath('/etc/resolv.conf')}",
         ]
         command = ["systemd-run", "--quiet", "--pipe", "--wait", f"--unit={unit}"]
-        command += [f"--property={it}" for it in settings]
+        command += [f"--property={setting}" for setting in settings]
         # The host's /proc would lead to the hidden files, through the root of another process.
         command += ["unshare", "--pid", "--kill-child", "--mount-proc", "/bin/sh", str(script)]
         try:

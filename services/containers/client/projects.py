@@ -16,11 +16,14 @@ def members(client: Client, project: Locator) -> list[Locator]:
         survey = client.request(project.host, "GET", "/deployments").data
         current = survey["Deployments"][project.name]["Current"]["Deployment"]
         if current["OneHost"] and project.name not in survey["Containers"]:
-            needs = {it["Name"]: it.get("DependsOn", ()) for it in current["Containers"]}
+            needs = {
+                component["Name"]: component.get("DependsOn", ())
+                for component in current["Containers"]
+            }
             return [
-                project._replace(name=it["Id"])
+                project._replace(name=instance["Id"])
                 for service in TopologicalSorter(needs).static_order()
-                for it in current["Instances"]
-                if it["From"] == service and it["Id"] in survey["Containers"]
+                for instance in current["Instances"]
+                if instance["From"] == service and instance["Id"] in survey["Containers"]
             ]
     return []

@@ -34,14 +34,14 @@ def may_use(wanted: Description, deployed: Description, volume: str) -> bool:
     """Return whether a description can mount a volume, before its instances are chosen."""
     owner = volume_owner(volume)
     number = owner.rpartition("-")[2]
-    known = {it.id for it in (*wanted.instances, *deployed.instances)}
+    known = {instance.id for instance in (*wanted.instances, *deployed.instances)}
     return any(
-        any(volume == mount.source for mount in it.template.volumes)
+        any(volume == mount.source for mount in component.template.volumes)
         or (
             owner == wanted.instance_id(name, number)
-            and (owner in known or (number.isdecimal() and int(number) <= it.count))
+            and (owner in known or (number.isdecimal() and int(number) <= component.count))
         )
-        for name, it in wanted.components.items()
+        for name, component in wanted.components.items()
     )
 
 
@@ -56,7 +56,7 @@ class Data:
 
     def volumes_of(self, instance: Instance) -> list[str]:
         """Return an instance's volumes, including its own that only another version mounts."""
-        mounted = (it.source for it in self._mounts(instance) if not it.is_host_path)
+        mounted = (mount.source for mount in self._mounts(instance) if not mount.is_host_path)
         return sorted({*mounted, *self._by_owner.get(instance.id, ())})
 
     def is_written(self, volume: str) -> bool:
@@ -65,10 +65,10 @@ class Data:
 
     @cached_property
     def _written(self) -> set[str]:
-        mounts = (mount for it in self.wanted.instances for mount in self._mounts(it))
+        mounts = (mount for instance in self.wanted.instances for mount in self._mounts(instance))
         return {
-            *(it[1] for it in self.record.homes),
-            *(it.source for it in mounts if not it.read_only),
+            *(home[1] for home in self.record.homes),
+            *(mount.source for mount in mounts if not mount.read_only),
         }
 
     @cached_property
@@ -80,15 +80,17 @@ class Data:
 
     def homes(self, volume: str) -> list[str]:
         """Return the machines with a volume's current data. Several never agreed on one copy."""
-        holders = [key for key, it in self.machines.items() if volume in it.volumes]
+        holders = [key for key, machine in self.machines.items() if volume in machine.volumes]
         if recorded := [key for key in holders if (key, volume) in self.record.homes]:
             return recorded
         valid = [key for key in holders if (key, volume) not in self.record.copies]
-        placed = {(it.on, it.id) for it in self.record.deployed.instances}
+        placed = {(instance.on, instance.id) for instance in self.record.deployed.instances}
         # A container of the deployment is better evidence than the name of a volume.
-        running = [key for key in holders if any(it[1] for it in self._users(key, volume))]
+        running = [key for key in holders if any(user[1] for user in self._users(key, volume))]
         installed = [
-            key for key in valid if any((key, it[0]) in placed for it in self._users(key, volume))
+            key
+            for key in valid
+            if any((key, user[0]) in placed for user in self._users(key, volume))
         ]
         return running or installed or valid or (holders if self.use_outdated else [])
 
@@ -96,10 +98,10 @@ class Data:
         """Return the instances that must share a host, and the host that has their data."""
         found, claimed = [], set[tuple[str, str]]()
         for members, reason in self._tied():
-            volumes = {name for it in members for name in self.volumes_of(it)}
+            volumes = {name for member in members for name in self.volumes_of(member)}
             homes = {name: self.homes(name) for name in sorted(volumes) if self.is_written(name)}
-            ids = [it.id for it in members]
-            is_placed = any(it.on or it.id in moves for it in members)
+            ids = [member.id for member in members]
+            is_placed = any(member.on or member.id in moves for member in members)
             split = {name: keys for name, keys in homes.items() if len(keys) > 1}
             if split and not is_placed:
                 name, keys = next(iter(split.items()))
@@ -111,14 +113,17 @@ class Data:
             candidates = [key for keys in homes.values() for key in keys if key in sites]
             if not is_placed:
                 candidates[:0] = self._directory_home(members, sites, claimed)
-            is_split = bool(split) and len({moves.get(it.id, it.on) for it in members} - {""}) > 1
+            is_split = (
+                bool(split)
+                and len({moves.get(member.id, member.on) for member in members} - {""}) > 1
+            )
             found.append(Group(ids, reason, candidates[0] if candidates else "", is_split))
         return found
 
     def transfers(self, instance: Instance) -> list[Transfer]:
         """Return the volumes that are not on an instance's host. Raises Conflict."""
         target, found = self.machines[instance.on], list[Transfer]()
-        was_on = [it.on for it in self.record.deployed.instances if it.id == instance.id]
+        was_on = [other.on for other in self.record.deployed.instances if other.id == instance.id]
         for volume in self.volumes_of(instance):
             homes = self.homes(volume)
             if volume in self.wanted.external_volumes and not homes:
@@ -154,14 +159,14 @@ class Data:
 
     def check_successors(self) -> None:
         """Raise Conflict if a new container would start without the data of one that goes away."""
-        staying = {it.id for it in self.wanted.instances}
-        kept = {name for it in self.wanted.instances for name in self.volumes_of(it)}
+        staying = {instance.id for instance in self.wanted.instances}
+        kept = {name for instance in self.wanted.instances for name in self.volumes_of(instance)}
         deployed = self.record.deployed
         for instance in self.wanted.instances:
-            if any(it.id == instance.id for it in deployed.instances):
+            if any(other.id == instance.id for other in deployed.instances):
                 continue
             template = self.wanted.components[instance.component].template
-            mounts = {it.path: it for it in self._mounts(instance)}
+            mounts = {mount.path: mount for mount in self._mounts(instance)}
             for old in self._installed():
                 is_alike = repository_of(old.image) == repository_of(template.image)
                 for mount in old.mounts if old.name not in staying else ():
@@ -189,7 +194,7 @@ class Data:
             image = self.wanted.components[instance.component].template.image
             old = machine.containers.get(instance.id)
             had = old.container.mounts if old else ()
-            for mount in (it for it in self._mounts(instance) if it not in had):
+            for mount in (mount for mount in self._mounts(instance) if mount not in had):
                 for other in machine.mounts:
                     is_foreign = (machine.id, other.container) not in owned
                     if is_foreign and mount.shares_writes(Volume(*other[2:5])):
@@ -203,29 +208,39 @@ class Data:
     def settled(self) -> Record:
         """Return the record with the homes that the survey has found."""
         homes = set(self.record.homes)
-        names = {name for it in self.wanted.instances for name in self.volumes_of(it)}
+        names = {name for instance in self.wanted.instances for name in self.volumes_of(instance)}
         for key, machine in self.machines.items():
-            mounts = [mount for it in machine.containers.values() for mount in it.container.mounts]
-            names |= {it.source for it in mounts if not (it.read_only or it.is_host_path)}
-            homes |= {(key, it.source) for it in mounts if it.is_host_path and not it.read_only}
+            mounts = [
+                mount
+                for installed in machine.containers.values()
+                for mount in installed.container.mounts
+            ]
+            names |= {
+                mount.source for mount in mounts if not (mount.read_only or mount.is_host_path)
+            }
+            homes |= {
+                (key, mount.source)
+                for mount in mounts
+                if mount.is_host_path and not mount.read_only
+            }
         only_read = {
-            it.source
+            mount.source
             for one in self.wanted.instances
-            for it in self._mounts(one)
-            if not self.is_written(it.source)
+            for mount in self._mounts(one)
+            if not self.is_written(mount.source)
         }
         for name in names - only_read:
             keys = self.homes(name)
             used = [key for key in keys if self._users(key, name)]
             chosen = [
-                it.on
-                for it in self.wanted.instances
-                if it.on in keys and name in self.volumes_of(it)
+                instance.on
+                for instance in self.wanted.instances
+                if instance.on in keys and name in self.volumes_of(instance)
             ]
-            homes = {it for it in homes if it[1] != name or it[0] not in self.machines}
+            homes = {home for home in homes if home[1] != name or home[0] not in self.machines}
             homes |= {(key, name) for key in (keys if len(keys) == 1 else {*used, *chosen})}
-        homes = {it for it in homes if it[1].startswith("/") or self._may_have(*it)}
-        copies = {it for it in self.record.copies - homes if self._may_have(*it)}
+        homes = {home for home in homes if home[1].startswith("/") or self._may_have(*home)}
+        copies = {copy for copy in self.record.copies - homes if self._may_have(*copy)}
         return replace(self.record, homes=frozenset(homes), copies=frozenset(copies))
 
     def _may_have(self, key: str, volume: str) -> bool:
@@ -233,7 +248,7 @@ class Data:
 
     def _volume_warnings(self, volume: str, machine: SurveyedHost) -> Iterator[str]:
         homes = self.homes(volume)
-        holders = [key for key, it in self.machines.items() if volume in it.volumes]
+        holders = [key for key, machine in self.machines.items() if volume in machine.volumes]
         if len(homes) > 1:
             yield f"{self._labels(homes)} each have a volume {volume}, with different data"
         elif homes and (homes[0], volume) in self.record.copies:
@@ -273,18 +288,28 @@ class Data:
         self, members: Sequence[Instance], sites: Collection[str], claimed: set[tuple[str, str]]
     ) -> list[str]:
         """Return the host on which a container has left data in a directory of these instances."""
-        used = {(it.on, mount.source) for it in self.wanted.instances for mount in self._mounts(it)}
-        known = {it.id for it in self.record.deployed.instances}
+        used = {
+            (instance.on, mount.source)
+            for instance in self.wanted.instances
+            for mount in self._mounts(instance)
+        }
+        known = {instance.id for instance in self.record.deployed.instances}
         written = {*self.record.homes}
         for key, machine in self.machines.items():
-            mounts = (mount for it in machine.containers.values() for mount in it.container.mounts)
-            written |= {(key, it.source) for it in mounts if not it.read_only}
+            mounts = (
+                mount
+                for installed in machine.containers.values()
+                for mount in installed.container.mounts
+            )
+            written |= {(key, mount.source) for mount in mounts if not mount.read_only}
         for instance in members:
             for mount in self._mounts(instance) if instance.id not in known else ():
-                left = sorted(it for it in written - used - claimed if it[1] == mount.source)
+                left = sorted(
+                    place for place in written - used - claimed if place[1] == mount.source
+                )
                 if mount.read_only or not mount.is_host_path or not left:
                     continue
-                if not (usable := [it for it in left if it[0] in sites]):
+                if not (usable := [place for place in left if place[0] in sites]):
                     host = self.record.contacts[left[0][0]].locator
                     raise Conflict(
                         f"{instance.id} keeps data in {mount.source}, which is on {host}",
@@ -300,14 +325,18 @@ class Data:
         for instance in self.wanted.instances:
             networks = self.wanted.components[instance.component].template.settings.networks
             ties = ["the project"] if self.wanted.one_host else []
-            ties += (f"the volume {it}" for it in self.volumes_of(instance) if self.is_written(it))
-            ties += (f"the network {it.name}" for it in networks)
+            ties += (
+                f"the volume {volume}"
+                for volume in self.volumes_of(instance)
+                if self.is_written(volume)
+            )
+            ties += (f"the network {network.name}" for network in networks)
             joined = [group for group in groups if set(ties) & set(group[1])]
-            reason = next((it for it in ties if any(it in group[1] for group in joined)), "")
+            reason = next((tie for tie in ties if any(tie in group[1] for group in joined)), "")
             groups = [group for group in groups if group not in joined]
-            members = [it for group in joined for it in group[0]]
+            members = [member for group in joined for member in group[0]]
             groups.append(
-                ([*members, instance], [*ties, *{it for g in joined for it in g[1]}], reason)
+                ([*members, instance], [*ties, *{tie for g in joined for tie in g[1]}], reason)
             )
         return [(members, reason) for members, _, reason in groups]
 
@@ -315,13 +344,19 @@ class Data:
         return replace(self.wanted.components[instance.component].template, name=instance.id).mounts
 
     def _installed(self) -> Iterator[Container]:
-        return (it.container for one in self.machines.values() for it in one.containers.values())
+        return (
+            installed.container
+            for one in self.machines.values()
+            for installed in one.containers.values()
+        )
 
     def _users(self, key: str, volume: str) -> list[tuple[str, bool]]:
         """Return the deployment's containers that mount a volume, and whether each one runs."""
         containers = self.machines[key].containers.items()
         return [
-            (name, it.running) for name, it in containers if volume in it.container.named_volumes
+            (name, installed.running)
+            for name, installed in containers
+            if volume in installed.container.named_volumes
         ]
 
     def _labels(self, keys: Sequence[str]) -> str:

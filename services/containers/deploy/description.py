@@ -143,8 +143,17 @@ class Description:
         return (stem if stem.startswith(self.id_prefix) else self.id_prefix + component) + ending
 
     def fixed_addresses(self, network: str) -> set[str]:
-        joined = (one for it in self.components.values() for one in it.template.settings.networks)
-        return {address for it in joined if it.name == network for address in it.addresses}
+        joined = (
+            one
+            for component in self.components.values()
+            for one in component.template.settings.networks
+        )
+        return {
+            address
+            for joined_network in joined
+            if joined_network.name == network
+            for address in joined_network.addresses
+        }
 
     def dependencies_of(self, component: str) -> set[str]:
         """Return the components on which one depends, directly or through others."""
@@ -169,7 +178,9 @@ class Description:
             order = list(TopologicalSorter(graph).static_order())
         except CycleError as error:
             kind = (
-                "dependencies" if any(it.depends_on for it in self.components.values()) else "links"
+                "dependencies"
+                if any(component.depends_on for component in self.components.values())
+                else "links"
             )
             message = f"the {kind} form a cycle: {' -> '.join(reversed(error.args[1]))}"
             raise Invalid(
@@ -177,7 +188,9 @@ class Description:
             ) from None
         # Release steps come before the switch of every container that they do not need.
         early = {
-            it.name for it in self.components.values() if it.is_job or it.template.settings.release
+            component.name
+            for component in self.components.values()
+            if component.is_job or component.template.settings.release
         }
         for name in reversed(order):
             early.update(graph[name] if name in early else ())

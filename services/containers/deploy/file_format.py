@@ -104,16 +104,25 @@ def _check_addresses(components: Iterable[Component]) -> None:
 def newer_fields(description: Description) -> list[str]:
     """Return the fields of a description that a gear of API level 1 would not obey."""
     found = ["OneHost"] if description.one_host else []
-    for it in description.components.values():
-        found += [*documents.newer_fields(it.template), *_newer_json(it, stored=False)]
-        found += ["PublicPorts"] if len(it.mapped_ports) < len(it.template.ports) else []
+    for component in description.components.values():
+        found += [
+            *documents.newer_fields(component.template),
+            *_newer_json(component, stored=False),
+        ]
+        found += (
+            ["PublicPorts"] if len(component.mapped_ports) < len(component.template.ports) else []
+        )
     return list(dict.fromkeys(found))
 
 
 def level_3_fields(description: Description) -> list[str]:
     """Return the fields of a description that a gear of API level 2 would not obey."""
     components = description.components.values()
-    return [name for it in components for name in settings.level_3_fields(it.template.settings)]
+    return [
+        name
+        for component in components
+        for name in settings.level_3_fields(component.template.settings)
+    ]
 
 
 def to_json(description: Description, *, stored: bool = False) -> dict[str, Any]:
@@ -124,8 +133,11 @@ def to_json(description: Description, *, stored: bool = False) -> dict[str, Any]
     components = description.components
     return {
         "Name": description.name,
-        "Containers": [_component_json(it, stored) for it in components.values()],
-        "Instances": [_instance_json(it, components[it.component]) for it in description.instances],
+        "Containers": [_component_json(component, stored) for component in components.values()],
+        "Instances": [
+            _instance_json(instance, components[instance.component])
+            for instance in description.instances
+        ],
         "IdPrefix": description.id_prefix,
         "RandomizeIds": description.randomize_ids,
         **_without_empty(OneHost=description.one_host),
@@ -230,11 +242,11 @@ def _link_rule(document: object) -> LinkRule:
         raise Invalid("a link has no To")
     ports = dict.fromkeys((_port(number, 1) for number in fields.get("Ports", ())), 0)
     pairs = [
-        known_fields(it, "an alias", Internal=int, External=int)
-        for it in fields.get("AliasPorts", ())
+        known_fields(alias, "an alias", Internal=int, External=int)
+        for alias in fields.get("AliasPorts", ())
     ]
     _check_distinct("alias of port", (str(pair.get("Internal")) for pair in pairs))
-    ports |= {_port(it.get("Internal"), 1): _port(it.get("External", 0), 0) for it in pairs}
+    ports |= {_port(pair.get("Internal"), 1): _port(pair.get("External", 0), 0) for pair in pairs}
     return LinkRule(
         fields["To"], ports, fields.get("NonLocal", False), fields.get("MatchPort", False)
     )

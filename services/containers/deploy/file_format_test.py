@@ -20,7 +20,10 @@ def placed(*containers, **fields):
 
 
 def addresses(wanted):
-    return [f"{it.ports[0].target.host}:{it.ports[0].target.port}" for it in wanted.instances]
+    return [
+        f"{instance.ports[0].target.host}:{instance.ports[0].target.port}"
+        for instance in wanted.instances
+    ]
 
 
 @pytest.mark.parametrize(

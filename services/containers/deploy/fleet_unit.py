@@ -165,7 +165,8 @@ def _options(container: Container, variables: Variables) -> Iterator[str]:
 def _fleet_options(container: Container) -> Iterator[str]:
     if container.ports:
         yield f"Ports={' '.join(str(port.external) for port in container.ports)}"
-        yield f"PortNames={' '.join(f'port{it.internal}:{it.internal}' for it in container.ports)}"
+        names = (f"port{port.internal}:{port.internal}" for port in container.ports)
+        yield f"PortNames={' '.join(names)}"
     if any(not volume.read_only for volume in container.volumes):
         yield SINGLE_WRITER  # fleet does not move data, so the unit stays with it.
     if port := container.health.port:

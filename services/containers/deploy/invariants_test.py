@@ -76,8 +76,8 @@ class Deployments(RuleBasedStateMachine):
     def write(self):
         writers = []
         for host in self.all.values():
-            for name, it in host.containers.items():
-                for path, source, _ in it.container.mounts if it.running else ():
+            for name, installed in host.containers.items():
+                for path, source, _ in installed.container.mounts if installed.running else ():
                     storage = self.shared_storage if source.startswith("/") else host.volumes
                     rows = storage.get(source, "")
                     if path in self.waived and not rows:
@@ -94,8 +94,8 @@ class Deployments(RuleBasedStateMachine):
     def versions(self):
         return [
             {
-                name: (it.container.image_id, it.running, host.previous.get(name))
-                for name, it in host.containers.items()
+                name: (installed.container.image_id, installed.running, host.previous.get(name))
+                for name, installed in host.containers.items()
             }
             for host in self.all.values()
         ]
@@ -136,7 +136,9 @@ class Deployments(RuleBasedStateMachine):
         if kind == "unhealthy" and error and self.versions() != before:
             self.broken.append("an undo has left other versions than there were")
         if not error:
-            self.involved = {name for name, it in self.all.items() if it.containers or it.volumes}
+            self.involved = {
+                name for name, host in self.all.items() if host.containers or host.volumes
+            }
         self.write()
         return error
 
@@ -201,7 +203,9 @@ class Deployments(RuleBasedStateMachine):
     def confirmed_rows_exist(self):
         places = (self.shared_storage, *(host.volumes for host in self.all.values()))
         copies = {"", *(rows for place in places for rows in place.values())}
-        assert all(rows in copies for it, rows in self.confirmed.items() if it not in self.waived)
+        assert all(
+            rows in copies for path, rows in self.confirmed.items() if path not in self.waived
+        )
 
 
 def test_data_survives_any_sequence_of_deployments_and_faults():

@@ -85,7 +85,9 @@ def _placed(
     taken = {port: own.get(name, "") for name, unit in units.items() for port in unit.ports}
     sites = {FLEET: placement.Site("the cluster", taken, is_cluster=True)}
     wanted = placement.choose_instances(wanted, record.deployed.instances, sites)
-    wanted = replace(wanted, instances=tuple(replace(it, on=FLEET) for it in wanted.instances))
+    wanted = replace(
+        wanted, instances=tuple(replace(instance, on=FLEET) for instance in wanted.instances)
+    )
     wanted = wiring.assign_addresses(placement.assign_ports(wanted, sites))
     others = (unit for name, unit in units.items() if name not in own)
     reserved = [port for unit in others if unit.desired_state != "inactive" for port in unit.ports]
@@ -115,12 +117,12 @@ def _check_successors(wanted: Description, deployed: Description) -> None:
     """fleet may put a new unit on any machine, away from the data of one that it replaces."""
 
     def written(description: Description, others: Description) -> dict[str, str]:
-        ids = {it.id for it in others.instances}
+        ids = {instance.id for instance in others.instances}
         return {
-            volume.path: it.id
-            for it in description.instances
-            for volume in description.components[it.component].template.volumes
-            if it.id not in ids and not volume.read_only
+            volume.path: instance.id
+            for instance in description.instances
+            for volume in description.components[instance.component].template.volumes
+            if instance.id not in ids and not volume.read_only
         }
 
     old, new = written(deployed, wanted), written(wanted, deployed)
@@ -186,11 +188,13 @@ def _roll_out(
     # A unit that is on its way out goes first if it reserves a port that another needs.
     early = [step for step in deletions if not needed.isdisjoint(units[step.unit].ports)]
     # So does one whose data a new unit may get.
-    if any(it.action is Action.CREATE and fleet_unit.SINGLE_WRITER in it.text for it in steps):
+    if any(
+        step.action is Action.CREATE and fleet_unit.SINGLE_WRITER in step.text for step in steps
+    ):
         early += (
-            it
-            for it in deletions
-            if it not in early and fleet_unit.SINGLE_WRITER in units[it.unit].text
+            step
+            for step in deletions
+            if step not in early and fleet_unit.SINGLE_WRITER in units[step.unit].text
         )
     changes = [step for step in steps if step.action not in (Action.KEEP, Action.DELETE)]
     claims = frozenset((FLEET, step.id) for step in steps)

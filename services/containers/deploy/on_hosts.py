@@ -52,11 +52,14 @@ class _Deployment:
         self._inspect()
         self._wanted = _placed(scope, self._record, order)
         self._data = Data(self._wanted, self._record, self._machines, order.use_outdated)
-        self._transfers = {it.id: self._data.transfers(it) for it in self._wanted.instances}
+        self._transfers = {
+            instance.id: self._data.transfers(instance) for instance in self._wanted.instances
+        }
 
     def run(self) -> Report:
         supplies = {
-            (it.on, self._image_name(it)): self._supply(it) for it in self._wanted.instances
+            (instance.on, self._image_name(instance)): self._supply(instance)
+            for instance in self._wanted.instances
         }
         steps = self._steps(supplies)
         self._check_size()
@@ -88,8 +91,8 @@ class _Deployment:
         """Refuse before any change if a host could not obey or store the deployment."""
         versions = [] if self._order.remove else [self._scope.wanted, *self._record.descriptions]
         by_level = {
-            2: [name for it in versions for name in file_format.newer_fields(it)],
-            3: [name for it in versions for name in file_format.level_3_fields(it)],
+            2: [name for version in versions for name in file_format.newer_fields(version)],
+            3: [name for version in versions for name in file_format.level_3_fields(version)],
         }
         if self._order.pull:
             by_level[2].append("--pull")
@@ -104,7 +107,7 @@ class _Deployment:
         """Refuse a version whose record the hosts could not store, now or at its next update."""
         if self._order.remove:
             return
-        image_ids = {it.id: "0" * 64 for it in self._wanted.instances}
+        image_ids = {instance.id: "0" * 64 for instance in self._wanted.instances}
         new = Revision(self._wanted, tuple(self._scope.sites), image_ids)
         size = _SPARE_BYTES + max(
             len(json.dumps(records.to_json(replace(self._record, current=new, previous=other))))
@@ -127,7 +130,9 @@ class _Deployment:
 
     def _supply(self, instance: Instance) -> ImageSource:
         name, components = self._image_name(instance), self._wanted.components.values()
-        pull = self._order.pull or any(it.pull and it.template.image == name for it in components)
+        pull = self._order.pull or any(
+            component.pull and component.template.image == name for component in components
+        )
         machine = self._machines[instance.on]
         return images.supply(
             machine, name, self._machines.values(), pull and not self._order.rollback
@@ -138,7 +143,7 @@ class _Deployment:
 
         Each image is built once for each architecture that runs it.
         """
-        was_on = {it.id: it.on for it in self._record.deployed.instances}
+        was_on = {instance.id: instance.on for instance in self._record.deployed.instances}
         built: dict[tuple[str, str], tuple[SurveyedHost, str]] = {}
         for instance in self._wanted.instances:
             component, target = (
@@ -164,10 +169,16 @@ class _Deployment:
 
     def _unknown_images(self, supplies: _Supplies) -> Iterator[str]:
         components = self._wanted.components.values()
-        built = {it.template.image: it.build.context for it in components if it.build}
+        built = {
+            component.template.image: component.build.context
+            for component in components
+            if component.build
+        }
         for name, context in built.items():
             yield f"{name} would be built from {context}, which may change more containers"
-        for name, item in {it.name: it for it in supplies.values() if it.name not in built}.items():
+        for name, item in {
+            supply.name: supply for supply in supplies.values() if supply.name not in built
+        }.items():
             if not item.id:
                 yield f"no host has the image {name}, so it must be pulled"
             elif item.fresh:
@@ -177,10 +188,12 @@ class _Deployment:
         """Fetch the details for the plan, and decide at which address each machine is reached."""
         old = self._record.contacts
         stored = {key: old[key].address if key in old else "" for key in self._machines}
-        names = {*stored.values(), *(it.host.name for it in self._machines.values())}
+        names = {*stored.values(), *(machine.host.name for machine in self._machines.values())}
         names = {name for name in names if name and not is_ipv4(name) and len(stored) > 1}
         containers = (name for _, name in self._record.containers)
-        image_names = {it.template.image for it in self._scope.wanted.components.values()}
+        image_names = {
+            component.template.image for component in self._scope.wanted.components.values()
+        }
         if self._order.rollback:
             image_names = set(self._record.rollback_target().image_ids.values())
         self._scope.survey.inspect(containers, sorted(image_names), sorted(names))
@@ -190,7 +203,7 @@ class _Deployment:
         for key, machine in self._machines.items():
             # A container of another deployment may have the name of an instance on another host.
             machine.containers = {
-                n: it for n, it in machine.containers.items() if (key, n) in owned
+                n: installed for n, installed in machine.containers.items() if (key, n) in owned
             }
             peers = [self._machines[other] for other in self._scope.sites if other != key]
             address = link_address(machine, peers, stored[key])
@@ -199,12 +212,17 @@ class _Deployment:
                 own = Host(address, user) if address else machine.host
                 locator = old[key].locator if key in old else str(own)
             contacts[key] = Contact(locator, address)
-        homes = frozenset(it for it in self._record.homes if it[0] not in self._scope.lost)
-        mounts = frozenset(it for it in self._record.mounts if it.machine not in self._scope.lost)
+        homes = frozenset(home for home in self._record.homes if home[0] not in self._scope.lost)
+        mounts = frozenset(
+            mount for mount in self._record.mounts if mount.machine not in self._scope.lost
+        )
         self._record = replace(self._record, contacts=contacts, homes=homes, mounts=mounts)
 
     def _steps(self, supplies: _Supplies) -> list[Step]:
-        ids = {it.id: supplies[it.on, self._image_name(it)].id for it in self._wanted.instances}
+        ids = {
+            instance.id: supplies[instance.on, self._image_name(instance)].id
+            for instance in self._wanted.instances
+        }
         runs_jobs = not self._order.rollback
         steps = plan.steps(
             self._wanted, self._record, self._machines, ids, self._transfers, runs_jobs
@@ -215,7 +233,9 @@ class _Deployment:
         """Yield the warnings about a plan. Raises Conflict if it would lose data."""
         yield from (*self._scope.warnings, *self._order.ignored_images(self._record))
         yield from self._differences(steps)
-        if self._order.pull and any(it.build for it in self._wanted.components.values()):
+        if self._order.pull and any(
+            component.build for component in self._wanted.components.values()
+        ):
             yield "--pull leaves out the base images of builds; pull those on the host with podman"
         requested = set(self._order.moves)
         if self._wanted.one_host and requested:
@@ -226,7 +246,9 @@ class _Deployment:
         ask = partial(contents_of, self._client)
         yield from Relocations(self._data, steps, self._order, ask).check()
         yield from self._data.warnings(allow_shared=self._order.allow_shared)
-        for machine in dict.fromkeys(self._machines[it.on] for it in self._wanted.instances):
+        for machine in dict.fromkeys(
+            self._machines[instance.on] for instance in self._wanted.instances
+        ):
             yield from plan.ambiguous_names(steps, machine)
             if self._wanted.one_host and machine.level < 3:
                 yield (
@@ -248,8 +270,8 @@ class _Deployment:
                 new = replace(step.container, image_volumes=old.image_volumes)
                 yield from guards.dropped_volumes(old, new, holder.volumes)
         if self._order.rollback and any(
-            it.is_job or it.template.settings.release
-            for it in self._record.deployed.components.values()
+            component.is_job or component.template.settings.release
+            for component in self._record.deployed.components.values()
         ):
             yield "a rollback does not undo what release steps have done to the data"
 
@@ -294,9 +316,14 @@ class _Deployment:
             self._order.rollback,
         )
         # If this command is killed, the next one must know its containers and volumes.
-        claims = {(it.machine.id, it.name) for it in steps if not it.is_job} - stored.containers
+        claims = {
+            (step.machine.id, step.name) for step in steps if not step.is_job
+        } - stored.containers
         arriving = {
-            (it.machine.id, one.volume) for it in steps for one in it.transfers if one.is_tracked
+            (step.machine.id, one.volume)
+            for step in steps
+            for one in step.transfers
+            if one.is_tracked
         }
         settled = self._data.settled()
         pending = replace(settled, claims=stored.claims | claims, copies=settled.copies | arriving)
@@ -339,19 +366,19 @@ class _Deployment:
 
     def _with_new_volumes(self, record: Record, steps: Sequence[Step]) -> Record:
         """Return a record that also knows the volumes which the steps have created."""
-        started = [it for it in steps if it.action not in (Action.KEEP, Action.DELETE)]
+        started = [step for step in steps if step.action not in (Action.KEEP, Action.DELETE)]
         machines = list(dict.fromkeys(step.machine for step in started))
-        found = each(self._client, machines, lambda it: volumes_of(self._client, it))
+        found = each(self._client, machines, lambda machine: volumes_of(self._client, machine))
         homes = set(record.homes)
         for machine, volumes in zip(machines, found, strict=True):
-            for step in (it for it in started if it.machine is machine):
-                written = {it.source for it in step.container.mounts if not it.read_only}
+            for step in (step for step in started if step.machine is machine):
+                written = {mount.source for mount in step.container.mounts if not mount.read_only}
                 new = volumes - machine.volumes
                 homes |= {
-                    (machine.id, it)
-                    for it in new
-                    if (it in written or volume_owner(it) == step.name)
-                    and (machine.id, it) not in record.copies
+                    (machine.id, volume)
+                    for volume in new
+                    if (volume in written or volume_owner(volume) == step.name)
+                    and (machine.id, volume) not in record.copies
                 }
         return replace(record, homes=frozenset(homes))
 
@@ -368,7 +395,9 @@ class _Deployment:
     def _finished(self, steps: Sequence[Step], record: Record) -> Record:
         """Return the record for when only the deletions are left."""
         staying = [step for step in steps if step.action is not Action.DELETE]
-        claims = frozenset((it.machine.id, it.name) for it in steps if it.action is Action.DELETE)
+        claims = frozenset(
+            (step.machine.id, step.name) for step in steps if step.action is Action.DELETE
+        )
         directories = {
             (step.machine.id, mount.source)
             for step in staying
@@ -377,10 +406,10 @@ class _Deployment:
         }
         # Who moves a container has copied its directories, or has chosen to leave them.
         paths = {path for _, path in directories}
-        homes = frozenset(directories | {it for it in record.homes if it[1] not in paths})
+        homes = frozenset(directories | {home for home in record.homes if home[1] not in paths})
         mounts = mounts_of(steps)
-        replaced = {(it.instance, it.path) for it in mounts}
-        mounts |= {it for it in record.mounts if (it.instance, it.path) not in replaced}
+        replaced = {(mount.instance, mount.path) for mount in mounts}
+        mounts |= {mount for mount in record.mounts if (mount.instance, mount.path) not in replaced}
         record = replace(record, claims=claims, homes=homes, mounts=mounts)
         if self._order.remove:
             former = record.former | records.component_names(record.deployed)
@@ -398,7 +427,8 @@ class _Deployment:
         moved = {(step.source, step.name) for step in steps}
         summaries = [step.summary() for step in steps if (step.machine, step.name) not in moved]
         instances = (
-            replace(it, on=str(self._machines[it.on].host)) for it in self._wanted.instances
+            replace(instance, on=str(self._machines[instance.on].host))
+            for instance in self._wanted.instances
         )
         return Report(replace(self._wanted, instances=tuple(instances)), summaries, warnings)
 
@@ -412,20 +442,22 @@ def _placed(scope: Scope, record: Record, order: DeployRequest) -> Description:
     deployed = record.deployed
     # A container that was deleted by hand starts afresh, unless it has left data on its host.
     existing = [
-        it
-        for it in deployed.instances
-        if it.on not in machines
-        or it.id in machines[it.on].names
-        or deployed.components[it.component].template.volumes
-        or deployed.components[it.component].is_job
+        instance
+        for instance in deployed.instances
+        if instance.on not in machines
+        or instance.id in machines[instance.on].names
+        or deployed.components[instance.component].template.volumes
+        or deployed.components[instance.component].is_job
     ]
     if order.rollback:  # Only the previous version's own instances have an image to return to.
-        existing = [it for it in existing if it.id in record.rollback_target().image_ids]
+        existing = [
+            instance for instance in existing if instance.id in record.rollback_target().image_ids
+        ]
     wanted = placement.choose_instances(scope.wanted, existing, sites)
     moves = dict(scope.moves)
     if wanted.one_host:  # The name of the project or of a service will do.
         aliases = {wanted.name: wanted.instances[0].id} if wanted.instances else {}
-        aliases |= {it.component: it.id for it in wanted.instances}
+        aliases |= {instance.component: instance.id for instance in wanted.instances}
         moves = {aliases.get(name, name): key for name, key in moves.items()}
     groups = Data(wanted, record, machines, order.use_outdated).groups(sites, moves)
     wanted = placement.assign_hosts(wanted, sites, moves, groups, deployed.instances)

@@ -60,7 +60,9 @@ def choose_instances(
     The file's own instances come before the deployed ones. An instance that has no place on one of
     the `sites` gets an empty `on`.
     """
-    known = {it.id: it for it in deployed if it.id.startswith(wanted.id_prefix)}
+    known = {
+        instance.id: instance for instance in deployed if instance.id.startswith(wanted.id_prefix)
+    }
     for instance in wanted.instances:
         old = known.get(instance.id, instance)
         on = instance.on if instance.on in sites else old.on
@@ -70,20 +72,25 @@ def choose_instances(
     for name, component in wanted.components.items():
         candidates = [
             replace(
-                it,
-                on=it.on if it.on in sites else "",
-                variables=_own_variables(it, component) if it.id in listed else {},
+                instance,
+                on=instance.on if instance.on in sites else "",
+                variables=_own_variables(instance, component) if instance.id in listed else {},
             )
-            for it in known.values()
-            if it.component == name
+            for instance in known.values()
+            if instance.component == name
         ]
-        candidates.sort(key=lambda it: (not it.on, it.id not in listed, _rank(it)))
+        candidates.sort(
+            key=lambda instance: (not instance.on, instance.id not in listed, _rank(instance))
+        )
         kept[name] = candidates[: component.count]
     taken = {instance.id for instances in kept.values() for instance in instances}
     chosen: list[Instance] = []
     for name, component in wanted.components.items():
         free = (identifier for identifier in _ids(wanted, name) if identifier not in taken)
-        added = [Instance(it, name) for it in islice(free, component.count - len(kept[name]))]
+        added = [
+            Instance(instance_id, name)
+            for instance_id in islice(free, component.count - len(kept[name]))
+        ]
         taken.update(instance.id for instance in added)
         chosen += sorted(kept[name] + added, key=_rank)
     return replace(wanted, instances=tuple(chosen))
@@ -102,7 +109,12 @@ def assign_hosts(
         raise Invalid(f"the deployment has no instance {min(unknown)}", f"use one of {names}")
     on = {instance.id: moves.get(instance.id, instance.on) for instance in wanted.instances}
     was_on = {instance.id: instance.on for instance in deployed}
-    tied = {name: it for it in groups if len(it.ids) > 1 and not it.is_split for name in it.ids}
+    tied = {
+        name: group
+        for group in groups
+        if len(group.ids) > 1 and not group.is_split
+        for name in group.ids
+    }
     for group in groups:
         if group.is_split:
             on |= {name: group.home for name in group.ids if not on[name]}
@@ -174,7 +186,7 @@ def assign_ports(
             take(instance, internal, free)
 
     def with_ports(instance: Instance) -> Instance:
-        internals = (it.internal for it in wanted.components[instance.component].mapped_ports)
+        internals = (port.internal for port in wanted.components[instance.component].mapped_ports)
         ports = (_mapping(instance, n)._replace(external=chosen[instance.id, n]) for n in internals)
         return replace(instance, ports=tuple(ports))
 
@@ -214,7 +226,10 @@ def _surplus(
     """Yield the instances that must move, so that no host has two more than another."""
     share, extra = divmod(len(ids), hosts)
     load = Counter[str]()
-    for identifier in sorted((it for it in ids if on[it]), key=lambda it: it not in moves):
+    for identifier in sorted(
+        (instance_id for instance_id in ids if on[instance_id]),
+        key=lambda instance_id: instance_id not in moves,
+    ):
         host = on[identifier]
         if load[host] < share or (load[host] == share and extra > 0) or identifier in moves:
             extra -= load[host] >= share
@@ -239,11 +254,16 @@ def _host_of(
 
 def _check_ports_of_groups(wanted: Description, tied: Mapping[str, Group]) -> None:
     seen: list[tuple[Port, str]] = []
-    for instance in (it for it in wanted.instances if it.id in tied):
+    for instance in (instance for instance in wanted.instances if instance.id in tied):
         group = tied[instance.id]
         for port in wanted.components[instance.component].template.ports:
             if other := next(
-                (name for it, name in seen if it.collides(port) and name in group.ids), ""
+                (
+                    name
+                    for other_port, name in seen
+                    if other_port.collides(port) and name in group.ids
+                ),
+                "",
             ):
                 raise Conflict(
                     f"{other} and {instance.id} both need port {port.external}, but must be on one"
@@ -262,7 +282,7 @@ def _best_host(
         ports = wanted.components[it.component].mapped_ports
         return {port.external for port in ports if not port.address} - {0}
 
-    members = [it for it in wanted.instances if it.id in ids]
+    members = [instance for instance in wanted.instances if instance.id in ids]
     instance, needed = members[0], set[int]().union(*map(fixed_ports, members))
     placed = [other for other in wanted.instances if on[other.id]]
     blocked = {on[other.id]: other for other in placed if needed and needed & fixed_ports(other)}
@@ -277,4 +297,6 @@ def _best_host(
 
 
 def _mapping(instance: Instance, internal: int) -> PortMapping:
-    return next((it for it in instance.ports if it.internal == internal), PortMapping(internal))
+    return next(
+        (port for port in instance.ports if port.internal == internal), PortMapping(internal)
+    )

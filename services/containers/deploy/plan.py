@@ -125,10 +125,13 @@ def request(container: Container, variables: Variables, exact: bool) -> dict[str
 def ports_of(description: Description, instance: Instance) -> tuple[Port, ...]:
     """Return an instance's ports, with the external ones that were chosen for it."""
     component = description.components[instance.component]
-    chosen, mapped = {it.internal: it.external for it in instance.ports}, component.mapped_ports
+    chosen, mapped = (
+        {port.internal: port.external for port in instance.ports},
+        component.mapped_ports,
+    )
     return tuple(
-        it._replace(external=chosen.get(it.internal, 0)) if it in mapped else it
-        for it in component.template.ports
+        port._replace(external=chosen.get(port.internal, 0)) if port in mapped else port
+        for port in component.template.ports
     )
 
 
@@ -140,11 +143,13 @@ def definition(
     process = component.template.settings
     names = (component.name, instance.id)
     networks = (
-        it._replace(
-            aliases=tuple(dict.fromkeys((*names, *it.aliases))),
-            reserved=tuple(sorted(description.fixed_addresses(it.name).difference(it.addresses))),
+        network._replace(
+            aliases=tuple(dict.fromkeys((*names, *network.aliases))),
+            reserved=tuple(
+                sorted(description.fixed_addresses(network.name).difference(network.addresses))
+            ),
         )
-        for it in process.networks
+        for network in process.networks
     )
     container = replace(
         component.template,
@@ -233,10 +238,16 @@ def steps(
 def _started_before(wanted: Description, instance: Instance) -> tuple[str, ...]:
     """Return the containers on an instance's host on which it depends."""
     needed = {
-        it for it in wanted.dependencies_of(instance.component) if not wanted.components[it].is_job
+        name
+        for name in wanted.dependencies_of(instance.component)
+        if not wanted.components[name].is_job
     }
     return tuple(
-        sorted(it.id for it in wanted.instances if it.component in needed and it.on == instance.on)
+        sorted(
+            other.id
+            for other in wanted.instances
+            if other.component in needed and other.on == instance.on
+        )
     )
 
 
@@ -244,8 +255,8 @@ def _must_restart(step: Step, restarts_with: Collection[str], earlier: Sequence[
     if step.action is not Action.KEEP or not (step.before and step.before.running):
         return False
     return any(
-        it.component in restarts_with and it.action in (Action.UPDATE, Action.RESTART)
-        for it in earlier
+        step.component in restarts_with and step.action in (Action.UPDATE, Action.RESTART)
+        for step in earlier
     )
 
 
@@ -257,12 +268,12 @@ def ambiguous_names(found: Sequence[Step], machine: SurveyedHost) -> Iterator[st
         if step.machine is machine and step.action is not Action.DELETE and not step.is_job
         for network in step.container.settings.networks
     ]
-    foreign = [it for it in machine.members if it.container not in machine.containers]
+    foreign = [member for member in machine.members if member.container not in machine.containers]
     members: dict[str, set[str]] = {}
     for member in (*own, *foreign):
         members.setdefault(member.network, set()).add(member.container)
     for one in own:
-        for other in (it for it in foreign if it.network != one.network):
+        for other in (member for member in foreign if member.network != one.network):
             names = set(one.aliases).intersection(other.aliases)
             clients = members[one.network] & members[other.network]
             clients -= {one.container, other.container}
@@ -324,7 +335,7 @@ def _has_run(job: Step, record: Record) -> bool:
 
 def _holder(step: Step, holders: Sequence[SurveyedHost], record: Record) -> SurveyedHost | None:
     """Return the machine with an instance's data. An unfinished move leaves two containers."""
-    recorded = {it.on for it in record.deployed.instances if it.id == step.name}
+    recorded = {instance.on for instance in record.deployed.instances if instance.id == step.name}
 
     def rank(machine: SurveyedHost) -> tuple[bool, bool]:
         return machine.containers[step.name].running, machine.id in recorded
@@ -366,7 +377,9 @@ def _with_additions(step: Step, holder: SurveyedHost, network: Network) -> Step:
     """Keep the variables and links that were set with `gear set-env` and `gear link`."""
     old, variables, *_ = holder.containers[step.name]
     deployed, own_variables = _definition_of(network.record, step.name)
-    own_addresses = {link[:2] for it in (step.container, deployed) if it for link in it.links}
+    own_addresses = {
+        link[:2] for version in (step.container, deployed) if version for link in version.links
+    }
     added = (link for link in old.links if link[:2] not in own_addresses)
     followed = (network.followed(link, holder.id, step.machine.id) for link in added)
     kept = {name: value for name, value in variables.items() if name not in own_variables}

@@ -37,7 +37,7 @@ def deploy(hosts, tmp_path):
 
     def deploy(services, checkout="a", hosts="one", name="shop", **options):
         document = {
-            "services": {key: {"image": "app:1", **it} for key, it in services.items()},
+            "services": {key: {"image": "app:1", **fields} for key, fields in services.items()},
             "volumes": {"rows": None},
             "networks": {"edge": {"external": True}},
         }
@@ -127,7 +127,7 @@ def test_the_containers_of_another_profile_are_left_alone(hosts, deploy, monkeyp
 def test_replicas_share_a_range_of_ports_and_long_names_are_shortened(hosts, deploy):
     for _ in range(2):
         deploy({"w" * 60: {"scale": 2, "ports": ["8081-8082:80"]}})
-    ports = [str(it.container.ports[0]) for it in hosts.one.containers.values()]
+    ports = [str(installed.container.ports[0]) for installed in hosts.one.containers.values()]
     assert (ports, hosts.changes) == (["80:8081", "80:8082"], [])
 
 
@@ -177,7 +177,9 @@ def test_the_histories_notice_when_directories_are_not_checked(monkeypatch):
 
 def test_a_fixed_address_is_kept_from_the_services_that_start_earlier(hosts, deploy):
     deploy({"a": {}, "b": {"networks": {"default": {"ipv4_address": "10.9.0.250"}}}})
-    networks = [it.container.settings.networks[0] for it in hosts.one.containers.values()]
+    networks = [
+        installed.container.settings.networks[0] for installed in hosts.one.containers.values()
+    ]
     assert [network.reserved for network in networks] == [("10.9.0.250",), ()]
 
 

@@ -83,12 +83,12 @@ class Record:
     @property
     def containers(self) -> set[tuple[str, str]]:
         """The machines and names of the containers that belong to the deployment."""
-        return {*self.claims, *((it.on, it.id) for it in self.deployed.instances)}
+        return {*self.claims, *((instance.on, instance.id) for instance in self.deployed.instances)}
 
     @property
     def descriptions(self) -> list[Description]:
         """The current and the previous version."""
-        return [it.description for it in (self.current, self.previous) if it]
+        return [revision.description for revision in (self.current, self.previous) if revision]
 
     def is_on(self, machine: str) -> bool:
         """Return whether a machine is one of the deployment's hosts."""
@@ -101,8 +101,12 @@ class Record:
             return True
         if not (self.current and self.previous):
             return False
-        had = (it.id for it in self.previous.description.instances if it.on == machine)
-        return not {self.previous.image_ids.get(it) for it in had} <= {
+        had = (
+            instance.id
+            for instance in self.previous.description.instances
+            if instance.on == machine
+        )
+        return not {self.previous.image_ids.get(name) for name in had} <= {
             *self.current.image_ids.values()
         }
 
@@ -196,11 +200,15 @@ def find_name(
     if wanted.name:
         return wanted.name
     own = component_names(wanted)
-    newest_copies = {it.name: it for it in sorted(stored, key=lambda it: it.serial)}
-    related = {it.name: newest_copies[it.name] for it in stored if own & _stored_components(it)}
+    newest_copies = {copy.name: copy for copy in sorted(stored, key=lambda record: record.serial)}
+    related = {
+        record.name: newest_copies[record.name]
+        for record in stored
+        if own & _stored_components(record)
+    }
     same = [name for name in related if re.fullmatch(rf"{re.escape(file_name)}(\.\d+)?", name)]
     living = [name for name in related if name in alive]
-    if name := min(same or living or [it for it in related if related[it].homes], default=""):
+    if name := min(same or living or [name for name in related if related[name].homes], default=""):
         if name in alive:
             check_same(wanted, related[name], origin, is_only=bool(same) or len(living) == 1)
         return name
@@ -217,7 +225,7 @@ def check_same(wanted: Description, record: Record, origin: str, *, is_only: boo
     problem = "" if is_only and component_names(old) <= own else "containers that this file lacks"
     if record.origin and os.path.dirname(origin) != os.path.dirname(record.origin):
         for name in old.components.keys() & wanted.components.keys():
-            images = (it.components[name].template.image for it in (old, wanted))
+            images = (version.components[name].template.image for version in (old, wanted))
             if len(set(map(repository_of, images))) > 1:
                 problem = problem or f"another image for {name}"
     if problem:
@@ -245,7 +253,11 @@ def _stored_components(record: Record) -> set[str]:
 
 def _revision_json(revision: Revision) -> dict[str, Any]:
     components = revision.description.components.values()
-    restarts = {it.name: list(it.restarts_with) for it in components if it.restarts_with}
+    restarts = {
+        component.name: list(component.restarts_with)
+        for component in components
+        if component.restarts_with
+    }
     return {
         # An older gear passes over this field here, but would refuse it in the deployment.
         **({"RestartsWith": restarts} if restarts else {}),

@@ -70,12 +70,16 @@ class Relocations:
         if is_installed:
             olds = [(holder, holder.containers[step.name].container)]
         else:
-            olds = [(it.machine, it.container) for it in self.steps if it.action is Action.DELETE]
+            olds = [
+                (step.machine, step.container)
+                for step in self.steps
+                if step.action is Action.DELETE
+            ]
         places = {
-            DataPlace(machine.id, it.source)
+            DataPlace(machine.id, other_mount.source)
             for machine, old in olds
-            for it in old.mounts
-            if it.path == mount.path and not it.read_only
+            for other_mount in old.mounts
+            if other_mount.path == mount.path and not other_mount.read_only
         }
         here = DataPlace(step.machine.id, mount.source)
         if here in places:
@@ -84,27 +88,29 @@ class Relocations:
             places |= self._recorded_places(step, mount)
         if mount.is_host_path and not places and here not in self.data.record.homes:
             sources = (mount.source, self._in_last_checkout(mount.source))
-            places = {DataPlace(*it) for it in self.data.record.homes if it[1] in sources}
+            places = {DataPlace(*home) for home in self.data.record.homes if home[1] in sources}
         places.discard(here)
         if not is_installed:  # Another instance may go on with that data.
-            places -= {DataPlace(it.machine, it.source) for it in mounts_of(self.steps)}
+            places -= {DataPlace(mount.machine, mount.source) for mount in mounts_of(self.steps)}
         if not mount.is_host_path:
             # A running deployment from a JSON file may change its volumes, with a warning.
             is_strict = self.data.wanted.one_host or not self.data.record.current
             places = {
-                it
-                for it in places
-                if it.source.startswith("/") or (is_strict and it.source != mount.source)
+                place
+                for place in places
+                if place.source.startswith("/") or (is_strict and place.source != mount.source)
             }
         return sorted(places)
 
     def _recorded_places(self, step: Step, mount: Volume) -> set[DataPlace]:
-        at_path = [it for it in self.data.record.mounts if it.path == mount.path]
-        own = [it for it in at_path if it.instance == step.name]
+        at_path = [
+            other_mount for other_mount in self.data.record.mounts if other_mount.path == mount.path
+        ]
+        own = [mount for mount in at_path if mount.instance == step.name]
         if not (own or self.data.record.current):  # It may have been renamed since its removal.
-            names = {it.id for it in self.data.wanted.instances}
-            own = [it for it in at_path if it.instance not in names]
-        return {DataPlace(it.machine, it.source) for it in own}
+            names = {instance.id for instance in self.data.wanted.instances}
+            own = [mount for mount in at_path if mount.instance not in names]
+        return {DataPlace(mount.machine, mount.source) for mount in own}
 
     def _in_last_checkout(self, source: str) -> str:
         now, last = map(posixpath.dirname, (self.order.origin, self.data.record.origin))
@@ -117,7 +123,9 @@ class Relocations:
         old = self.ask(machine, place.source) if machine else None
         if old and not old.files:
             return
-        arriving = (it.source for it in step.transfers if it.volume == mount.source)
+        arriving = (
+            transfer.source for transfer in step.transfers if transfer.volume == mount.source
+        )
         new = self.ask(next(arriving, step.machine), mount.source)
         if old and new and old.identity == new.identity:
             return

@@ -58,17 +58,21 @@ class DeployRequest:
         old = record.deployed.components
         isolated = (
             name
-            for name, it in self.description.components.items()
+            for name, component in self.description.components.items()
             if self.isolate
-            or (not it.states_isolation and name in old and old[name].template.isolate)
+            or (not component.states_isolation and name in old and old[name].template.isolate)
         )
         wanted = self.description.isolated(isolated)
         kept = wanted.inactive & {
-            it.component for it in record.deployed.instances if it.id in installed
+            instance.component for instance in record.deployed.instances if instance.id in installed
         }
         components = dict(wanted.components)
         for name in sorted(kept):
-            needs = tuple(it for it in old[name].depends_on if it in components or it in kept)
+            needs = tuple(
+                other_name
+                for other_name in old[name].depends_on
+                if other_name in components or other_name in kept
+            )
             components[name] = replace(old[name], depends_on=needs)
         return replace(wanted, components=components, name=record.name)
 
@@ -78,7 +82,9 @@ class DeployRequest:
         for instance in () if self.rollback or self.remove else self.description.instances:
             name = instance.component
             known = [
-                it[name].template.image for it in (self.description.components, old) if name in it
+                version[name].template.image
+                for version in (self.description.components, old)
+                if name in version
             ]
             if instance.image and known and instance.image not in known:
                 yield f"{instance.id} runs the Image of its container {name}, not {instance.image}"

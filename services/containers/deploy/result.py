@@ -19,8 +19,8 @@ FLEET = "fleet://"
 def write(deployed: Description, origin: str) -> Path:
     """Write the result into the working directory, under geard's name for it. Raises OSError."""
     text = json.dumps(file_format.to_json(deployed), indent=2) + "\n"
-    has_variables = any(it.variables for it in deployed.components.values())
-    is_secret = has_variables or any(it.variables for it in deployed.instances)
+    has_variables = any(component.variables for component in deployed.components.values())
+    is_secret = has_variables or any(instance.variables for instance in deployed.instances)
     now = time.time()
     # Runs within one second must not overwrite each other's results.
     while (path := Path(source.base_name(origin) + _stamp(now))).exists():
@@ -32,8 +32,10 @@ def write(deployed: Description, origin: str) -> Path:
 def locators(path: str) -> list[str]:
     """Return `HOST/NAME` for each instance in a result file. Raises Invalid."""
     found = source.load(path)
-    jobs = {name for name, it in found.components.items() if it.is_job}
-    instances = [it for it in found.instances if it.on and it.component not in jobs]
+    jobs = {name for name, component in found.components.items() if component.is_job}
+    instances = [
+        instance for instance in found.instances if instance.on and instance.component not in jobs
+    ]
     if not instances:
         hint = "pass the result file that `gear deploy` has written"
         raise Invalid(f"{shown_location(path)} lists no deployed instances", hint)

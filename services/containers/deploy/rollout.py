@@ -60,20 +60,28 @@ class Rollout:
     def apply(self) -> list[str]:
         """Make every change except the deletions, and return warnings. Raises StrakeError."""
         changes = [
-            it for it in self.steps if it.transfers or it.action not in (Action.KEEP, Action.DELETE)
+            step
+            for step in self.steps
+            if step.transfers or step.action not in (Action.KEEP, Action.DELETE)
         ]
-        pending = {name: list(group) for name, group in groupby(changes, lambda it: it.component)}
+        pending = {
+            name: list(group) for name, group in groupby(changes, lambda step: step.component)
+        }
         needs = {name: self.wanted.dependencies_of(name) for name in pending}
         warnings = []
         while pending:
             name = self._next(pending, needs)
             steps = pending.pop(name)
             warnings += self._attend(needs[name])
-            may_need_others = bool(self._unattended) or any(name not in needs[it] for it in pending)
-            self._unattended += (it for it in steps if self._is_checked_later(it, may_need_others))
+            may_need_others = bool(self._unattended) or any(
+                name not in needs[other_name] for other_name in pending
+            )
+            self._unattended += (
+                step for step in steps if self._is_checked_later(step, may_need_others)
+            )
             self._change_component(steps)
         warnings += self._attend(needs)
-        changed = {it.component for it in changes if it.action is not Action.RELINK}
+        changed = {step.component for step in changes if step.action is not Action.RELINK}
         affected, others = list[Step](), list[Step]()
         for step in self.steps:
             if (
@@ -134,10 +142,14 @@ class Rollout:
             if transfer.is_tracked and not attempt(self._bring_back, transfer, target, in_the_way)
         }
         ids = (
-            it.id for name in self.deployed.start_order() for it in self.deployed.instances_of(name)
+            instance.id
+            for name in self.deployed.start_order()
+            for instance in self.deployed.instances_of(name)
         )
         order = {name: number for number, name in enumerate(ids)}
-        for machine, name in sorted(self._touched, key=lambda it: order.get(it[1], len(order))):
+        for machine, name in sorted(
+            self._touched, key=lambda place: order.get(place[1], len(order))
+        ):
             old = machine.containers[name].container
             is_blocked = any((machine, volume) in away for volume in old.named_volumes) or any(
                 _shares_data(step, machine, old) and (step.machine, step.name) != (machine, name)
@@ -155,7 +167,7 @@ class Rollout:
         """Choose a component. As in Compose, a project's services that can start at once do so."""
         busy = {*pending, *(step.component for step in self._unattended)}
         # A new container may stop one that goes away, which must wait for the release steps.
-        is_held = any(it.action is Action.DELETE for it in self.steps) and any(
+        is_held = any(step.action is Action.DELETE for step in self.steps) and any(
             steps[0].is_job for steps in pending.values()
         )
         for name, steps in pending.items() if self.wanted.one_host and not is_held else ():
@@ -203,7 +215,7 @@ class Rollout:
     def _name_copies_in_use(self, step: Step) -> None:
         """Say where an undone container may have written to a copy that the user has made."""
         old = (step.source or step.machine).containers.get(step.name)
-        had = {it.path: it.source for it in old.container.mounts} if old else {}
+        had = {mount.path: mount.source for mount in old.container.mounts} if old else {}
         for mount in step.container.mounts:
             has_moved = step.source and mount.is_host_path
             if not mount.read_only and (
@@ -246,8 +258,8 @@ class Rollout:
     def _bring(self, transfer: Transfer, target: SurveyedHost) -> None:
         volume, source, is_tracked = transfer
         for machine in (source, target) if is_tracked else ():
-            for name, it in reversed(machine.containers.items()):
-                if volume in it.container.named_volumes:
+            for name, installed in reversed(machine.containers.items()):
+                if volume in installed.container.named_volumes:
                     self._stop(machine, name)
         self.say(f"copy the volume {volume} from {source.host} to {target.host}")
         try:
@@ -317,8 +329,10 @@ class Rollout:
     def _verify_started(self, steps: Sequence[Step], **more_roles: Sequence[Step]) -> list[str]:
         needed = {name for step in self.steps for name in step.links_to}
         # In a network, others connect to ports that are not published.
-        awaited = [it for it in steps if it.component in needed and it.container.settings.networks]
-        started = [it for it in steps if it not in awaited]
+        awaited = [
+            step for step in steps if step.component in needed and step.container.settings.networks
+        ]
+        started = [step for step in steps if step not in awaited]
         return self._verify(Started=started, Needed=awaited, **more_roles)
 
     def _verify(self, **steps_by_role: Sequence[Step]) -> list[str]:
@@ -331,9 +345,11 @@ class Rollout:
                 if (names := [step.name for step in steps if step.machine is machine])
             }
             found = self.client.request(machine.host, "POST", "/deployments/verify", body).data
-            return [f"{name} on {machine.host}: {it}" for name in found for it in found[name]]
+            return [
+                f"{name} on {machine.host}: {problem}" for name in found for problem in found[name]
+            ]
 
-        machines = dict.fromkeys(it.machine for steps in steps_by_role.values() for it in steps)
+        machines = dict.fromkeys(step.machine for steps in steps_by_role.values() for step in steps)
         return [warning for found in each(self.client, machines, verify) for warning in found]
 
     def _has_taken_data(self, step: Step) -> bool:
@@ -341,12 +357,12 @@ class Rollout:
         if any((step.machine, volume) in self._arrived for volume in step.upcoming.named_volumes):
             return True
         had = step.before.container.mounts if step.before and step.before.running else ()
-        gained = [it for it in step.upcoming.mounts if not any(map(it.shares_writes, had))]
+        gained = [mount for mount in step.upcoming.mounts if not any(map(mount.shares_writes, had))]
         return any(
-            mount.shares_writes(it)
+            mount.shares_writes(other_mount)
             for machine, name in self._touched
             if (machine, name) != (step.machine, step.name)
-            for it in machine.containers[name].container.mounts
+            for other_mount in machine.containers[name].container.mounts
             for mount in gained
         )
 
@@ -364,7 +380,9 @@ class Rollout:
         volume, source, _ = transfer
         self.say(f"undo: copy the volume {volume} back from {target.host} to {source.host}")
         try:
-            if any(it.machine is target and volume in it.upcoming.named_volumes for it in running):
+            if any(
+                step.machine is target and volume in step.upcoming.named_volumes for step in running
+            ):
                 raise Conflict("its container there could not be stopped")
             copy_volume(self.client, target.host, source.host, volume, replace=True)
             self.ledger.moved(volume, target, source)
@@ -383,7 +401,7 @@ class Rollout:
         body["Started"] = running and container.started
         if history:
             body |= {"History": history, "SkipRelease": True}
-        elif any((it.machine, it.name) == (machine, name) for it in self._changed):
+        elif any((step.machine, step.name) == (machine, name) for step in self._changed):
             self.say(
                 f"warning: gear on {machine.host} is older, so `gear rollback {name}` may now start"
                 " the version of this run"

@@ -49,7 +49,7 @@ def survey(request: Request) -> Response:
     ports = {port: "" for port in _listening_ports() if port != DNS_PORT}
     for container, *_ in store.records():
         numbers = (
-            number for it in container.ports if not it.suffix for number in it[1:3] if number
+            number for port in container.ports if not port.suffix for number in port[1:3] if number
         )
         ports |= dict.fromkeys(numbers, container.name)
     stored = sorted(paths.real(paths.DEPLOYMENTS).glob("[!.]*.json"))
@@ -71,33 +71,38 @@ def inspect(request: Request) -> Response:
     fields = _lists(request, "Containers", "Images", "Names", "Contents")
     found_records = {name: store.get(name) for name in fields["Containers"]}
     containers = [record.container for record in found_records.values()]
-    units = {it.name: [it.service, *sockets.socket_names(it)] for it in containers}
-    running = set(systemd.running([u for each in units.values() for u in each]) if units else ())
+    units = {
+        container.name: [container.service, *sockets.socket_names(container)]
+        for container in containers
+    }
+    running = set(
+        systemd.running([u for own_units in units.values() for u in own_units]) if units else ()
+    )
     return Response(
         {
             "Containers": {
-                it.name: {
-                    "Record": documents.to_record(it),
-                    "Variables": store.find_variables(it.environment_id) or {},
-                    "Running": not running.isdisjoint(units[it.name]),
-                    "History": store.history(found_records[it.name]),
-                    "Pending": list(_pending(it)),
+                container.name: {
+                    "Record": documents.to_record(container),
+                    "Variables": store.find_variables(container.environment_id) or {},
+                    "Running": not running.isdisjoint(units[container.name]),
+                    "History": store.history(found_records[container.name]),
+                    "Pending": list(_pending(container)),
                 }
-                for it in containers
+                for container in containers
             },
             "Images": {name: found for name in fields["Images"] if (found := _image(name))},
             "Names": {name: _resolve(name) for name in fields["Names"]},
             "Addresses": _addresses(),
             "Volumes": inventory.all_volumes(),
             "Mounts": [
-                [it.name, it.image, *mount, mount.path in it.image_volumes]
-                for it, *_ in store.records()
-                for mount in it.mounts
+                [container.name, container.image, *mount, mount.path in container.image_volumes]
+                for container, *_ in store.records()
+                for mount in container.mounts
             ],
             "Aliases": [
-                [it.name, joined.name, joined.aliases]
-                for it, *_ in store.records()
-                for joined in it.settings.networks
+                [container.name, joined.name, joined.aliases]
+                for container, *_ in store.records()
+                for joined in container.settings.networks
             ],
             "Contents": {source: storage.contents(source) for source in fields["Contents"]},
             "DockerVolumes": storage.docker_volumes(),
@@ -142,7 +147,9 @@ def _check_start(wanted: documents.InstallRequest, peers: Collection[str]) -> No
     if new.named_volumes and (before := store.find(new.name)):
         guards.require_volumes(before, new, inventory.all_volumes())
     single_writer.admit(new, lambda line: None, allow_shared=wanted.allow_shared, peers=peers)
-    taken = [(port, it.name) for it, *_ in store.records() for port in it.ports]
+    taken = [
+        (port, container.name) for container, *_ in store.records() for port in container.ports
+    ]
     for port in new.ports:
         owner = next((name for other, name in taken if other.collides(port)), "")
         if not owner:

@@ -41,7 +41,11 @@ def find_scope(client: Client, order: DeployRequest) -> Scope:
     if both := set(order.hosts) & set(order.abandoned):
         raise Invalid(f"{min(both)} is both abandoned and among the hosts")
     survey = Survey(client)
-    listed = {it.id: parse_host(it.on) for it in order.description.instances if it.on}
+    listed = {
+        instance.id: parse_host(instance.on)
+        for instance in order.description.instances
+        if instance.on
+    }
     listed = {name: host for name, host in listed.items() if host not in order.abandoned}
     named = survey.reach(order.hosts or list(listed.values()) or [LOCAL])
     found, alive = _all_records(survey)
@@ -57,10 +61,12 @@ def find_scope(client: Client, order: DeployRequest) -> Scope:
         sites = [key for key in revision.machines if key not in lost]
         if not sites:
             raise Conflict(f"all hosts of {name} are abandoned", "name other hosts")
-    wanted = order.target(stored, {name for it in survey.machines.values() for name in it.names})
+    wanted = order.target(
+        stored, {name for machine in survey.machines.values() for name in machine.names}
+    )
     on = {} if order.rollback else _listed_machines(survey, listed, stored, order)
     if not order.rollback:
-        instances = (replace(it, on=on.get(it.id, "")) for it in wanted.instances)
+        instances = (replace(instance, on=on.get(instance.id, "")) for instance in wanted.instances)
         wanted = replace(wanted, instances=tuple(instances))
     moves = {name: survey.reach([host])[0].id for name, host in order.moves.items()}
     if order.hosts and (outside := [key for key in moves.values() if key not in sites]):
@@ -90,7 +96,10 @@ def _all_records(survey: Survey) -> tuple[list[Record], set[str]]:
     for machine in machines.values():
         for record in _readable(machine):
             found.append(record)
-            if any(on not in machines or it in machines[on].names for on, it in record.containers):
+            if any(
+                on not in machines or instance_id in machines[on].names
+                for on, instance_id in record.containers
+            ):
                 living.add(record.name)
     return found, living
 
@@ -106,7 +115,9 @@ def _readable(machine: SurveyedHost) -> Iterator[Record]:
 def _follow_record(survey: Survey, name: str, order: DeployRequest) -> tuple[Record, set[str]]:
     """Reach the machines that the record names. Return it, and the abandoned machines."""
     while True:
-        copies = {key: copy for key, it in survey.machines.items() if (copy := it.record(name))}
+        copies = {
+            key: copy for key, machine in survey.machines.items() if (copy := machine.record(name))
+        }
         record = records.newest(copies) if copies else Record(name)
         needed = {machine for machine, _ in record.containers}
         for revision in (record.current, record.previous if order.rollback else None):
@@ -162,17 +173,21 @@ def _listed_machines(
 def _taken_over(survey: Survey, name: str, listed: Mapping[str, str]) -> set[tuple[str, str]]:
     """Return the containers that the file lists, or that a host's outdated record has."""
     copies = (machine.record(name) for machine in survey.machines.values())
-    owned = {it for copy in copies if copy for it in copy.containers if it[0] in survey.machines}
+    owned = {
+        place for copy in copies if copy for place in copy.containers if place[0] in survey.machines
+    }
     # A host that a deployment has left keeps its record, while the names may go to another one.
     owned -= {
-        it
+        place
         for key, machine in survey.machines.items()
         for other in _readable(machine)
         if other.name != name
-        for it in other.containers
-        if it[0] == key
+        for place in other.containers
+        if place[0] == key
     }
-    adopted = {(on, it) for it, on in listed.items() if it in survey.machines[on].names} - owned
+    adopted = {
+        (on, name) for name, on in listed.items() if name in survey.machines[on].names
+    } - owned
     for other in _all_records(survey)[0]:
         if shared := adopted & other.containers:
             raise Conflict(f"{min(shared)[1]} belongs to the deployment {other.name}")

@@ -106,7 +106,7 @@ class Survey:
         """Return the machine of each host. Raises the error of the first that does not answer."""
         new = [host for host in dict.fromkeys(hosts) if host not in self._by_host]
         reports = each(
-            self._client, new, lambda it: self._client.request(it, "GET", "/deployments")
+            self._client, new, lambda host: self._client.request(host, "GET", "/deployments")
         )
         for host, report in zip(new, reports, strict=True):
             found = _machine(host, report.data)
@@ -127,17 +127,17 @@ class Survey:
             data = self._client.request(machine.host, "POST", "/deployments/inspect", body).data
             machine.containers = {
                 name: Installed(
-                    documents.from_record(it["Record"]),
-                    it["Variables"],
-                    it["Running"],
-                    it.get("History"),
-                    tuple(it.get("Pending", ())),
+                    documents.from_record(entry["Record"]),
+                    entry["Variables"],
+                    entry["Running"],
+                    entry.get("History"),
+                    tuple(entry.get("Pending", ())),
                 )
-                for name, it in data["Containers"].items()
+                for name, entry in data["Containers"].items()
             }
             machine.images = {
-                name: Image(it["Id"], it["Created"], it["Built"])
-                for name, it in data["Images"].items()
+                name: Image(image["Id"], image["Created"], image["Built"])
+                for name, image in data["Images"].items()
             }
             machine.addresses = list(map(IPv4Interface, data["Addresses"]))
             machine.resolved, machine.volumes = data["Names"], frozenset(data["Volumes"])

@@ -66,10 +66,10 @@ class FakeHost:
     def prune(self) -> None:
         """Remove the images that have no name, and that neither a container nor a record pins."""
         kept = {image["Id"] for name, image in self.images.items() if name != image["Id"]}
-        kept |= {it.container.image_id for it in self.containers.values()}
-        kept |= {it["Installed"]["ImageId"] for it in self.previous.values() if it}
-        kept |= {it for record in self.records.values() for it in deployed_images(record)}
-        self.images = {name: it for name, it in self.images.items() if it["Id"] in kept}
+        kept |= {installed.container.image_id for installed in self.containers.values()}
+        kept |= {version["Installed"]["ImageId"] for version in self.previous.values() if version}
+        kept |= {pinned for record in self.records.values() for pinned in deployed_images(record)}
+        self.images = {name: image for name, image in self.images.items() if image["Id"] in kept}
 
     def links(self, name: str) -> list[str]:
         return [link.compact for link in self.containers[name].container.links]
@@ -114,7 +114,11 @@ class FakeHost:
 
     def _ports(self) -> dict[int, str]:
         published = self.containers.items()
-        owners = {port.external: name for name, it in published for port in it.container.ports}
+        owners = {
+            port.external: name
+            for name, installed in published
+            for port in installed.container.ports
+        }
         return dict.fromkeys(self.listening, "") | owners
 
     def _survey(self) -> Json:
@@ -134,17 +138,21 @@ class FakeHost:
     def _inspect(self, body: Json) -> Json:
         body = {"Containers": [], "Images": [], **body}
         containers = {
-            name: {"Record": documents.to_record(it), "Variables": variables, "Running": running}
-            for name, (it, variables, running, *_) in self.containers.items()
+            name: {
+                "Record": documents.to_record(installed),
+                "Variables": variables,
+                "Running": running,
+            }
+            for name, (installed, variables, running, *_) in self.containers.items()
             if name in body["Containers"]
         }
-        for name, it in () if self.is_old else containers.items():
-            it["History"] = {"Previous": self.previous.get(name)}
-            it["Pending"] = ["variables"] if name in self.pending else []
+        for name, entry in () if self.is_old else containers.items():
+            entry["History"] = {"Previous": self.previous.get(name)}
+            entry["Pending"] = ["variables"] if name in self.pending else []
         mounts = [
-            [name, it.container.image, *mount, mount.path == "/data"]
-            for name, it in self.containers.items()
-            for mount in it.container.mounts
+            [name, installed.container.image, *mount, mount.path == "/data"]
+            for name, installed in self.containers.items()
+            for mount in installed.container.mounts
         ]
         return {
             **({} if self.is_old else {"Mounts": mounts}),
@@ -157,8 +165,8 @@ class FakeHost:
             "Contents": {source: self._contents(source) for source in body.get("Contents", ())},
             "Aliases": [
                 [name, network.name, network.aliases]
-                for name, it in self.containers.items()
-                for network in it.container.settings.networks
+                for name, installed in self.containers.items()
+                for network in installed.container.settings.networks
             ],
         }
 
@@ -218,7 +226,7 @@ class FakeHosts(Client):
 
     def named(self, host: Host) -> FakeHost:
         hosts = {"one": self.one, "two": self.two, "three": self.three}
-        hosts |= {it.address: it for it in hosts.values()} | {"localhost": self.here}
+        hosts |= {host.address: host for host in hosts.values()} | {"localhost": self.here}
         if not hosts[host.name].is_up:
             raise Unreachable(f"{host}: no route to host")
         return hosts[host.name]
@@ -252,7 +260,9 @@ class FakeHosts(Client):
     ) -> None:
         users = self.named(source).containers.values()
         self.before_request(f"{target} PUT /volume/{name}/archive")
-        mounted = {m.source for it in users for m in it.container.mounts if it.running}
+        mounted = {
+            m.source for installed in users for m in installed.container.mounts if installed.running
+        }
         if name in mounted and not live:
             raise Conflict(f"the volume {name} is in use", "stop it first, or pass --live")
         self.named(target).volumes[name] = self.named(source).volumes[name]

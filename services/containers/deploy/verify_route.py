@@ -62,8 +62,10 @@ def verify(request: Request) -> Response:
             raise health.Unhealthy(message, error.advice, command=error.command) from None
         if not network.process_of(name):
             return ["it is not running"]
-        down = (it for it in links.probe(container.podman_name, container.links) if it.problem)
-        return [*filter(None, [health.problem(container)]), *(f"the link {it}" for it in down)]
+        down = (
+            link for link in links.probe(container.podman_name, container.links) if link.problem
+        )
+        return [*filter(None, [health.problem(container)]), *(f"the link {link}" for link in down)]
 
     with ThreadPoolExecutor(16) as pool:
         return Response(dict(zip(roles, pool.map(warnings, roles), strict=True)))

@@ -123,12 +123,15 @@ def is_internal(name: str) -> bool | None:
 
 def podman_networks() -> dict[str, PodmanNetwork]:
     return {
-        it["name"]: PodmanNetwork(
-            it["network_interface"] if it["driver"] == "bridge" else "",
-            tuple(Subnet(one["subnet"], one.get("gateway", "")) for one in it.get("subnets") or ()),
-            int((it.get("options") or {}).get("mtu", 0)),
+        network["name"]: PodmanNetwork(
+            network["network_interface"] if network["driver"] == "bridge" else "",
+            tuple(
+                Subnet(one["subnet"], one.get("gateway", ""))
+                for one in network.get("subnets") or ()
+            ),
+            int((network.get("options") or {}).get("mtu", 0)),
         )
-        for it in json.loads(podman.run("network", "ls", "--format=json").stdout or "[]")
+        for network in json.loads(podman.run("network", "ls", "--format=json").stdout or "[]")
     }
 
 
@@ -151,9 +154,9 @@ def used_addresses(name: str) -> dict[str, str]:
 def interface_subnets() -> dict[str, str]:
     """Return the network interface of each subnet in which the host has an address."""
     return {
-        str(ip_network(f"{it['local']}/{it['prefixlen']}", strict=False)): interface["ifname"]
+        str(ip_network(f"{entry['local']}/{entry['prefixlen']}", strict=False)): interface["ifname"]
         for interface in json.loads(proc.run(["ip", "-json", "address"]).stdout or "[]")
-        for it in interface.get("addr_info", ())
+        for entry in interface.get("addr_info", ())
     }
 
 

@@ -32,7 +32,9 @@ class Contents(NamedTuple):
 
 def is_system_path(source: str) -> bool:
     """Return whether a mount gives access to the system, as opposed to an application's data."""
-    return source in _SYSTEM_PATHS or any(f"{source}/".startswith(f"{it}/") for it in _SYSTEM_TREES)
+    return source in _SYSTEM_PATHS or any(
+        f"{source}/".startswith(f"{tree}/") for tree in _SYSTEM_TREES
+    )
 
 
 def locate(source: str) -> Path | None:
@@ -72,7 +74,7 @@ def contents(source: str) -> Contents:
 def docker_volumes() -> list[str]:
     """Return the volumes of Docker Engine that have files. podman does not see them."""
     directories = paths.real(paths.DOCKER).glob("volumes/*/_data")
-    return sorted(it.parent.name for it in directories if any(it.glob("*")))
+    return sorted(directory.parent.name for directory in directories if any(directory.glob("*")))
 
 
 def check_volume_options(container: Container) -> None:

@@ -84,10 +84,12 @@ def _with_mounts(process: Path, directories: Collection[str]) -> Iterator[Writer
     own_mounts = _mounts(process.parent / "self")
     for directory in directories:
         path = PurePosixPath(directory)
-        above = [it for it in reversed(own_mounts) if path.is_relative_to(it.point)]
-        holder = max(above, key=lambda it: len(it.point.parts))
+        above = [mount for mount in reversed(own_mounts) if path.is_relative_to(mount.point)]
+        holder = max(above, key=lambda mount: len(mount.point.parts))
         place = holder.root / path.relative_to(holder.point)
-        roots = [it.root for it in mounts if it.is_writable and it.device == holder.device]
+        roots = [
+            mount.root for mount in mounts if mount.is_writable and mount.device == holder.device
+        ]
         if any(_overlap(root, place) for root in roots):
             name, image = _identity(process, mounts)
             yield Writer(directory, name, image, is_exact=place in roots)
@@ -95,10 +97,12 @@ def _with_mounts(process: Path, directories: Collection[str]) -> Iterator[Writer
 
 def _mounts(process: Path) -> list[_KernelMount]:
     def path(text: str) -> PurePosixPath:
-        return PurePosixPath(re.sub(r"\\([0-7]{3})", lambda it: chr(int(it[1], 8)), text))
+        return PurePosixPath(re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), text))
 
     rows = (
-        os.fsdecode(it).split(" ") for it in (process / "mountinfo").read_bytes().split(b"\n") if it
+        os.fsdecode(line).split(" ")
+        for line in (process / "mountinfo").read_bytes().split(b"\n")
+        if line
     )
     return [
         _KernelMount(row[2], path(row[3]), path(row[4]), row[5].startswith("rw")) for row in rows
@@ -107,7 +111,7 @@ def _mounts(process: Path) -> list[_KernelMount]:
 
 def _identity(process: Path, mounts: Collection[_KernelMount]) -> tuple[str, str]:
     """Return a container's name and image. Its cgroup and its engine's files have its ID."""
-    texts = [str(it.root) for it in mounts if str(it.point) == "/etc/hostname"]
+    texts = [str(mount.root) for mount in mounts if str(mount.point) == "/etc/hostname"]
     texts.append((process / "cgroup").read_text())
     for identifier in dict.fromkeys(_CONTAINER_ID.findall(" ".join(texts))):
         with suppress(OSError, ValueError, LookupError):
@@ -131,9 +135,9 @@ def _started_at_boot(directories: Collection[str]) -> Iterator[Writer]:
     ids = podman.run("ps", "--quiet", "--all", "--filter=restart-policy=always").text.split()
     shown = podman.run("container", "inspect", *ids, check=False).stdout if ids else b""
     stopped = [
-        (it["Name"], it["ImageName"], it["Mounts"])
-        for it in json.loads(shown or "[]")
-        if not it["State"]["Running"]
+        (container["Name"], container["ImageName"], container["Mounts"])
+        for container in json.loads(shown or "[]")
+        if not container["State"]["Running"]
     ]
     for folder in paths.real(paths.DOCKER).glob("containers/*"):
         with suppress(OSError, ValueError, LookupError):
@@ -144,7 +148,7 @@ def _started_at_boot(directories: Collection[str]) -> Iterator[Writer]:
                 stopped.append((name, config["Config"]["Image"], config["MountPoints"].values()))
     for name, image, mounts in stopped:
         for source in (
-            os.path.realpath(it["Source"]) for it in mounts if it["RW"] and it["Source"]
+            os.path.realpath(mount["Source"]) for mount in mounts if mount["RW"] and mount["Source"]
         ):
             for directory in directories:
                 if _overlap(PurePosixPath(source), PurePosixPath(directory)):

@@ -33,12 +33,12 @@ def attached(wanted: Container, old: Container | None, others: Sequence[Containe
         _require_free(network, owners)
         before = old.attachment(network.name) if old else None
         preferred = (*network.addresses, *(before.addresses if before else ()))
-        ranges = {it.prefix: it.dynamic_range for it in network.subnets}
+        ranges = {subnet.prefix: subnet.dynamic_range for subnet in network.subnets}
         subnets = tuple(
-            it._replace(dynamic_range=ranges.get(it.prefix, "")) for it in found.subnets
+            subnet._replace(dynamic_range=ranges.get(subnet.prefix, "")) for subnet in found.subnets
         )
         taken = {*owners, *network.reserved}
-        addresses = tuple(choose(wanted.name, it, preferred, taken) for it in subnets)
+        addresses = tuple(choose(wanted.name, subnet, preferred, taken) for subnet in subnets)
         attachments.append(Attachment(network.name, found.bridge, subnets, addresses))
     return replace(wanted, attachments=tuple(attachments), has_identity=True)
 
@@ -60,9 +60,11 @@ def choose(name: str, subnet: Subnet, preferred: Sequence[str], taken: Collectio
 def check(container: Container, installed: Container | None, others: Sequence[Container]) -> None:
     """Refuse the subnets, addresses and IPv6 ports that cannot work on this host."""
     known = installed.ports if installed else ()
-    ipv6_ports = [it for it in container.ports if ":" in it.address and it not in known]
+    ipv6_ports = [port for port in container.ports if ":" in port.address and port not in known]
     wanted = container.settings.networks
-    if not ipv6_ports and not any(it.ipv6 or it.subnets or it.mtu or it.addresses for it in wanted):
+    if not ipv6_ports and not any(
+        network.ipv6 or network.subnets or network.mtu or network.addresses for network in wanted
+    ):
         return
     existing = host_network.podman_networks()
     for network in wanted:
@@ -73,8 +75,8 @@ def check(container: Container, installed: Container | None, others: Sequence[Co
             _check_new(network, existing)
         _check_addresses(network, found.subnets if found else network.subnets)
     has_ipv6 = any(
-        it.ipv6 or (it.name in existing and existing[it.name].has_ipv6)
-        for it in wanted or [Network("podman")]
+        network.ipv6 or (network.name in existing and existing[network.name].has_ipv6)
+        for network in wanted or [Network("podman")]
     )
     for port in () if container.socket_activated else ipv6_ports:
         if port.address == "::1":
@@ -118,12 +120,14 @@ def _require_free(network: Network, owners: Mapping[str, str]) -> None:
 
 
 def _check_existing(network: Network, found: PodmanNetwork) -> None:
-    gateways = {it.prefix: it.gateway for it in found.subnets}
-    lacking = [f"the subnet {it.prefix}" for it in network.subnets if it.prefix not in gateways]
+    gateways = {subnet.prefix: subnet.gateway for subnet in found.subnets}
+    lacking = [
+        f"the subnet {subnet.prefix}" for subnet in network.subnets if subnet.prefix not in gateways
+    ]
     lacking += (
-        f"the gateway {it.gateway}"
-        for it in network.subnets
-        if it.gateway not in ("", gateways.get(it.prefix))
+        f"the gateway {subnet.gateway}"
+        for subnet in network.subnets
+        if subnet.gateway not in ("", gateways.get(subnet.prefix))
     )
     if network.ipv6 and not found.has_ipv6:
         lacking.append("IPv6")
@@ -139,7 +143,9 @@ def _check_existing(network: Network, found: PodmanNetwork) -> None:
 
 def _check_new(network: Network, existing: Mapping[str, PodmanNetwork]) -> None:
     used = host_network.interface_subnets()
-    used |= {subnet.prefix: name for name, it in existing.items() for subnet in it.subnets}
+    used |= {
+        subnet.prefix: name for name, network in existing.items() for subnet in network.subnets
+    }
     for subnet in network.subnets:
         for prefix, user in used.items():
             if ip_network(subnet.prefix).overlaps(ip_network(prefix)):
@@ -149,7 +155,7 @@ def _check_new(network: Network, existing: Mapping[str, PodmanNetwork]) -> None:
 
 def _check_addresses(network: Network, subnets: Sequence[Subnet]) -> None:
     for address in network.addresses:
-        if not any(ip_address(address) in ip_network(it.prefix) for it in subnets):
+        if not any(ip_address(address) in ip_network(subnet.prefix) for subnet in subnets):
             message = f"the address {address} is in no subnet of {network.name}"
             raise Invalid(message, "give the network a subnet that has it")
         if address in map(networks.gateway_of, subnets):

@@ -36,7 +36,9 @@ def assign_ports(
     owners = {port: other.name for other in others for port in _sockets(other.ports)}
     kept = old.ports if old else ()
     for port in wanted.ports:
-        if owner := next((owners[it] for it in owners if it.collides(port)), ""):
+        if owner := next(
+            (owners[other_port] for other_port in owners if other_port.collides(port)), ""
+        ):
             message = f"port {port.external} is taken by the container {owner}"
             raise Conflict(message, f"choose another, or write {port.internal}:0 for a free one")
         if port.external and not any(map(port.collides, kept)):
@@ -55,11 +57,15 @@ def assign_ports(
 
     ports = []
     for port in wanted.ports:
-        same = (it for it in kept if (it.internal, it.protocol) == (port.internal, port.protocol))
+        same = (
+            other_port
+            for other_port in kept
+            if (other_port.internal, other_port.protocol) == (port.internal, port.protocol)
+        )
         usable = (
-            it.external
-            for it in same
-            if it.address == port.address or it.external not in _numbers(owners)
+            other_port.external
+            for other_port in same
+            if other_port.address == port.address or other_port.external not in _numbers(owners)
         )
         public = port.external or choose(usable, EXTERNAL_PORTS, port.protocol)
         same_socket = (own.backend for own in kept if own.external == public)
@@ -99,7 +105,10 @@ def assign_uids(
 
 def _sockets(ports: Sequence[Port]) -> list[Port]:
     """Return the ports, and the loopback ports behind those that are socket-activated."""
-    return [*ports, *(Port(it.internal, it.backend, 0, "127.0.0.1") for it in ports if it.backend)]
+    return [
+        *ports,
+        *(Port(port.internal, port.backend, 0, "127.0.0.1") for port in ports if port.backend),
+    ]
 
 
 def _numbers(ports: Iterable[Port]) -> list[int]:

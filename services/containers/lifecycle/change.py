@@ -143,7 +143,9 @@ class Change:
         """Run the release step, and return whether the old version was stopped for it."""
         old, new = self.old, self.new
         old_mounts = old.mounts if old and self._was_up else ()
-        shares = any(mount.shares_writes(it) for mount in new.mounts for it in old_mounts)
+        shares = any(
+            mount.shares_writes(other_mount) for mount in new.mounts for other_mount in old_mounts
+        )
         if old and shares:
             self.progress(f"Stopping {old.name}, because its release step can write to its volumes")
             self._launched = True

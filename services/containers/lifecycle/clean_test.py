@@ -24,7 +24,9 @@ def cut_power_during(host, command):
 
 
 def outcomes(host, flags=""):
-    return {it["Outcome"] for it in json.loads(host.gear(f"clean --json {flags}"))["Findings"]}
+    return {
+        finding["Outcome"] for finding in json.loads(host.gear(f"clean --json {flags}"))["Findings"]
+    }
 
 
 def test_a_repair_returns_to_the_record(host):

@@ -132,7 +132,7 @@ class Host:
                 volumes = re.findall("--volume=([^:]+):", " ".join(options))
                 self.holds[name.removeprefix("--name=")] = {image_id, *volumes}
             case "rm", "--ignore", *names:
-                self.holds = {name: it for name, it in self.holds.items() if name not in names}
+                self.holds = {name: held for name, held in self.holds.items() if name not in names}
             case "pod", "rm", *_:
                 self.holds = {}
             case "run", *options:

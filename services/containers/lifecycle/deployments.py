@@ -47,7 +47,9 @@ def peers_of(name: str) -> set[str]:
         with suppress(*_UNREADABLE):
             members = {claimed for _, claimed in document["Claims"]}
             if document["Current"]:
-                members.update(it["Id"] for it in document["Current"]["Deployment"]["Instances"])
+                members.update(
+                    instance["Id"] for instance in document["Current"]["Deployment"]["Instances"]
+                )
             if name in members:
                 found |= members
     return found

@@ -31,12 +31,12 @@ def check_networks(container: Container) -> None:
     """Raise Conflict if the host cannot keep a container's networks as closed as they should be."""
     if container.settings.networks and not network.has_nftables():
         raise Conflict("networks need the program nft", "install the package nftables")
-    for it in container.settings.networks:
-        if it.internal and network.is_internal(it.name) is False:
+    for joined_network in container.settings.networks:
+        if joined_network.internal and network.is_internal(joined_network.name) is False:
             raise Conflict(
-                f"the network {it.name} exists, and podman cannot make it internal",
+                f"the network {joined_network.name} exists, and podman cannot make it internal",
                 "give the network another name, or stop its containers and remove it",
-                command=f"sudo podman network rm {it.name}",
+                command=f"sudo podman network rm {joined_network.name}",
             )
 
 
@@ -47,7 +47,7 @@ def check_variables(
     if not (names := ", ".join(sorted(stored.keys() - variables.keys()))):
         return
     identifier = new.environment_id
-    if users := [it.name for it in others if it.environment_id == identifier]:
+    if users := [other.name for other in others if other.environment_id == identifier]:
         raise Conflict(
             f"this would remove {names} from the environment {identifier}, which {users[0]} uses",
             "install without variables, and add them afterwards (or pass --reset to replace all)",
@@ -67,7 +67,7 @@ def dropped_volumes(old: Container, new: Container, existing: Collection[str]) -
                 f"{new.name} no longer mounts {mount.source}, which keeps the data of {mount.path};"
                 f" to use it again, add the volume {mount.source}:{mount.path}"
             )
-        elif not any(it[:2] == mount[:2] for it in new.mounts):
+        elif not any(other_mount[:2] == mount[:2] for other_mount in new.mounts):
             yield f"{new.name} now has {mount.source} at {paths[mount.source]}, not {mount.path}"
 
 
@@ -88,8 +88,12 @@ def surprises(
                 f"the image exposes port {port.external}, but not {port.internal}; ports are"
                 f" written INTERNAL:EXTERNAL, so you may mean {port.external}:{port.internal}"
             )
-    closed = [it for it in new.settings.networks if network.is_internal(it.name) or it.internal]
-    for name in (it.name for it in closed if not it.internal):
+    closed = [
+        joined_network
+        for joined_network in new.settings.networks
+        if network.is_internal(joined_network.name) or joined_network.internal
+    ]
+    for name in (joined_network.name for joined_network in closed if not joined_network.internal):
         yield (
             f"the network {name} was created as internal, so it leads nowhere else; to change that,"
             f" stop its containers and run `sudo podman network rm {name}`"

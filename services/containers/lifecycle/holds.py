@@ -56,9 +56,13 @@ def _update(without: Collection[str]) -> None:
     # podman would create a missing volume, and so hide that its data is gone.
     existing = set(inventory.all_volumes()).difference(without)
     holds = {(image, tuple(sorted(volumes & existing))) for image, volumes in _wanted().items()}
-    wanted = {f"{POD}-{sha256(repr(it).encode()).hexdigest()[:12]}": it for it in sorted(holds)}
+    wanted = {
+        f"{POD}-{sha256(repr(hold).encode()).hexdigest()[:12]}": hold for hold in sorted(holds)
+    }
     listed = podman.run("ps", "--all", f"--filter=name=^{POD}-", "--format={{.Names}}").text.split()
-    missing = [it for it in wanted if it not in listed and local_images.find_image(wanted[it][0])]
+    missing = [
+        name for name in wanted if name not in listed and local_images.find_image(wanted[name][0])
+    ]
     if missing and not listed:
         podman.run("pod", "create", "--replace", "--infra=false", "--share=", f"--name={POD}")
     for name in missing:
@@ -79,7 +83,9 @@ def _wanted() -> dict[str, set[str]]:
     """Return the images to hold, each with the volumes that are held with it."""
     wanted: dict[str, set[str]] = {}
     records = store.records()
-    running = {it.image_id for it, *_ in records if it.started and not it.socket_activated}
+    running = {
+        record.image_id for record, *_ in records if record.started and not record.socket_activated
+    }
     for record in records:
         for version in filter(None, (record.container, record.previous)):
             if version.named_volumes or version.image_id not in running:

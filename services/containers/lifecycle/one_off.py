@@ -83,10 +83,10 @@ def prepared(
     paths.make_directory(paths.LOCK.parent)
     with ExitStack() as stack:
         stack.enter_context(locks.held(file := _variable_file(name), create=0o600))
-        stack.callback(_remove, name, [it.name for it in hidden])
+        stack.callback(_remove, name, [secret.name for secret in hidden])
         file.write_bytes(syntax.podman_variables(variables).encode())
         if hidden:
-            podman.run("secret", "rm", *(it.name for it in hidden), check=False)
+            podman.run("secret", "rm", *(secret.name for secret in hidden), check=False)
         for secret in hidden:
             argv = ["podman", "secret", "create", secret.name, "-"]
             proc.run(argv, base=podman.system_environment(), stdin=secret.data)
@@ -111,7 +111,9 @@ def abandoned() -> list[str]:
 
 def remove_abandoned(name: str) -> None:
     listed = podman.run("secret", "ls", "--format={{.Name}}").text.split()
-    _remove(name, [it for it in listed if it.startswith(secrets.prefix(name))])
+    _remove(
+        name, [other_name for other_name in listed if other_name.startswith(secrets.prefix(name))]
+    )
 
 
 def _variable_file(name: str) -> Path:

@@ -106,7 +106,7 @@ def run(request: InstallRequest, progress: Progress) -> None:
         others = [record.container for record in store.records()]
         new = _completed(replace(wanted, ports=()), image, None, others)
         single_writer.admit(
-            new, progress, allow_shared=request.allow_shared, peers=[it.name for it in others]
+            new, progress, allow_shared=request.allow_shared, peers=[other.name for other in others]
         )
         storage.create_volumes(new)
         try:
@@ -167,7 +167,11 @@ def roll_back(name: str, progress: Progress) -> Result:
         wanted = replace(previous, links=current.links, started=current.started)
         check_host(wanted)
         identifier = wanted.environment_id
-        users = {it.name for it, *_ in store.records() if it.environment_id == identifier}
+        users = {
+            container.name
+            for container, *_ in store.records()
+            if container.environment_id == identifier
+        }
         if variables is not None and users - {name}:
             variables = {**(store.find_variables(identifier) or {}), **variables}
         result = _install(
@@ -341,8 +345,8 @@ def _install(
         new = single_writer.admit(new, progress, allow_shared=allow_shared)
     warnings = [
         *(
-            f"{it} cannot be ID-mapped, so its files belong to nobody inside"
-            for it in new.unmapped_sources
+            f"{source} cannot be ID-mapped, so its files belong to nobody inside"
+            for source in new.unmapped_sources
         ),
         *guards.check_variables(new, stored, variables, others),
         *(guards.dropped_volumes(old, new, existing) if old else ()),
@@ -362,7 +366,7 @@ def _install(
         record = store.with_history(record, history)
     record = _with_volumes(record, before.used_volumes if before else ())
     releases = release and differs and bool(new.settings.release)
-    created = {it for it in new.named_volumes if volume_owner(it)}.difference(existing)
+    created = {volume for volume in new.named_volumes if volume_owner(volume)}.difference(existing)
     try:
         with local_images.pinning(image, progress):
             storage.create_volumes(new)
@@ -383,7 +387,7 @@ def _install(
 
 
 def _others(name: str) -> list[Container]:
-    return [it for it, *_ in store.records() if it.name != name]
+    return [container for container, *_ in store.records() if container.name != name]
 
 
 def _with_volumes(record: Record, used: Collection[str]) -> Record:
@@ -404,7 +408,7 @@ def _move_latest(old: Container, new: Container) -> None:
     repository = old.image.rpartition(":")[0]
     if repository.startswith("localhost/") and new.image.startswith(f"{repository}:"):
         latest = local_images.find_image(f"{repository}:latest")
-        is_pushed = any(re.search(r":[0-9a-f]{12}$", it.image) for it in (old, new))
+        is_pushed = any(re.search(r":[0-9a-f]{12}$", version.image) for version in (old, new))
         if is_pushed and latest and latest.id == old.image_id:
             podman.run("tag", new.image_id, f"{repository}:latest")
 
@@ -423,7 +427,7 @@ def _completed(
     wanted: Container, image: local_images.Image, old: Container | None, others: Sequence[Container]
 ) -> Container:
     process = wanted.settings
-    in_memory = {it.partition(":")[0] for it in process.tmpfs}
+    in_memory = {option.partition(":")[0] for option in process.tmpfs}
     new = replace(
         wanted,
         image_id=image.id,
@@ -434,7 +438,9 @@ def _completed(
         has_finished=wanted.has_finished and not wanted.started,
     )
     checked_volumes(new.mounts)
-    sources = [it.source for it in new.volumes if new.isolate and it.source.startswith("/")]
+    sources = [
+        volume.source for volume in new.volumes if new.isolate and volume.source.startswith("/")
+    ]
     new = replace(new, unmapped_sources=tuple(filterfalse(can_map_ids, sources)))
     subordinate = "".join(str(read(PurePosixPath(f"/etc/sub{kind}id"))) for kind in "ug")
     new = allocation.assign_uids(new, old, others, subordinate)
@@ -459,7 +465,7 @@ def check_host(container: Container, created: Collection[str] = ()) -> None:
     installed = store.find(container.name)
     addressing.check(container, installed.container if installed else None, _others(container.name))
     storage.check_volume_options(container)
-    for device in (it.partition(":")[0] for it in container.settings.devices):
+    for device in (mapping.partition(":")[0] for mapping in container.settings.devices):
         if not paths.real(PurePosixPath(device)).exists():
             raise Invalid(f"the device {device} does not exist on the host")
     builtin = [PurePosixPath(file.path).stem for file in HOST_FILES["slices"]]

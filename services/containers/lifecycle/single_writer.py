@@ -30,7 +30,7 @@ def admit(
     """
     if not (places := _places(new)):
         return new
-    installed = {it.podman_name: it for it, *_ in store.records()}
+    installed = {container.podman_name: container for container, *_ in store.records()}
     old = installed.get(new.podman_name)
     shared = set(old.shared_sources if old else ())
     in_use = old.mounts if old and old.started else ()

@@ -26,7 +26,9 @@ def summaries(*, include_inactive: bool) -> list[dict[str, Any]]:
     """Return geard's list of containers. One whose record is damaged is listed all the same."""
     containers = {record.container.name: as_it_runs(record.container) for record in store.records()}
     names = store.names()
-    listeners = [unit for it in containers.values() for unit in sockets.socket_names(it)]
+    listeners = [
+        unit for container in containers.values() for unit in sockets.socket_names(container)
+    ]
     states = systemd.states([*map(service_name, names), *listeners])
     rows = [_summary(name, containers.get(name), states) for name in names]
     return [row for row in rows if include_inactive or row["ActiveState"] != "inactive"]
@@ -108,8 +110,12 @@ def _warnings(container: Container, probe: bool) -> Iterator[str]:
 
 def _setting_rows(container: Container) -> Iterator[tuple[str, object]]:
     process = container.settings
-    yield from (("Network", it.name) for it in process.networks)
-    yield from (("Address", address) for it in container.attachments for address in it.addresses)
+    yield from (("Network", joined_network.name) for joined_network in process.networks)
+    yield from (
+        ("Address", address)
+        for attachment in container.attachments
+        for address in attachment.addresses
+    )
     yield from (("After", name) for name in container.after)
     yield from (("Secret", secret.path) for secret in process.secrets)
     for name, value in settings.to_json(process).items():

@@ -50,7 +50,9 @@ class Port(NamedTuple):
         if not self.external == other.external != 0 or self.protocol != other.protocol:
             return False
         addresses = {self.address, other.address}
-        is_wildcard = "" in addresses or ("::" in addresses and all(":" in it for it in addresses))
+        is_wildcard = "" in addresses or (
+            "::" in addresses and all(":" in address for address in addresses)
+        )
         return len(addresses) == 1 or is_wildcard
 
     def __str__(self) -> str:
@@ -139,16 +141,20 @@ class Container:
 
     def anonymous(self) -> Container:
         """Return a temporary copy, which has neither the names nor the addresses of this one."""
-        networks = tuple(it._replace(aliases=(), addresses=()) for it in self.settings.networks)
+        networks = tuple(
+            network._replace(aliases=(), addresses=()) for network in self.settings.networks
+        )
         return replace(
             self,
             settings=replace(self.settings, networks=networks),
-            attachments=tuple(it._replace(addresses=()) for it in self.attachments),
+            attachments=tuple(attachment._replace(addresses=()) for attachment in self.attachments),
             has_identity=False,
         )
 
     def attachment(self, network: str) -> Attachment | None:
-        return next((it for it in self.attachments if it.network == network), None)
+        return next(
+            (attachment for attachment in self.attachments if attachment.network == network), None
+        )
 
     @property
     def hostname(self) -> str:
@@ -217,7 +223,7 @@ class Container:
 
 def checked_ports(ports: Iterable[Port]) -> tuple[Port, ...]:
     """Return the ports without repetitions. Raises Invalid."""
-    distinct = tuple(dict.fromkeys(it._replace(address=_address(it.address)) for it in ports))
+    distinct = tuple(dict.fromkeys(port._replace(address=_address(port.address)) for port in ports))
     by_number: dict[int, list[Port]] = {}
     for port in distinct:
         if not (0 < port.internal < 65536 and 0 <= port.external < 65536):

@@ -147,7 +147,11 @@ def install_request(name: str, document: object) -> InstallRequest:
         simple,
         fields.get("SkipRelease", False),
         fields.get("History"),
-        tuple(it.source for it in container.volumes if it.source in fields.get("CreatePaths", ())),
+        tuple(
+            volume.source
+            for volume in container.volumes
+            if volume.source in fields.get("CreatePaths", ())
+        ),
         fields.get("AllowShared", False),
         fields.get("NoWait", False),
     )
@@ -270,7 +274,9 @@ def from_record(document: Mapping[str, Any]) -> Container:
         unmapped_sources=tuple(installed["UnmappedSources"]),
         has_controllers=installed.get("HasControllers", False),
         attachments=tuple(
-            Attachment(name, bridge, tuple(settings.Subnet(*it) for it in subnets), tuple(own))
+            Attachment(
+                name, bridge, tuple(settings.Subnet(*subnet) for subnet in subnets), tuple(own)
+            )
             for name, bridge, subnets, own in installed.get("Attachments", ())
         ),
         has_identity=installed.get("HasIdentity", False),

@@ -126,7 +126,11 @@ class Settings:
         return self.network_mode.partition(":")[2]
 
     def options_of_volume(self, volume: str) -> dict[str, str]:
-        own = (it.partition(":")[2] for it in self.volume_options if it.startswith(f"{volume}:"))
+        own = (
+            option.partition(":")[2]
+            for option in self.volume_options
+            if option.startswith(f"{volume}:")
+        )
         return dict(option.split("=", 1) for option in own)
 
 
@@ -163,7 +167,7 @@ def _texts(pattern: str, example: str) -> Callable[[Any], tuple[str, ...]]:
 
 
 def _words(values: Any) -> tuple[str, ...]:
-    if any(not isinstance(it, str) or re.search("[\0\ud800-\udfff]", it) for it in values):
+    if any(not isinstance(value, str) or re.search("[\0\ud800-\udfff]", value) for value in values):
         raise Invalid("it must be a list of strings")
     return tuple(values)
 
@@ -271,16 +275,16 @@ def _secrets(values: Any) -> tuple[Secret, ...]:
 
 def _networks_json(networks: tuple[Network, ...]) -> list[dict[str, Any]]:
     return [
-        {"Name": it.name, "Aliases": list(it.aliases), "Internal": it.internal}
-        | _addressing_json(it)
-        for it in networks
+        {"Name": network.name, "Aliases": list(network.aliases), "Internal": network.internal}
+        | _addressing_json(network)
+        for network in networks
     ]
 
 
 def _addressing_json(network: Network) -> dict[str, Any]:
     subnets = [
-        {"Prefix": it.prefix, "Gateway": it.gateway, "Range": it.dynamic_range}
-        for it in network.subnets
+        {"Prefix": subnet.prefix, "Gateway": subnet.gateway, "Range": subnet.dynamic_range}
+        for subnet in network.subnets
     ]
     fields = {
         "Ipv6": network.ipv6,
@@ -309,7 +313,7 @@ class _Field(NamedTuple):
     attribute: str
     kind: type
     read: Callable[[Any], Any] = lambda value: value
-    write: Callable[[Any], Any] = lambda it: list(it) if isinstance(it, tuple) else it
+    write: Callable[[Any], Any] = lambda value: list(value) if isinstance(value, tuple) else value
 
 
 _CAPABILITIES = _texts(r"[A-Za-z_]+", "NET_ADMIN")
@@ -369,7 +373,7 @@ FIELDS: Mapping[str, _Field] = {
     "Ulimits": _Field("ulimits", list, _texts(r"[a-z]+=-?\d+(:-?\d+)?", "nofile=1024:4096")),
     **_SINCE_LEVEL_3,
 }
-TYPES: Mapping[str, type] = {name: it.kind for name, it in FIELDS.items()}
+TYPES: Mapping[str, type] = {name: setting.kind for name, setting in FIELDS.items()}
 DEFAULT = Settings()
 
 
@@ -387,7 +391,7 @@ def from_json(fields: Mapping[str, Any]) -> Settings:
 def to_json(settings: Settings) -> dict[str, Any]:
     """Return the settings that differ from their defaults."""
     names = differences(settings, DEFAULT)
-    return {it: FIELDS[it].write(getattr(settings, FIELDS[it].attribute)) for it in names}
+    return {name: FIELDS[name].write(getattr(settings, FIELDS[name].attribute)) for name in names}
 
 
 def level_3_fields(settings: Settings) -> list[str]:
@@ -405,6 +409,6 @@ def differences(one: Settings, other: Settings) -> list[str]:
         return []
     return [
         name
-        for name, it in FIELDS.items()
-        if getattr(one, it.attribute) != getattr(other, it.attribute)
+        for name, setting in FIELDS.items()
+        if getattr(one, setting.attribute) != getattr(other, setting.attribute)
     ]

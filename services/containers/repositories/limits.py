@@ -20,7 +20,7 @@ _BLOCK_BYTES = 4096
 def git_command(record: Repository) -> list[str]:
     """Return the command for a Git that receives a push. It stops reading at the limit."""
     settings = (f"receive.maxInputSize={record.max_bytes}", "receive.unpackLimit=1")
-    return [*sandbox.in_slice(), "git", *(word for it in settings for word in ("-c", it))]
+    return [*sandbox.in_slice(), "git", *(word for setting in settings for word in ("-c", setting))]
 
 
 def check_repository(record: Repository) -> None:

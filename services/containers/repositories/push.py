@@ -94,8 +94,12 @@ def receive(
 
 
 def _pusher(record: Repository) -> Pusher:
-    others = (it for it in store.records() if it.container.name != record.target)
-    versions = (version for it in others for version in (it.container, it.previous) if version)
+    others = (
+        container for container in store.records() if container.container.name != record.target
+    )
+    versions = (
+        version for other in others for version in (other.container, other.previous) if version
+    )
     images = tuple((version.image_id, version.image) for version in versions)
     return Pusher(record.name, record.usable_images, images)
 
@@ -143,7 +147,7 @@ def _deploy(record: Repository, image: str, say: Progress) -> Container:
 
 def _remove_unused_images(record: Repository) -> None:
     """Remove the images of commits that no container runs, or would return to in a rollback."""
-    used = set().union(*(it.image_ids for it in store.records()))
+    used = set().union(*(container.image_ids for container in store.records()))
     template = "--format={{.Repository}}:{{.Tag}} {{.Id}}"
     listed = podman.run("images", "--no-trunc", template, record.image, check=False).text
     for name, image_id in map(str.split, listed.splitlines()):

@@ -70,12 +70,16 @@ def delete(request: Request) -> Response:
 
 def list_repositories(request: Request) -> Response:
     found = (repository.get(name) for name in repository.names())
-    return Response({"Repositories": [it.to_json() | {"Commit": _running(it)} for it in found]})
+    return Response(
+        {"Repositories": [listed.to_json() | {"Commit": _running(listed)} for listed in found]}
+    )
 
 
 def _running(record: Repository) -> str:
     """Return the commit that a repository's container runs, which a rollback may have changed."""
-    container = next((it for it, *_ in store.records() if it.name == record.target), None)
+    container = next(
+        (container for container, *_ in store.records() if container.name == record.target), None
+    )
     if not (container and record.commit):
         return record.commit
     template = "--format={{range .RepoTags}}{{.}} {{end}}"

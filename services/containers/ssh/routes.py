@@ -50,9 +50,13 @@ def remove_keys(request: Request) -> Response:
             _require(target)
             grants = access.grants(target) if unwanted else []
             present |= {grant.key.fingerprint for grant in grants}
-            wanted[target] = [it for it in grants if it.key.fingerprint not in unwanted]
+            wanted[target] = [grant for grant in grants if grant.key.fingerprint not in unwanted]
         # A mistyped fingerprint must not look like a key that was removed.
-        if unknown := [it for it in fields.get("Fingerprints", ()) if str(it) not in present]:
+        if unknown := [
+            fingerprint
+            for fingerprint in fields.get("Fingerprints", ())
+            if str(fingerprint) not in present
+        ]:
             raise NotFound(f"there is no key {unknown[0]}", "list them", command="gear list-keys")
         for fingerprint in sorted(set(unwanted) - present):
             request.progress(f"The key {fingerprint} had no access")
@@ -71,7 +75,9 @@ def list_keys(request: Request) -> Response:
     ]
     for target in named:
         _require(target)
-    return Response(_document({it: access.grants(it) for it in named or access.targets()}))
+    return Response(
+        _document({target: access.grants(target) for target in named or access.targets()})
+    )
 
 
 def findings() -> Iterator[Finding]:

@@ -77,19 +77,19 @@ def save(
 ) -> Outcome:
     """Write a backup. If that fails, an earlier file of that name stays as it was."""
     entries = [
-        it
-        for it in _volumes(client, target, volumes_only, say)
-        if _describe(client, target.host, it)
+        entry
+        for entry in _volumes(client, target, volumes_only, say)
+        if _describe(client, target.host, entry)
     ]
     if not entries:
         raise NotFound(f"{target} is neither a container with volumes, nor a volume")
     if file.exists() and not file.is_file():
         raise Invalid(f"{file} is not a regular file")
     _require_outside(file, target.host, entries)
-    version = FORMAT if any(it.is_directory for it in entries) else 1
-    paused = _stopped(client, target.host, [it.volume for it in entries], say, temporary=True)
+    version = FORMAT if any(entry.is_directory for entry in entries) else 1
+    paused = _stopped(client, target.host, [entry.volume for entry in entries], say, temporary=True)
     with files.atomic_writer(file, mode=0o600) as output, zipfile.ZipFile(output, "w") as archive:
-        listed = [{"Volume": it.volume, "Path": it.path} for it in entries]
+        listed = [{"Volume": entry.volume, "Path": entry.path} for entry in entries]
         archive.writestr(_MANIFEST, json.dumps({"Format": version, "Volumes": listed}, indent=2))
         with nullcontext(list[str]()) if live else paused as names:
             for entry in entries:
@@ -119,10 +119,10 @@ def load(
 ) -> Outcome:
     """Restore a backup. All checks come first."""
     with _opened(file) as (archive, saved):
-        wanted = [it for it in saved if not (volumes_only and it.is_directory)]
+        wanted = [entry for entry in saved if not (volumes_only and entry.is_directory)]
         if not wanted:
             raise Invalid(f"{file} has only directories of the host", "leave out --volumes-only")
-        has_directories = any(it.is_directory for it in wanted)
+        has_directories = any(entry.is_directory for entry in wanted)
         pairs = _matched(wanted, _volumes(client, target, not has_directories, say), target, say)
         _require_outside(file, target.host, [new for _, new in pairs])
         say(f"Checking {file}")
@@ -176,7 +176,7 @@ def _volumes(client: Client, target: Locator, volumes_only: bool, say: Progress)
         names = sorted(member.name for member in projects.members(client, target))
         if not names:
             return [Entry(check_volume(target.name))]
-        by_prefix = {f"{it.removeprefix(f'{target.name}-')}:": mounts_of(it) for it in names}
+        by_prefix = {f"{name.removeprefix(f'{target.name}-')}:": mounts_of(name) for name in names}
     found: dict[str, Entry] = {}
     for prefix, mounts in by_prefix.items():
         for mount in mounts:
@@ -189,7 +189,9 @@ def _volumes(client: Client, target: Locator, volumes_only: bool, say: Progress)
                 found.setdefault(entry.volume, entry)
     # A directory's archive has those below it.
     return [
-        it for it in found.values() if not any(it.volume.startswith(f"{other}/") for other in found)
+        entry
+        for entry in found.values()
+        if not any(entry.volume.startswith(f"{other}/") for other in found)
     ]
 
 
@@ -223,7 +225,9 @@ def _matched(
     pairs = []
     for old in saved:
         alike = (
-            it for it in present if (it.path == old.path if old.path else it.volume == old.volume)
+            entry
+            for entry in present
+            if (entry.path == old.path if old.path else entry.volume == old.volume)
         )
         if not (new := next(alike, None)):
             message = f"the backup has {old.path or old.volume}, but {target} has no such volume"
@@ -243,8 +247,8 @@ def _opened(file: Path) -> Iterator[tuple[zipfile.ZipFile, list[Entry]]]:
                 manifest = json.loads(archive.read(_MANIFEST))
                 if manifest["Format"] > FORMAT:
                     raise Invalid(f"{file} was written by a newer gear")
-                entries = [Entry(it["Volume"], it["Path"]) for it in manifest["Volumes"]]
-                members = [archive.getinfo(it.member) for it in entries]
+                entries = [Entry(entry["Volume"], entry["Path"]) for entry in manifest["Volumes"]]
+                members = [archive.getinfo(entry.member) for entry in entries]
                 for member in members:
                     archive.open(member).close()
             except (ValueError, LookupError, TypeError, RuntimeError, OSError):
@@ -289,8 +293,8 @@ def _users(client: Client, host: Host, sources: Collection[str]) -> list[str]:
     def is_affected(mount: dict[str, Any]) -> bool:
         own = Volume(mount["Path"], mount["Source"], mount["ReadOnly"])
         return any(
-            f"{own.source}/".startswith(f"{it}/") or own.shares_writes(Volume("", it))
-            for it in sources
+            f"{own.source}/".startswith(f"{source}/") or own.shares_writes(Volume("", source))
+            for source in sources
         )
 
     dependencies = {}

@@ -19,7 +19,9 @@ class Host:
     def request(self, host, method, path, query=None, upload=()):
         match method, path.split("/")[1:]:
             case "GET", ["containers"]:
-                return Response({"Containers": [{"Id": it, "LoadState": ""} for it in self.mounts]})
+                return Response(
+                    {"Containers": [{"Id": mount, "LoadState": ""} for mount in self.mounts]}
+                )
             case "GET", ["container", name] if name in self.mounts:
                 mounts = [{"Source": self.mounts[name], "Path": "/data", "ReadOnly": False}]
                 return Response({"Mounts": mounts, "Started": name in self.started})
@@ -82,7 +84,7 @@ def test_a_failed_backup_leaves_the_last_one_and_starts_the_containers(host, fil
 
 
 @pytest.mark.parametrize(
-    "damage", [lambda it: it[:-40], lambda it: it.replace(b"orders", b"Orders", 1)]
+    "damage", [lambda data: data[:-40], lambda data: data.replace(b"orders", b"Orders", 1)]
 )
 def test_a_damaged_backup_changes_nothing(host, file, damage):
     file.write_bytes(damage(file.read_bytes()))

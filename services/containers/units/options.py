@@ -24,7 +24,9 @@ def storage(container: Container) -> Iterator[str]:
         # With idmap, files have the same owners on disk as inside, with or without isolation.
         mapped = container.isolate and mount.source not in container.unmapped_sources
         options = ("ro" if mount.read_only else "rw") + (",idmap" if mapped else "")
-        for path, _, option in (it.partition(":") for it in container.settings.mount_options):
+        for path, _, option in (
+            option.partition(":") for option in container.settings.mount_options
+        ):
             if path == mount.path:
                 options += f",{option}"
         yield f"--volume={mount.source}:{mount.path}:{options}"
@@ -43,39 +45,43 @@ def health(container: Container) -> Iterator[str]:
 
 def process(container: Container) -> Iterator[str]:
     """Yield everything that has an option of its own, apart from secrets."""
-    it = container.settings
-    if it.entrypoint is not None:
-        yield f"--entrypoint={json.dumps(it.entrypoint) if it.entrypoint else ''}"
-    if it.stop_timeout != DEFAULT_STOP_TIMEOUT_S:
-        yield f"--stop-timeout={it.stop_timeout}"
+    settings = container.settings
+    if settings.entrypoint is not None:
+        yield f"--entrypoint={json.dumps(settings.entrypoint) if settings.entrypoint else ''}"
+    if settings.stop_timeout != DEFAULT_STOP_TIMEOUT_S:
+        yield f"--stop-timeout={settings.stop_timeout}"
     values = {
-        "user": it.user,
-        "workdir": it.working_directory,
+        "user": settings.user,
+        "workdir": settings.working_directory,
         "hostname": container.hostname,
-        "shm-size": it.shared_memory,
-        "stop-signal": it.stop_signal,
+        "shm-size": settings.shared_memory,
+        "stop-signal": settings.stop_signal,
         # Runtimes such as the JVM read the limits of their own cgroup, and not of its parents.
-        "memory": container.has_controllers and it.memory,
-        "cpus": container.has_controllers and it.cpus,
-        "security-opt": it.no_new_privileges and "no-new-privileges",
+        "memory": container.has_controllers and settings.memory,
+        "cpus": container.has_controllers and settings.cpus,
+        "security-opt": settings.no_new_privileges and "no-new-privileges",
     }
     yield from (f"--{name}={value}" for name, value in values.items() if value)
-    switches = {"--init": it.init, "--read-only": it.read_only, "--privileged": it.privileged}
+    switches = {
+        "--init": settings.init,
+        "--read-only": settings.read_only,
+        "--privileged": settings.privileged,
+    }
     yield from (name for name, is_on in switches.items() if is_on)
     lists = {
-        "cap-drop": it.drop_capabilities,
-        "cap-add": it.add_capabilities,
-        "tmpfs": it.tmpfs,
-        "label": it.labels,
-        "add-host": it.extra_hosts,
-        "dns": it.name_servers,
-        "sysctl": it.sysctls,
-        "ulimit": it.ulimits,
-        "group-add": it.groups,
-        "dns-search": it.search_domains,
-        "dns-option": it.resolver_options,
-        "device": it.devices,
-        "security-opt": it.security_options,
+        "cap-drop": settings.drop_capabilities,
+        "cap-add": settings.add_capabilities,
+        "tmpfs": settings.tmpfs,
+        "label": settings.labels,
+        "add-host": settings.extra_hosts,
+        "dns": settings.name_servers,
+        "sysctl": settings.sysctls,
+        "ulimit": settings.ulimits,
+        "group-add": settings.groups,
+        "dns-search": settings.search_domains,
+        "dns-option": settings.resolver_options,
+        "device": settings.devices,
+        "security-opt": settings.security_options,
     }
     yield from (f"--{name}={item}" for name, items in lists.items() for item in items)
     yield from networks.run_options(container)

@@ -45,7 +45,7 @@ def image_in(unit: str) -> tuple[str, str]:
 def text(container: Container, variables: Variables | None = None, *more_options: str) -> str:
     """Return the file. Of `variables`, it has only the names of those with line breaks."""
     process, hidden = container.settings, secrets.of(container, variables or {})
-    arguments = (*_options(container), *(it.option for it in hidden), *more_options)
+    arguments = (*_options(container), *(secret.option for secret in hidden), *more_options)
     has_own_timeout = process.stop_timeout != DEFAULT_STOP_TIMEOUT_S
     host_paths = [mount.source for mount in container.mounts if mount.source.startswith("/")]
     at_boot = container.started and not container.socket_activated

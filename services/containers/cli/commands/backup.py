@@ -82,12 +82,11 @@ def _report(
 ) -> int:
     """Print the result, and then wait until the containers that were stopped work again."""
     if args.json:
-        volumes = [{"Name": it.volume, "Path": it.path} for it in done.entries]
+        volumes = [{"Name": entry.volume, "Path": entry.path} for entry in done.entries]
         print_json({"File": args.file, "Volumes": volumes})
     else:
-        print(
-            f"{verb} {', '.join(it.path or it.volume for it in done.entries)} of {target} {place}"
-        )
+        names = ", ".join(entry.path or entry.volume for entry in done.entries)
+        print(f"{verb} {names} of {target} {place}")
     if done.stopped:
         found = client.request(
             target.host, "POST", "/deployments/verify", {"Affected": done.stopped}

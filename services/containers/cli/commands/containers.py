@@ -218,12 +218,19 @@ def clean(args: Namespace, client: Client) -> int:
     if args.json:
         print_json({"Findings": findings})
     elif findings:
-        for it in findings:
-            parts = (it.get("Server"), _OUTCOMES[it["Outcome"]], it["Problem"], it.get("Reason"))
+        for finding in findings:
+            parts = (
+                finding.get("Server"),
+                _OUTCOMES[finding["Outcome"]],
+                finding["Problem"],
+                finding.get("Reason"),
+            )
             print(": ".join(filter(None, parts)))
     elif all(outcome.value for outcome in outcomes):
         print("Nothing to clean")
-    return report_errors(outcomes) or int(any(it["Outcome"] == "failed" for it in findings))
+    return report_errors(outcomes) or int(
+        any(finding["Outcome"] == "failed" for finding in findings)
+    )
 
 
 def add_env_file(parser: ArgumentParser) -> None:
@@ -295,7 +302,9 @@ def _project_members(client: Client, project: Locator, suffix: str) -> list[Loca
         case "/stopped":
             return projects.members(client, project)[::-1]
         case "/started" | "/restart":
-            return [it for it in projects.members(client, project) if not has_finished(it)]
+            return [
+                member for member in projects.members(client, project) if not has_finished(member)
+            ]
     return []
 
 
@@ -303,8 +312,12 @@ def _on_environments(
     names: Sequence[str], client: Client, method: str, body: object = None
 ) -> list[Outcome[Locator, Response]]:
     targets = map(parse_locator, names)
-    paths = {it: f"/environment/{check_name(it.name, 'environment ID')}" for it in targets}
-    return client.each(paths, lambda it: client.request(it.host, method, paths[it], body))
+    paths = {
+        target: f"/environment/{check_name(target.name, 'environment ID')}" for target in targets
+    }
+    return client.each(
+        paths, lambda target: client.request(target.host, method, paths[target], body)
+    )
 
 
 def _on_hosts(
@@ -315,11 +328,18 @@ def _on_hosts(
 
 
 def _gathered(outcomes: Sequence[Outcome[Host, Response]], key: str) -> list[dict[str, Any]]:
-    return [_with_server(row, it.item) for it in outcomes if it.value for row in it.value.data[key]]
+    return [
+        _with_server(row, outcome.item)
+        for outcome in outcomes
+        if outcome.value
+        for row in outcome.value.data[key]
+    ]
 
 
 def _warn(outcomes: Sequence[Outcome[Any, Response]]) -> None:
-    found = (text for it in outcomes if it.value for text in it.value.data["Warnings"])
+    found = (
+        text for outcome in outcomes if outcome.value for text in outcome.value.data["Warnings"]
+    )
     sys.stderr.writelines(f"warning: {text}\n" for text in dict.fromkeys(found))
 
 

@@ -206,7 +206,9 @@ def _print(order: DeployRequest, report: Report, path: str) -> None:
             instance.id,
             instance.on,
             ",".join(map(str, plan.ports_of(report.deployed, instance))) or "-",
-            ",".join(f"{it.target.host}:{it.target.port}" for it in instance.ports if it.target)
+            ",".join(
+                f"{port.target.host}:{port.target.port}" for port in instance.ports if port.target
+            )
             or "-",
         )
         for instance in report.deployed.instances

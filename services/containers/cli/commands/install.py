@@ -141,7 +141,7 @@ def install(args: Namespace, client: Client) -> int:
     def put(target: Locator) -> Response:
         own: dict[str, Any] = {"SkipRelease": target not in first} if first else {}
         if args.network:
-            own |= {"Networks": [{"Name": it, "Aliases": [target.name]} for it in args.network]}
+            own |= {"Networks": [{"Name": name, "Aliases": [target.name]} for name in args.network]}
         try:
             return client.request(target.host, "PUT", f"/container/{target.name}", body | own)
         except Invalid as error:

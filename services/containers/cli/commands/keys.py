@@ -72,7 +72,9 @@ def list_keys(args: Namespace, client: Client) -> None:
     if args.json:
         print_json(document)
         return
-    rows = [(it["User"], _access(it), it["Fingerprint"], it["Comment"]) for it in document["Keys"]]
+    rows = [
+        (key["User"], _access(key), key["Fingerprint"], key["Comment"]) for key in document["Keys"]
+    ]
     print(format_table([("USER", "ACCESS", "FINGERPRINT", "COMMENT"), *rows]))
 
 
@@ -107,7 +109,7 @@ def _change(
     outcomes = client.each(dict.fromkeys(target.host for target in targets), send)
     answers = [(outcome.item, outcome.value) for outcome in outcomes if outcome.value]
     if args.json:
-        entries = [it | {"Server": str(host)} for host, got in answers for it in got.data["Keys"]]
+        entries = [key | {"Server": str(host)} for host, got in answers for key in got.data["Keys"]]
         print_json({"Keys": entries})
     else:
         for host, response in answers:

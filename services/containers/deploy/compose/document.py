@@ -166,7 +166,7 @@ class Value:
     def variables_used(self) -> list[str]:
         """Return the variables whose values get into a value, or into its elements."""
         parts = self.entries().values() if self.is_mapping else self.items()
-        texts = (it.node.value for it in parts if isinstance(it.node, yaml.ScalarNode))
+        texts = (part.node.value for part in parts if isinstance(part.node, yaml.ScalarNode))
         return [name for text in texts for name in names_in(text) if self.file.variables.get(name)]
 
     def text(self) -> str:
@@ -220,7 +220,11 @@ class Value:
 
     def entries(self) -> dict[str, Value]:
         """Return a mapping's entries, with those that `<<` merges into it."""
-        return {key: it for key, it in self.entries_and_resets().items() if it.node.tag != RESET}
+        return {
+            key: value
+            for key, value in self.entries_and_resets().items()
+            if value.node.tag != RESET
+        }
 
     def entries_and_resets(self, depth: int = 0) -> dict[str, Value]:
         if self.is_null:
@@ -259,7 +263,10 @@ class Value:
     def pairs(self) -> dict[str, str | None]:
         """Read a mapping, or a list of `NAME=VALUE`. A name without a value gives None."""
         if self.is_mapping:
-            return {key: None if it.is_null else it.text() for key, it in self.entries().items()}
+            return {
+                key: None if value.is_null else value.text()
+                for key, value in self.entries().items()
+            }
         split = (text.split("=", 1) for text in self.texts())
         return {name: value[0] if value else None for name, *value in split}
 

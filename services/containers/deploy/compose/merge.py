@@ -58,7 +58,12 @@ def _without_resets(base: Value, override: Value) -> Value:
         return base
     names = override.entries_and_resets().keys() - override.entries().keys()
     return _list(
-        base, [it for it in _assignments(base) if str(it.node.value).partition("=")[0] not in names]
+        base,
+        [
+            assignment
+            for assignment in _assignments(base)
+            if str(assignment.node.value).partition("=")[0] not in names
+        ],
     )
 
 

@@ -20,7 +20,7 @@ _MAX_PORTS = 2000
 _MTU = "com.docker.network.driver.mtu"
 _IPV6 = "com.docker.network.enable_ipv6"
 _BRIDGE_NAME = "com.docker.network.bridge.name"
-_ALWAYS_ON = [f"com.docker.network.bridge.enable_{it}" for it in ("icc", "ip_masquerade")]
+_ALWAYS_ON = [f"com.docker.network.bridge.enable_{feature}" for feature in ("icc", "ip_masquerade")]
 
 
 def addressing(fields: Mapping[str, Value]) -> dict[str, Any]:
@@ -43,7 +43,7 @@ def addressing(fields: Mapping[str, Value]) -> dict[str, Any]:
     has_ipv6 = bool(ipv6 and ipv6.flag())
     return {
         "Ipv6": has_ipv6,
-        "Subnets": [it for prefix, it in subnets.items() if has_ipv6 or ":" not in prefix],
+        "Subnets": [subnet for prefix, subnet in subnets.items() if has_ipv6 or ":" not in prefix],
         "Mtu": options[_MTU].integer() if _MTU in options else 0,
     }
 
@@ -66,7 +66,7 @@ def joined(
             (value or service).refuse(f"{name!r} is not among the networks at the top of the file")
             continue
         aliases = own.pop("aliases").texts() if "aliases" in own else []
-        addresses = list(filter(None, (it.text() for it in own.values())))
+        addresses = list(filter(None, (value.text() for value in own.values())))
         found.append(
             {**declared[name], "Aliases": [*aliases, *filter(None, names)], "Addresses": addresses}
         )
@@ -84,7 +84,7 @@ class PublishedPorts:
     def add(self, value: Value) -> None:
         if value.is_mapping:
             keys = ("target", "published", "host_ip", "protocol", "mode", "name", "app_protocol")
-            parts = {key: it.text() for key, it in value.fields(keys).items()}
+            parts = {key: entry.text() for key, entry in value.fields(keys).items()}
             parts["address"] = parts.get("host_ip", "")
         elif match := _PORT.fullmatch(value.text()):
             parts = match.groupdict("")
@@ -112,7 +112,7 @@ class PublishedPorts:
 
     def distinct(self) -> tuple[Port, ...]:
         """Return the ports. In a network with IPv6, one without an address includes `[::]`."""
-        covered = {it._replace(address="::") for it in self.ports if not it.address}
+        covered = {port._replace(address="::") for port in self.ports if not port.address}
         return _checked([port for port in self.ports if port not in covered])
 
 

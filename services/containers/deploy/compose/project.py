@@ -82,18 +82,29 @@ def _description(
 ) -> Description:
     components = _components(services, active, project)
     description = Description(
-        {name: _with_ipv6(it, project.ipv6_networks) for name, it in components.items()},
+        {
+            name: _with_ipv6(component, project.ipv6_networks)
+            for name, component in components.items()
+        },
         id_prefix=f"{project.name}-",
         name=project.name,
         one_host=True,
-        external_volumes=frozenset(it.source for it in project.volumes.values() if it.is_external),
+        external_volumes=frozenset(
+            volume.source for volume in project.volumes.values() if volume.is_external
+        ),
         inactive=frozenset(services.keys() - active.keys()),
     )
     first_builds: dict[str, object] = {}
-    for name, it in components.items():
-        if it.build and first_builds.setdefault(it.template.image, it.build) != it.build:
-            active[name]["build"].refuse(f"another service builds {it.template.image} differently")
-        if len(description.instance_id(name, it.count)) > MAX_LENGTH:
+    for name, component in components.items():
+        if (
+            component.build
+            and first_builds.setdefault(component.template.image, component.build)
+            != component.build
+        ):
+            active[name]["build"].refuse(
+                f"another service builds {component.template.image} differently"
+            )
+        if len(description.instance_id(name, component.count)) > MAX_LENGTH:
             services[name].refuse(
                 "the project's name is too long for this service", "pass a shorter one with --name"
             )
@@ -110,7 +121,8 @@ def _description(
 def _active(place: Value, services: Mapping[str, Value]) -> dict[str, dict[str, Value]]:
     """Return the keys of each service whose profile is active."""
     profiles = {
-        it.strip() for it in place.document.variables.get("COMPOSE_PROFILES", "").split(",")
+        profile.strip()
+        for profile in place.document.variables.get("COMPOSE_PROFILES", "").split(",")
     }
     active = {}
     for name, value in services.items():
@@ -154,7 +166,12 @@ def _components(
             images[name] = service.image_of(name, services[name], fields, project)
             if "build" in fields and "image" in fields:
                 built[fields["image"].text()] = images[name]
-    jobs = {it.service for own in needs.values() for it in own if it.condition == service.COMPLETED}
+    jobs = {
+        need.service
+        for own in needs.values()
+        for need in own
+        if need.condition == service.COMPLETED
+    }
     needed = {need.service for own in needs.values() for need in own}
     components = {}
     for name, fields in active.items():
@@ -179,7 +196,9 @@ def _components(
 def _with_ipv6(component: Component, names: Collection[str]) -> Component:
     """Turn IPv6 on in these networks, because any of their members may create them."""
     process = component.template.settings
-    networks = tuple(it._replace(ipv6=it.ipv6 or it.name in names) for it in process.networks)
+    networks = tuple(
+        network._replace(ipv6=network.ipv6 or network.name in names) for network in process.networks
+    )
     template = replace(component.template, settings=replace(process, networks=networks))
     return replace(component, template=template)
 
@@ -206,7 +225,7 @@ def _volume(project: str, key: str, value: Value) -> DeclaredVolume:
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9_.-]*", name):
         raise value.error(f"{name!r} is not a valid name for a volume")
     given = fields["driver_opts"].fields(("type", "device", "o")) if "driver_opts" in fields else {}
-    options = {option: it.text() for option, it in given.items()}
+    options = {option: value.text() for option, value in given.items()}
     if set(options.get("o", "").split(",")) - {"rw"} == {"bind"} and (
         path := options.get("device")
     ):

@@ -80,7 +80,7 @@ def test_a_project(read, text):
         1 << 30,
         0.5,
     )
-    assert [it[:2] for it in process.secrets] == [("/etc/site.conf", b"a")]
+    assert [secret[:2] for secret in process.secrets] == [("/etc/site.conf", b"a")]
     assert db.template.volumes == (Volume("/data", "myshop_rows"),)
     assert (db.template.health.timeout, db.template.settings.stop_timeout) == (240, 90)
 
@@ -90,8 +90,8 @@ def test_secrets_are_in_the_record_but_in_nothing_that_is_printed(read):
     shown = json.dumps(file_format.to_json(wanted))
     assert "hidden" not in shown and "aGlkZGVu" not in shown
     stored = file_format.from_json(json.loads(json.dumps(file_format.to_json(wanted, stored=True))))
-    for name, it in wanted.components.items():
-        assert replace(stored.components[name], secret_files=it.secret_files) == it
+    for name, component in wanted.components.items():
+        assert replace(stored.components[name], secret_files=component.secret_files) == component
 
 
 def test_a_project_runs_on_one_host_and_moves_as_a_whole(read, monkeypatch):
@@ -206,7 +206,7 @@ def test_all_obstacles_are_reported_at_once_with_their_files(read):
     with pytest.raises(Invalid) as raised:
         read(text, **{"compose.override.yml": "services:\n  a: {mem_limit: lots}\n  b: {}"})
     lines = raised.value.render().splitlines()
-    places = [os.path.basename(it.split(": ")[1]) for it in lines if it.startswith("error: ")]
+    places = [os.path.basename(line.split(": ")[1]) for line in lines if line.startswith("error: ")]
     assert sorted(places) == [
         "compose.override.yml:2",
         "compose.override.yml:3",

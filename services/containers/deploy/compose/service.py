@@ -88,7 +88,7 @@ def _ulimits(value: Value) -> list[str]:
     for name, limit in value.entries().items():
         parts = limit.fields(("soft", "hard")) if limit.is_mapping else {"soft": limit}
         found.append(
-            f"{name}={':'.join(parts[it].text() for it in ('soft', 'hard') if it in parts)}"
+            f"{name}={':'.join(parts[kind].text() for kind in ('soft', 'hard') if kind in parts)}"
         )
     return found
 
@@ -97,10 +97,12 @@ def _security(value: Value) -> dict[str, Any]:
     options = [text.replace(":", "=", 1) for text in value.distinct_texts()]
     # That is Docker's default, so the container gets podman's default confinement.
     options = [option for option in options if option != "apparmor=docker-default"]
-    switches = [it for it in options if re.fullmatch(r"no-new-privileges(=true|=false)?", it)]
+    switches = [
+        option for option in options if re.fullmatch(r"no-new-privileges(=true|=false)?", option)
+    ]
     return {
         "NoNewPrivileges": bool(switches) and not switches[-1].endswith("false"),
-        "SecurityOptions": [it for it in options if it not in switches],
+        "SecurityOptions": [option for option in options if option not in switches],
     }
 
 
@@ -232,7 +234,7 @@ def component(
             found.update({**new, **given})
 
     # `deploy` comes last, because it overrides other keys.
-    for key, entry in sorted(fields.items(), key=lambda it: it[0] == "deploy"):
+    for key, entry in sorted(fields.items(), key=lambda pair: pair[0] == "deploy"):
         with entry.collected():
             for new, place in _translated(key, entry):
                 put(new, place)
@@ -370,8 +372,8 @@ def _networks(
             "the service must listen on IPv6 itself; in its networks, a port without an address or"
             " with 0.0.0.0 is then open on IPv6 too"
         )
-        routed = (it for it in networks if not it.get("Internal"))
-        project.ipv6_networks.update(it["Name"] for it in routed)
+        routed = (network for network in networks if not network.get("Internal"))
+        project.ipv6_networks.update(network["Name"] for network in routed)
     return networks
 
 
@@ -459,7 +461,7 @@ def _build(value: Value) -> Build:
         files = place.file.neighbours if context else place.file.project_files
         directory = files.path(context or ".")
     names = [file] if file else ["Dockerfile", "Containerfile"]
-    path = next((directory / it for it in names if (directory / it).is_file()), None)
+    path = next((directory / name for name in names if (directory / name).is_file()), None)
     if not path:
         raise place.error(f"{directory / names[0]} does not exist")
     if not path.resolve().is_relative_to(directory.resolve()):

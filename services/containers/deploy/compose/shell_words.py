@@ -29,7 +29,9 @@ def split(command: str) -> tuple[list[str], str]:
             words[-1].append(part["literal"])
         else:
             text = part["plain"] or part["quoted"]
-            words[-1].append(re.sub(r"(?s)\\(.)", lambda it: _ESCAPES.get(it[1], it[1]), text))
+            words[-1].append(
+                re.sub(r"(?s)\\(.)", lambda match: _ESCAPES.get(match[1], match[1]), text)
+            )
     stop = command[at : at + 1]
     if stop in ("'", '"'):
         raise Invalid("no closing quotation")

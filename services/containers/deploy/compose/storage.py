@@ -98,7 +98,9 @@ class Storage:
                 raise mode.error(f"{text!r} is not a file mode", "write one like 0440")
             secret["Mode"] = int(text, 8 if text.startswith("0") else 10)
         path = settings.secret_path(secret["Name"])
-        self.secrets = [it for it in self.secrets if settings.secret_path(it["Name"]) != path]
+        self.secrets = [
+            secret for secret in self.secrets if settings.secret_path(secret["Name"]) != path
+        ]
         self.secrets.append(secret)
 
     def _add_options(
@@ -148,10 +150,10 @@ class Storage:
                 f"gear does not support the type {kind!r}", "use volume, bind or tmpfs"
             )
         options = {
-            key: it
+            key: value
             for name in allowed
             if name in fields
-            for key, it in fields[name].fields(allowed[name]).items()
+            for key, value in fields[name].fields(allowed[name]).items()
         }
         words = [options[key].text() for key in ("propagation", "selinux") if key in options]
         if "nocopy" in options and options["nocopy"].flag():
