@@ -146,6 +146,8 @@ def _load_peer_contexts(
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         context.minimum_version = _VERSIONS[extra["tls_min_version"]]
         context.maximum_version = _VERSIONS[extra["tls_max_version"]]
+        if suites := ciphers(extra["cipher_suites"]):
+            context.set_ciphers(suites)
     names, hosts = frozenset(files.allowed_common_names), frozenset(files.allowed_hosts)
     client.admission = CertificatePolicy(names, hosts)
     server.admission = CertificatePolicy(names, hosts, serials)

@@ -83,3 +83,12 @@ def test_a_port_with_both_schemes_is_bound_once():
         "http://0.0.0.0:2": False,
         "https://0.0.0.0:3": False,
     }
+
+
+def test_cipher_suites_apply_to_peers(peer):
+    _, own, bundle, _, _ = peer
+    settings = defaults() | {"cipher_suites": "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"}
+    contexts = peer_contexts(TlsFiles(str(own), str(own), True, str(bundle)), settings)
+    for context in (contexts.server.current(), contexts.client.current()):
+        names = [suite["name"] for suite in context.get_ciphers() if suite["protocol"] != "TLSv1.3"]
+        assert names == ["ECDHE-ECDSA-AES128-GCM-SHA256"]

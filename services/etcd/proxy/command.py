@@ -19,7 +19,7 @@ from services.etcd.daemon import logs
 from services.etcd.daemon.process import run_server, stop_signal, unless_stopped
 from services.etcd.urls import Address, address_of
 from services.lib.cli.exits import report_errors
-from services.lib.cli.flags import Dialect, FlagError, parse
+from services.lib.cli.flags import Dialect, FlagError, first_argument, parse
 from services.lib.cli.values import words
 from services.lib.systemd.notify import sd_notify
 
@@ -84,16 +84,20 @@ class Command:
         return 0
 
     def parse(self, argv: Sequence[str], environ: Mapping[str, str]) -> Flags:
-        """Parse `start FLAGS...`. Flags take precedence over variables. Raises OptionError."""
-        if argv[0] != "start":
+        """Parse `start` and the flags, which take precedence over variables. Raises OptionError."""
+        declared = [
+            option.flag._replace(repeated=option.read is strings) for option in self.options
+        ]
+        arguments = list(argv)
+        name = arguments.pop(first_argument(argv, declared, _DIALECT) or 0)
+        if name != "start":
             raise OptionError(
-                f'unknown command "{argv[0]}" for "etcd {self.name}"',
+                f'unknown command "{name}" for "etcd {self.name}"',
                 "the only command is start",
                 command=f"etcd {self.name} start --help",
             )
-        declared = (each.flag._replace(repeated=each.read is strings) for each in self.options)
         try:
-            parsed = parse(argv[1:], declared, _DIALECT, environ)
+            parsed = parse(arguments, declared, _DIALECT, environ)
         except FlagError as error:
             command = f"etcd {self.name} start --help"
             raise OptionError(error.message, "list the flags", command=command) from None

@@ -161,3 +161,8 @@ def test_readiness_is_reported_and_a_signal_stops_it():
             finally:
                 process.send_signal(signal.SIGTERM)
         assert process.returncode == 0
+
+
+def test_flags_may_come_before_the_command():
+    flags = COMMAND.parse(["--endpoints", "a:1", "start", "--endpoints=b:2"], {})
+    assert flags["endpoints"] == ("a:1", "b:2")
