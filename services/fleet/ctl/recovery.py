@@ -126,7 +126,7 @@ def rejoin(flags: Arguments) -> int:
     with local.reporting("join again"):
         local.require_root("a member that the cluster has lost")
         if (own := identity.load()) and clones.original_runs(own):
-            raise clones.ClonedMemberError(own.address)
+            raise clones.ClonedMemberError(clones.original_of(own))
         address, found = _place(known := _own_seed(), own_address, given)
         seen = restoring.look_around(found, given or known.members, address)
         if seen.quorum is None:

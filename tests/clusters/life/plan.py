@@ -37,6 +37,7 @@ STEPS = {
     "wipe-etcd": Step(Size(3)),
     "replace-disk": Step(Size(3)),
     "change-address": Step(Size(3)),
+    "clone-member": Step(Size(2)),
     "rotate-ca": Step(Size(1)),
     "block-port": Step(Size(3)),
     "reboot-without-quorum": Step(Size(2)),

@@ -26,6 +26,7 @@ ACTIONS: dict[str, Callable[[Site], None]] = {
         steps.wipe_etcd,
         steps.replace_disk,
         steps.change_address,
+        steps.clone_member,
         steps.rotate_ca,
         steps.block_port,
         steps.reboot_without_quorum,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from services.lib.machine.identity import PATHS, PEER_PORT
+from tests.clusters.cluster import POWER_OFF
 from tests.clusters.life import programs, rules
 from tests.clusters.life.site import (
     PASSPHRASE_FILE,
@@ -18,6 +19,7 @@ from tools.lab import System
 
 JOINED = "journalctl -b -u fleet-join | grep 'joined the cluster'"
 _KEPT_BACKUPS = 2
+_MEMBER_STATE = "etc/fleet etc/systemd/system/etcd.service.d var/lib/fleet var/lib/etcd"
 
 
 def add_worker(site: Site) -> None:
@@ -160,6 +162,18 @@ def change_address(site: Site) -> None:
     moved = site.change_address(site.random.choice(site.members))
     until(moved, f'grep \'"address": "{moved.address}"\' {PATHS.settings}')
     site.wait("fleetctl member refresh")
+
+
+def clone_member(site: Site) -> None:
+    """A copy of a member boots behind a firewall that hides the original from it."""
+    original = site.random.choice(site.members)
+    [clone] = site.boot()
+    archive = output(original, f"(tar -C / -cz {_MEMBER_STATE} || test $? = 1) | base64")
+    succeed(clone, f"ip route add unreachable {original.address}")
+    succeed(clone, "base64 -d | tar -C / -xz", archive)
+    succeed(clone, "systemctl daemon-reload; systemctl start --no-block etcd fleet")
+    site.wait(f"fleetctl health | grep '{clone.address} is a clone of the member'")
+    clone.run(POWER_OFF, check=False)
 
 
 def rotate_ca(site: Site) -> None:

@@ -67,6 +67,7 @@ def test_an_evicted_member_is_recognized_by_its_ca(old, monkeypatch):
 
 def test_a_clone_finds_its_original_and_is_named(old, monkeypatch):
     monkeypatch.setattr(member, "has_lost_address", lambda own: True)
+    monkeypatch.setattr(clones.interfaces, "is_own", lambda host: False)
     assert clones.original_runs(old.identity)
     etcd = Etcd(LOOPBACK, old.paths)
     etcd.put_for(PREFIX + records.CLONES + NEW, LOOPBACK.encode(), 600)

@@ -23,7 +23,8 @@ _FREE_SPACE = (
     " and run `etcdctl defrag --cluster`"
 )
 _MAX_NAMES = 5
-_MAX_SKEW_S = 30
+MAX_SKEW_S = 30
+_CHECK_CLOCK = "check `timedatectl`, because certificates, tokens and backups depend on the time"
 _FIELDS = ("kind", "message", "hint", "severity", "subject")
 
 
@@ -159,19 +160,33 @@ def describe_space(member: EtcdMember) -> str:
 def of_clocks(members: Sequence[EtcdMember]) -> Iterator[Problem]:
     """Name the clocks that differ from those of most members."""
     skews = {member.host: member.skew for member in members if member.skew is not None}
-    if not skews:
-        return
-    ordered = sorted(skews.values())
-    usual = min(ordered[(len(ordered) - 1) // 2], ordered[len(ordered) // 2], key=abs)
-    hint = "check `timedatectl`, because certificates, tokens and backups depend on the time"
     for host, skew in skews.items():
-        if abs(skew - usual) > _MAX_SKEW_S:
-            message = f"the clock of the member {host} is {_relation(skew - usual)} the others"
-            yield Problem("clock", message, hint, subject=host)
-    if all(abs(skew) > _MAX_SKEW_S for skew in ordered):
-        yield Problem(
-            "own-clock", f"this machine's clock is {_relation(-usual)} the members'", hint
-        )
+        difference = skew - _usual(skews.values())
+        if abs(difference) > MAX_SKEW_S:
+            message = f"the clock of the member {host} is {_relation(difference)} the others"
+            yield Problem("clock", message, _CHECK_CLOCK, subject=host)
+    if ahead := own_skew(members):
+        message = f"this machine's clock is {_relation(ahead)} the members'"
+        yield Problem("own-clock", message, _CHECK_CLOCK)
+
+
+def own_skew(members: Sequence[EtcdMember]) -> int:
+    """Return by how many seconds this machine's clock is ahead, or 0 if a member agrees with it."""
+    skews = [member.skew for member in members if member.skew is not None]
+    if skews and all(abs(skew) > MAX_SKEW_S for skew in skews):
+        return -_usual(skews)
+    return 0
+
+
+def machine_clock(machine_id: str, label: str, skew: int) -> Problem:
+    message = f"the clock of the machine {label} is {_relation(skew)} the members'"
+    return Problem("machine-clock", message, _CHECK_CLOCK, subject=machine_id)
+
+
+def _usual(skews: Iterable[int]) -> int:
+    """Return the median. Of two, take the one that is closer to this machine's clock."""
+    ordered = sorted(skews)
+    return min(ordered[(len(ordered) - 1) // 2], ordered[len(ordered) // 2], key=abs)
 
 
 def _relation(skew: int) -> str:
@@ -228,7 +243,7 @@ def of_enrolled(rows: Iterable[Json]) -> Iterator[Problem]:
         evict = f"if it is lost for good, run `fleetctl evict {row['id'][:8]}`"
         if row["state"] == "down":
             message = f"fleet is not running on the {row['role']} {label}, or cannot reach etcd"
-            hint = f"check `systemctl status fleet` there; {evict}"
+            hint = f"check `systemctl status fleet` and the clock there; {evict}"
             yield Problem(
                 "machine-down", message, hint, "critical" if is_member else "warning", row["id"]
             )

@@ -20,7 +20,7 @@ from services.fleet.api import schema
 from services.fleet.api.access import Role
 from services.fleet.api.routes import Json, Request, Route, reply
 from services.fleet.client.members import MemberError
-from services.fleet.features.health import diagnosis
+from services.fleet.features.health import diagnosis, notices
 from services.fleet.features.health.diagnosis import decode, encode
 from services.fleet.features.health.survey import EtcdMember, State, Surveyor
 from services.fleet.features.hosting import FeatureHost
@@ -63,6 +63,8 @@ class Report:
     members: Sequence[EtcdMember] = ()
     problems: list[Problem] = field(default_factory=list)
     facts: Json = field(default_factory=dict)
+    doubts_clock: bool = False
+    """Whether this worker's clock differs from that of the member that it has asked."""
 
 
 class Monitor:
@@ -86,6 +88,7 @@ class Monitor:
         self.routes = (
             Route("GET", "health", Role.VIEWER, self._health, local=True, diagnostic=True),
             Route("GET", "problems", Role.VIEWER, self._problems, local=True, diagnostic=True),
+            Route("POST", notices.PATH, Role.ADMIN, self._receive_notices, machines=True),
         )
 
     async def _health(self, _request: Request) -> HttpResponse:
@@ -99,14 +102,33 @@ class Monitor:
         return reply(report.facts | fields)
 
     async def _problems(self, _request: Request) -> HttpResponse:
-        return reply({"problems": encode(self.current.values())})
+        return reply({"problems": encode(self.current.values()), "time": time.time()})
+
+    async def _receive_notices(self, request: Request) -> HttpResponse:
+        return await notices.receive(self._host.registry.store, request)
+
+    async def send_notices(self, report: Report) -> None:
+        """Tell the cluster if this machine has a wrong clock, or another machine's ID."""
+        host = self._host
+        skew = diagnosis.own_skew(report.members)
+        is_clone = bool(host.join_error())
+        if not (skew or is_clone):
+            return
+        with suppress(StoreError):  # The next check tries again.
+            if self._is_worker:
+                await host.members.call("POST", notices.PATH, {"skew": skew, "clone": is_clone})
+            else:
+                address = host.machine().address
+                await notices.post(host.registry.store, host.machine_id, address, skew, is_clone)
 
     async def run(self) -> None:
         is_member = self._host.identity is not None and not self._is_worker
         pause = _CONFIRM_S  # The agent and the engine are still starting.
         while True:
             await asyncio.sleep(pause)
-            is_settled = self.publish((await self.check()).problems)
+            report = await self.check()
+            is_settled = self.publish(report.problems)
+            await self.send_notices(report)
             interval = _MEMBER_INTERVAL_S if is_member or self.current else _INTERVAL_S
             pause = interval if is_settled else _CONFIRM_S
 
@@ -153,11 +175,14 @@ class Monitor:
             asked, read = await until_first_error(
                 self._ask_member(report, "problems"), self._read_registry(report)
             )
-            if not (asked and read):
+            if report.doubts_clock or not (asked and read):
                 await self._survey(report, fresh)
         if identity:
             report.problems += _of_certificates(identity, report.facts)
-        report.problems = _without_consequences(report.problems)
+        own_notice = ("machine-clock", self._host.machine_id)  # Here it is `own-clock`.
+        report.problems = _without_consequences(
+            [found for found in report.problems if (found.kind, found.subject) != own_notice]
+        )
         return report
 
     async def _survey(self, report: Report, fresh: bool) -> None:
@@ -184,6 +209,8 @@ class Monitor:
         if any(each.kind in _CUT_OFF for each in told):
             return False  # Only that member may be cut off, so this machine has to look itself.
         report.problems += (each for each in told if each.kind not in _OF_THIS_MACHINE)
+        if "time" in found and not any(problem.kind == "clock" for problem in told):
+            report.doubts_clock = abs(found["time"] - time.time()) > diagnosis.MAX_SKEW_S
         report.facts |= {name: found[name] for name in ("scheduler", "backup") if name in found}
         return True
 
@@ -194,6 +221,8 @@ class Monitor:
                 await self._check_registration(report)
                 if not self._is_worker:
                     await self._check_scheduler(report)
+                    posted, _ = await self._host.registry.store.read(notices.PREFIX)
+                    report.problems += notices.problems(posted)
                 if self._conflicts:
                     report.problems += await self._conflicts.read(self._host.registry.store)
                     await self._check_backups(report)

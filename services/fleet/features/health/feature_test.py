@@ -1,12 +1,15 @@
 """The monitor against a real etcd."""
 
+import json
 import logging
 import time
 from contextlib import asynccontextmanager, closing
 from types import SimpleNamespace
 
 from services.etcd.client.gateway import GatewayClient, GatewayConfig
-from services.fleet.features.health import diagnosis
+from services.fleet.api.access import Role
+from services.fleet.api.routes import Caller, Request
+from services.fleet.features.health import diagnosis, feature, survey
 from services.fleet.features.health.feature import Monitor, Report
 from services.fleet.features.health.survey import EtcdMember, State
 from services.fleet.model import FleetMachine
@@ -97,3 +100,30 @@ def test_a_worker_does_not_believe_a_member_that_is_cut_off(tmp_path):
     told = [diagnosis.no_scheduler(), diagnosis.expiry("its certificate", 1, 1, 2, "renew it")]
     assert tasks.run(monitor._ask_member(report, "problems"))
     assert report.problems == [diagnosis.no_scheduler()]
+
+
+def test_a_member_names_a_workers_wrong_clock_and_its_clone(tmp_path, monkeypatch):
+    async def scenario():
+        async with running(tmp_path) as (_, member):
+
+            async def call(method, path, body=None):
+                if method == "GET":
+                    return {"problems": [], "time": time.time() - 600}
+                [route] = (route for route in member.routes if route.path == path)
+                caller = Caller(Role.VIEWER, machine="b" * 32, address="10.0.0.9")
+                encoded = json.dumps(body).encode()
+                return await route.call(Request(caller, (), {}, "application/json", encoded))
+
+            host = SimpleNamespace(**vars(member._host), members=SimpleNamespace(call=call))
+            host.identity = SimpleNamespace(is_member=False)
+            host.join_error = lambda: "its ID is in use"
+            worker = Monitor(host, tmp_path)
+            with monkeypatch.context() as patch:
+                patch.setattr(survey, "_skew", lambda *_: -600)
+                patch.setattr(feature, "_of_certificates", lambda *_: ())
+                await worker.send_notices(await worker.check())
+            found = {problem.kind: problem.message for problem in (await member.check()).problems}
+            assert "10.0.0.9 is 10 minutes ahead of" in found["machine-clock"]
+            assert "10.0.0.9 is a clone of the machine bbbbbbbb" in found["clone"]
+
+    tasks.run(scenario())

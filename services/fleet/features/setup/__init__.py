@@ -3,9 +3,9 @@
 The parts, from top to bottom:
 
     boot                           the two services that turn a seed into a place in the cluster
+    feature, watch                 the part of fleetd that starts those services again
     clones                         keeps a copy of a running member out
     roles, worker, member          change a machine's role; make it a worker, or a member
-    feature, watch                 the part of fleetd that starts those services again
     membership                     enters etcd's membership
     discovery, survey              find the other members
     bootstrap_probe                responds to their survey while this founder has no data

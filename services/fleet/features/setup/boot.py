@@ -118,7 +118,7 @@ class Setup:
             if markers.LEFT.get(self.paths):
                 return None
             own, is_admitted = self._first_join(admit), True
-        if clones.is_clone(own):
+        if clones.is_clone(own, self.sleep):
             raise clones.stay_out(own, seed.own_subnet(self.paths, self.seeds))
         own = self._change_role(own)
         has_joined = own.is_member and self._settle(own, admit, is_admitted)
@@ -243,7 +243,7 @@ class Setup:
     def _await_address(self) -> None:
         """Give an interface that is slow to come up the time to get its address."""
         own = identity.load(self.paths)
-        if own and clones.is_clone(own):
+        if own and clones.is_clone(own, self.sleep):
             return
         for _ in range(ADDRESS_GRACE_S):
             if own is None or not (own.is_member and member.has_lost_address(own)):

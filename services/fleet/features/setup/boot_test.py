@@ -1,3 +1,4 @@
+import asyncio
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -6,7 +7,14 @@ import pytest
 from services.fleet.features.ca import joining, seed, token
 from services.fleet.features.ca.joining import JoinError
 from services.fleet.features.ca.seed import Bootstrap, MemberSeed
-from services.fleet.features.setup import boot, etcd_overrides, etcd_settings, markers, system
+from services.fleet.features.setup import (
+    boot,
+    etcd_overrides,
+    etcd_settings,
+    markers,
+    system,
+    watch,
+)
 from services.fleet.features.setup.boot import Setup
 from services.fleet.features.setup.testkit import (
     MACHINE,
@@ -133,6 +141,7 @@ def elsewhere(setup, cluster, tmp_path, monkeypatch):
     setup.join()
     cluster.found(*MEMBERS)
     cluster.local = "192.0.2.5"
+    monkeypatch.setattr(boot.clones, "read_machine_id", lambda: MACHINE)
     on_machine(monkeypatch, cluster.local)
     monkeypatch.setattr(boot, "ADDRESS_GRACE_S", 0)
     monkeypatch.setattr(system, "configure_etcd", lambda variables: None)
@@ -158,8 +167,34 @@ def test_a_clone_stays_out_even_when_the_original_reboots(
     assert cluster.keys == {"/fleet/conflicts/clone/192.0.2.5": MEMBERS[0].encode()}
 
 
+def test_a_clone_that_cannot_reach_its_original_asks_the_others(elsewhere, cluster):
+    with pytest.raises(StopIteration):
+        elsewhere.join()
+    assert not cluster.changes and markers.CLONE.get(elsewhere.paths) == MEMBERS[0]
+
+
+def test_a_member_moves_once_the_others_have_lost_its_old_address(elsewhere, cluster):
+    moving = replace(elsewhere, sleep=lambda seconds: cluster.up.remove(MEMBERS[0]))
+    assert (moving.join(), cluster.changes) == (0, ["update"])
+
+
+def test_a_member_stays_out_if_its_copy_has_taken_its_place(elsewhere, cluster, monkeypatch):
+    async def start_joining():
+        with pytest.raises(StopIteration):
+            elsewhere.join()
+
+    copy = "192.0.2.7"
+    cluster.entries[0] = replace(cluster.entries[0], address=copy)
+    cluster.certificates[copy] = elsewhere.paths.peer_certificate.read_text()
+    on_machine(monkeypatch, MEMBERS[0])
+    monkeypatch.setattr(watch, "_start_joining", start_joining)
+    asyncio.run(watch.Watch(None, identity.load(elsewhere.paths))._check_membership())
+    assert cluster.keys == {f"/fleet/conflicts/clone/{MEMBERS[0]}": copy.encode()}
+
+
 def test_a_member_moves_if_another_machine_has_its_old_address(elsewhere, cluster):
     cluster.certificates[MEMBERS[0]] = SEED.bundle
+    cluster.up.remove(MEMBERS[0])
     assert (elsewhere.join(), cluster.changes) == (0, ["update"])
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import socket
 import ssl
 from base64 import b64decode, b64encode
@@ -19,6 +20,9 @@ from services.lib.machine.identity import API_PORT, CLIENT_PORT, PEER_PORT, Path
 
 LOOPBACK = "127.0.0.1"
 _CONNECT_TIMEOUT_S, _REQUEST_TIMEOUT_S = 2.0, 10.0
+_ACTIVE_PEER = re.compile(
+    rb'^etcd_network_active_peers{.*Remote="([0-9a-f]+)".*} 1(?:\.0)?$', re.MULTILINE
+)
 
 
 class MembershipError(StrakeError):
@@ -68,6 +72,13 @@ class Etcd:
         """Ask at the peer port, which is open without a quorum. Without data, there is no ID."""
         response = self._exchange(PEER_PORT, self.paths.peer_certificate, "GET", "/members")
         return response.headers.get("x-etcd-cluster-id", "")
+
+    def connected_peers(self) -> set[int]:
+        """Return the IDs of the members that this one reaches at their peer URLs."""
+        response = self._exchange(CLIENT_PORT, self.paths.root_certificate, "GET", "/metrics")
+        if response.status != 200:
+            raise MembershipError(f"etcd at {self.host} refused its metrics: {response.reason}")
+        return {int(peer, 16) for peer in _ACTIVE_PEER.findall(response.body)}
 
     def certificate_at(self, port: int) -> str:
         """Return a port's certificate. Only the possession of its key is verified."""

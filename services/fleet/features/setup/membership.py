@@ -131,6 +131,11 @@ def move(old: str, new: str, others: Sequence[str], paths: Paths) -> Etcd:
         raise Removed(
             f"the cluster has no member at {old} any more", command="sudo fleetctl member rejoin"
         )
+    if own.address == old and own.id in etcd.connected_peers():
+        raise MembershipError(
+            f"a member still runs at this machine's earlier address {old}",
+            "if it has replaced this machine, run `sudo fleetctl member rejoin`",
+        )
     etcd.update(own, new)
     return etcd
 

@@ -123,6 +123,7 @@ class FakeMembers:
             "update",
             "certificate_at",
             "put_for",
+            "connected_peers",
         ):
             method = getattr(self, f"_{name}")
             monkeypatch.setattr(
@@ -173,6 +174,9 @@ class FakeMembers:
     def _check_client_port(self, host: str) -> None:
         if host not in self.up:
             raise UnreachableError(host)
+
+    def _connected_peers(self, host: str) -> set[int]:
+        return {entry.id for entry in self._members(host) if entry.address in self.up - {host}}
 
     def _certificate_at(self, host: str, _port: int) -> str:
         if host not in self.certificates:

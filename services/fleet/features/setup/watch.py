@@ -79,17 +79,27 @@ class Watch:
             if not await self._host.etcd.health(member_url(LOOPBACK, CLIENT_PORT)):
                 if is_shown:
                     system.show_problem(self._paths, "")
-            elif not system.shown_problem(self._paths) and await self._is_removed():
-                log.error("%s", _REMOVED)
-                system.show_problem(self._paths, _REMOVED)
+            elif not system.shown_problem(self._paths):
+                await self._check_membership()
 
-    async def _is_removed(self) -> bool:
+    async def _check_membership(self) -> None:
+        """Notice that this member was removed, or that a copy took its place while it was off."""
         own = identity.load(self._paths)
         if not (own and own.is_member) or markers.JOINING.get(self._paths):
-            return False
+            return
         others = [host for host in own.members if host != own.address]
         quorum = (await asyncio.to_thread(survey.take, others, self._paths)).quorum
-        return quorum is not None and all(each.address != own.address for each in quorum[1])
+        listed = [entry.address for entry in quorum[1]] if quorum else []
+        if not listed or own.address in listed:
+            return
+        from services.fleet.features.setup import clones  # It loads a large library.
+
+        if twin := await asyncio.to_thread(clones.twin_among, own, listed):
+            markers.CLONE.set(self._paths, twin)
+            await _start_joining()
+        else:
+            log.error("%s", _REMOVED)
+            system.show_problem(self._paths, _REMOVED)
 
 
 async def _start_joining() -> None:
