@@ -192,14 +192,15 @@ class Node:
         self._gate = second_founding.Gate(
             self.member_id,
             self.prober.ask,
-            self._has_published,
+            self._is_returning,
             self._deliver,
             self._stop_refused,
+            self.prober.cannot_answer,
             timing.request_timeout,
             _ELECTIONS_BEFORE_CHECK * config.election,
         )
         self._gated_from = -math.inf
-        """When the gate starts to apply, as long as there is no leader."""
+        """When the gate starts to repeat its checks, as long as there is no leader."""
         self._periodic_timer: asyncio.TimerHandle | None = None
         self.replica.wal_writer.on_synced = self._synced
         self.observe_sync: Callable[[float], None] = lambda seconds: None
@@ -264,16 +265,17 @@ class Node:
     def _receive(self, messages: list[Message]) -> None:
         if self._unconfirmed or not messages:
             return
-        if self.replica.leader or self.now() < self._gated_from:
-            self._deliver(messages)
-        else:
-            self._gate.receive(messages[0].sender, messages)
+        is_leaderless = not self.replica.leader and self.now() >= self._gated_from
+        self._gate.receive(messages, self.hub.accepted.get(messages[0].sender, 0), is_leaderless)
 
     def _deliver(self, messages: list[Message]) -> None:
         if messages[0].sender not in self.prober.foreign:
             self.replica.receive(messages)
 
-    async def _has_published(self) -> bool:
+    async def _is_returning(self) -> bool:
+        """Return whether this member has published its client URLs, and has no leader now."""
+        if self.replica.leader:
+            return False
         before = self._committed_before
         while self.replica.applied < before:
             await asyncio.sleep(_POLL_SECONDS)

@@ -140,6 +140,8 @@ class PeriodicTasks:
             request_id = self._next_id()
             data = entry(request_id, info, RequestField.TXN, txn.encode())
             propose(data, request_id, _ignore)
+        if self._machine.term == replica.term:
+            self._v2_expiry.has_caught_up = True
 
     async def forget_checkpoint(self, lease: int) -> None:
         """Commit the removal of a renewed lease's checkpoint. Raises EtcdError."""

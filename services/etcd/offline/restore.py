@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import secrets
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -40,9 +41,11 @@ class RestoreResult:
 
     identity: Identity
     members: tuple[Member, ...]
+    access: str
+    """Who can use the restored cluster, which may be more clients than before the restore."""
 
     def lines(self) -> Iterator[str]:
-        """Yield an "added member" log line for each member, in upstream's log format."""
+        """Yield log lines about the members and about access, in upstream's log format."""
         now = datetime.now(UTC).isoformat(timespec="milliseconds").removesuffix("+00:00") + "Z"
         for member in self.members:
             fields = {
@@ -51,6 +54,7 @@ class RestoreResult:
                 "added-peer-peer-urls": list(member.peer_urls),
             }
             yield f"{now}\tinfo\tadded member\t{json.dumps(fields)}"
+        yield f"{now}\twarn\t{self.access}"
 
 
 def restore(path: Path, target: Target, skip_hash_check: bool, bump: int = 0) -> RestoreResult:
@@ -85,6 +89,8 @@ def restore(path: Path, target: Target, skip_hash_check: bool, bump: int = 0) ->
         machine.cluster.add(member)
     with path.open("rb") as file:
         origin = b"%s+%d" % (hashlib.file_digest(file, "sha256").digest(), bump)
+    if len(members) == 1:  # No other member has to arrive at the same ID.
+        origin = secrets.token_bytes()
     restored_id = cluster_id((m.member_id for m in members), origin)
     identity = Identity(restored_id, own.member_id, target.name)
     data = DataDir(target.data_dir.absolute(), target.wal_dir)
@@ -93,7 +99,14 @@ def restore(path: Path, target: Target, skip_hash_check: bool, bump: int = 0) ->
     start_state = new_member(data, machine, identity, max(machine.index, 1), max(machine.term, 1))
     start_state.wal.close()
     data.unlock()
-    return RestoreResult(identity, tuple(members))
+    return RestoreResult(identity, tuple(members), _access(machine))
+
+
+def _access(machine: StateMachine) -> str:
+    if not machine.auth.enabled:
+        return "authentication is off in this snapshot: every client can read and write all keys"
+    users = json.dumps({"users": [user.name for user in machine.auth.users]})
+    return f"users, passwords and roles are the snapshot's: repeat later revocations\t{users}"
 
 
 def _empty(path: Path) -> bool:

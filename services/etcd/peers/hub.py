@@ -74,6 +74,8 @@ class Hub:
         self._tasks: set[asyncio.Task[None]] = set()
         self.received_bytes: dict[int, int] = {}
         """Bytes received, by member ID."""
+        self.accepted: dict[int, int] = {}
+        """How many connections for raft messages each member has opened."""
         self.appends_sent, self.appends_received = AppendStats(), AppendStats()
         self.observe: Observer = null_observer
         """Receives metric observations."""
@@ -176,7 +178,7 @@ class Hub:
                     stream.close()
             took = time.monotonic() - started
             self.observe("etcd_network_snapshot_send_total_duration_seconds", took, to)
-            log.info("sent snapshot %s to %x: %d bytes, %.1f s", name, sender.member, size, took)
+            log.info("sent database snapshot %s to %s: %d bytes, %.1f s", name, to, size, took)
         except (PeerError, StorageError, OSError, TimeoutError) as error:
             log.warning("cannot send snapshot %s to %x: %s", name, sender.member, error)
         finally:
@@ -256,6 +258,8 @@ class Hub:
             raise PeerError("the handshake has no cluster ID")
         if hello.receiver != self._own:
             raise PeerError(f"this is member {self._own:x}, not {hello.receiver:x}")
+        if hello.purpose is ConnectionPurpose.MESSAGES:
+            self.accepted[hello.sender] = self.accepted.get(hello.sender, 0) + 1
 
     def receive(self, messages: list[Message], size: int) -> None:
         """Pass received raft messages to the node, in order. `size` is in bytes."""

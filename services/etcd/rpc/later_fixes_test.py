@@ -39,3 +39,10 @@ def test_a_store_over_its_quota_takes_transactions_that_add_nothing():
         for operation in ("request_range", "request_delete_range"):
             assert not client.call("Txn", p.TxnRequest(success=[{operation: {"key": b"k"}}])).text
         assert "space exceeded" in client.call("Put", p.PutRequest(key=b"k")).text
+
+
+@pytest.mark.parametrize("urls", [[], [""], ["host:2380"], ["http://host"]])
+def test_a_member_cannot_be_given_invalid_urls(client, urls):
+    [member] = client.call("MemberList", p.MemberListRequest()).message.members
+    request = p.MemberUpdateRequest(ID=member.ID, peerURLs=urls)
+    assert "URLs are invalid" in client.call("MemberUpdate", request).text

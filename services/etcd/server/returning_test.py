@@ -109,6 +109,40 @@ def test_a_restored_member_does_not_mix_with_an_old_one(
     in_group(tmp_path, body)
 
 
+@pytest.mark.parametrize("is_forced", [True, False])
+def test_a_repeated_recovery_ignores_the_members_of_the_first(tmp_path, warnings, is_forced):
+    async def recover(group):
+        if is_forced:
+            shutil.rmtree(tmp_path / "a")
+            shutil.copytree(tmp_path / "copy", tmp_path / "a")
+        else:
+            group.restore("a", tmp_path / "snapshot", alone=True)
+        group.options["force-new-cluster"] = str(is_forced).lower()
+        await run(group, "a")
+        del group.options["force-new-cluster"]
+
+    async def body(group):
+        await stop(group, "abc")
+        shutil.copytree(tmp_path / "a", tmp_path / "copy")
+        save_snapshot(tmp_path / "a", None, tmp_path / "snapshot")
+        for name in "bc":
+            group.forget(name)
+        await recover(group)
+        group.options["initial-cluster-state"] = "existing"
+        for name in "de":
+            await group.leader.membership.add((group.new_url(name),), learner=False)
+            await run(group, name)
+        await apply(group.nodes["d"], put={"key": b"old"})
+        await stop(group, "a")
+        await recover(group)
+        await until(lambda: any("another" in text for text in warnings))
+        await asyncio.sleep(1.2)  # two election timeouts
+        recovered = group.nodes["a"]
+        assert recovered.replica.is_leader and recovered.machine.store.keyspace.get(b"old") is None
+
+    in_group(tmp_path, body, LENIENT)
+
+
 def test_a_wrong_clock_is_named_and_outvoted(tmp_path, warnings):
     async def body(group):
         leader = group.leader

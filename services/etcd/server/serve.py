@@ -150,7 +150,10 @@ async def _run_node(
         log.info("received signal; shutting down", extra={"fields": {"signal": stopped.result()}})
     elif stop_reason.removed:
         log.warning("server error", extra={"fields": {"error": stop_reason.reason}})
-        log.warning("data-dir used by this member must be removed")
+        hint = "if a peer was started with --force-new-cluster, it may lack writes that are here"
+        log.warning(
+            "data-dir used by this member must be removed", extra={"fields": {"hint": hint}}
+        )
     else:
         log.error("stopping after a fatal error: %s", stop_reason.reason)
     sd_notify("STOPPING=1")

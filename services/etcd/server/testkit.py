@@ -14,7 +14,7 @@ from services.etcd.client.options.sources import parse
 from services.etcd.daemon.config import Config, configure
 from services.etcd.daemon.errors import BootstrapError, PeerError
 from services.etcd.member.node import Node
-from services.etcd.member.startup import bootstrap
+from services.etcd.member.startup import bootstrap, force_new_cluster
 from services.etcd.mvcc.lessor import Lessor
 from services.etcd.mvcc.store import Store
 from services.etcd.offline.restore import Target, restore
@@ -42,11 +42,18 @@ class Group:
         self._urls[name] = f"http://127.0.0.1:{ports.reserve_one()}"
         return self._urls[name]
 
-    def restore(self, name: str, snapshot: Path) -> None:
+    def forget(self, name: str) -> None:
+        """Delete a stopped member's data, and take it out of `--initial-cluster`."""
+        shutil.rmtree(self._directory / name)
+        del self._urls[name]
+
+    def restore(self, name: str, snapshot: Path, alone: bool = False) -> None:
         """Replace a stopped member's data with a snapshot, and keep all its flags."""
         config = self._config(name)
         shutil.rmtree(config.data_dir)
         initial = ",".join(f"{other}={url}" for other, url in self._urls.items())
+        if alone:
+            initial = f"{name}={self._urls[name]}"
         target = Target(config.data_dir, None, name, initial, config.token, (self._urls[name],))
         restore(snapshot, target, skip_hash_check=False)
 
@@ -76,6 +83,8 @@ class Group:
         except BootstrapError:
             data.unlock()
             raise
+        if config.extra["force_new_cluster"]:
+            start_state = force_new_cluster.force_single_member(data, machine, start_state)
         node = Node(config, Settings(), data, machine, start_state, TlsContexts(), lambda: None)
         self.nodes[name] = node
         await node.start()

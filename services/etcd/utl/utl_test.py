@@ -105,7 +105,8 @@ def test_version_completion_and_defrag(tmp_path: Path, capsys: pytest.CaptureFix
     assert main(["defrag", "--data-dir", str(tmp_path)]) == 1
     path, new = save_snapshot(tmp_path / "s", machine_with(3)), str(tmp_path / "new")
     assert main(["snapshot", "restore", str(path), "--data-dir", new]) == 0
-    assert '\tinfo\tadded member\t{"cluster-id": "' in capsys.readouterr().err
+    logged = capsys.readouterr().err
+    assert '\tinfo\tadded member\t{"cluster-id": "' in logged and "authentication is" in logged
     assert main(["defrag", "--data-dir", new]) == 0
     assert "finished defragmenting directory" in capsys.readouterr().err
 

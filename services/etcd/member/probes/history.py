@@ -3,7 +3,8 @@
 Members that are founded, or restored from one snapshot, must compute the same cluster ID without
 talking to each other. Doing the same again therefore repeats the ID, and raft would take the two
 logs for one. The history ID is a hash of the first committed entry that publishes a member. That
-entry has a timestamp, so it differs each time. A member that never sees it takes its leader's ID.
+entry has a timestamp, so it differs each time. A member that never sees it takes a peer's ID.
+`--force-new-cluster` counts as a founding.
 """
 
 from __future__ import annotations
@@ -36,6 +37,8 @@ class History:
         self._founded_at = machine.index if is_founding else 0
         """The index of the founding snapshot, or 0 if the log does not start there."""
         self._scanned = self._founded_at
+        founders = [member.member_id for member in machine.cluster.members]
+        self._founds_alone = is_founding and founders == [identity.member]
         self._foreign: set[str] = set()
 
     def current_id(self) -> str:
@@ -60,16 +63,18 @@ class History:
             return False
         if own := self.current_id():
             return own != theirs
+        if self._founds_alone and self._can_scan():
+            return True  # Nobody else can know its ID before it does.
         never_ran = 0 < self._founded_at == self._replica.storage.last_index()
         published = {int(m["id"], 16) for m in response["members"] if m["clientURLs"]}
         if never_ran and self._identity.member in published:
             self._foreign.add(theirs)  # It knows an earlier holder of this member's ID.
         return theirs in self._foreign
 
-    def adopt(self, leaders_id: str) -> None:
-        """Take the leader's ID, if the local log cannot tell."""
-        if leaders_id and not self.current_id() and not self._can_scan():
-            self._store(leaders_id)
+    def adopt(self, history: str) -> None:
+        """Take the ID of a peer with the same leader, if the local log cannot tell."""
+        if history and not self.current_id() and not self._can_scan():
+            self._store(history)
 
     def _can_scan(self) -> bool:
         return self._founded_at > 0 and self._replica.storage.first_index() <= self._scanned + 1

@@ -27,6 +27,8 @@ from services.etcd.member.probes.history import History
 from services.etcd.member.replication.replica import Replica
 from services.etcd.peers.hub import Hub
 from services.etcd.peers.rpc_client import call_url
+from services.etcd.peers.stream import dial
+from services.etcd.peers.wire import ConnectionPurpose, Hello
 from services.etcd.state.results import wait_for_callback
 from services.etcd.state.state_machine import StateMachine
 from services.lib.runtime import tasks
@@ -38,7 +40,8 @@ _WARN_EVERY = 60.0
 _MAX_CLOCK_ROUND_TRIP = 0.5
 _OTHER_CLUSTER_HINT = (
     "one of the two has data from before a restore, or was set up with other flags; restore all "
-    "members from the same snapshot file, or remove the outdated member and add it again"
+    "members from the same snapshot file with the same release of etcdutl, or remove the "
+    "outdated member and add it again"
 )
 
 
@@ -148,6 +151,7 @@ class Prober:
             "member": f"{self._replica.member:x}",
             "process": self._process,
             "history": self._history.current_id(),
+            "leadership": self._leadership(),
             "time": self.clock.wall(),
             "index": self._machine.index,
             "heard": [f"{member:x}" for member in heard],
@@ -162,6 +166,9 @@ class Prober:
                 for m in self._machine.cluster.members
             ],
         }
+
+    def _leadership(self) -> str:
+        return f"{self._replica.leader:x}/{self._replica.term}"
 
     async def _probe(self, member: int) -> None:
         if member == self._replica.member:
@@ -181,8 +188,11 @@ class Prober:
             self._warn("ignoring member %x, which has another history", peer, _OTHER_CLUSTER_HINT)
             return
         self.foreign.discard(peer)
-        if peer == self._replica.leader:
-            self._history.adopt(description.get("history", ""))
+        history = description.get("history", "")
+        if self._replica.leader and description.get("leadership") == self._leadership():
+            self._history.adopt(history)
+        if peer not in self.peer_urls() and self._history.current_id() and not history:
+            return  # A stranger must prove that it is not from before a recovery.
         index = description.get("index", 0)
         if index > max(self._learned_index, self._machine.index):
             before = self.peer_urls()
@@ -199,13 +209,18 @@ class Prober:
         own = self._replica.member
         for url in self.peer_urls().get(own, ()):
             with suppress(PeerError, OSError, TimeoutError):
-                found = await call_url(url, {"ask": "members"}, self._context)
-                same_ids = (found.get("cluster"), found.get("member")) == (
-                    self._cluster,
-                    f"{own:x}",
-                )
-                if same_ids and found["process"] != self._process:
+                if await self._is_original(url):
                     self._hooks.refuse(CloneError(own, url))
+
+    async def _is_original(self, url: str) -> bool:
+        found = await call_url(url, {"ask": "members"}, self._context)
+        if found.get("process") == self._process:
+            return False
+        # Older releases do not say who they are, but accept only a handshake with their own IDs.
+        own = self._replica.member
+        hello = Hello(ConnectionPurpose.SNAPSHOT, int(self._cluster, 16), own, own)
+        (await dial(url, hello, self._context)).close()
+        return True
 
     def _compare_clocks(self, peer: int, peer_time: int) -> None:
         ahead = self.clock.record(peer, peer_time)
@@ -223,12 +238,20 @@ class Prober:
             return
         self._leader_unreachable_since = min(self._leader_unreachable_since, now)
         if now - self._leader_unreachable_since > _INTERVAL:
-            known = ", ".join(self._hub.members.get(leader, ())) or "none"
-            hint = (
-                f"known URLs: {known}; compare them with etcdctl member list, check the firewall, "
-                "or start another member that this one knows"
-            )
-            self._warn("cannot catch up: no peer URL of the leader %x works", leader, hint)
+            self._warn_unreachable(leader)
+
+    def cannot_answer(self, peer: int) -> None:
+        """Explain why the member stays without a leader, although a peer sends it messages."""
+        if peer not in self.foreign and time.monotonic() - self._in_contact_at > _INTERVAL:
+            self._warn_unreachable(peer)
+
+    def _warn_unreachable(self, peer: int) -> None:
+        known = ", ".join(self._hub.members.get(peer, ())) or "none"
+        hint = (
+            f"known URLs: {known}; compare them with etcdctl member list, check the firewall, "
+            "or start another member that this one knows"
+        )
+        self._warn("cannot catch up: no peer URL of member %x works", peer, hint)
 
     def _warn(self, message: str, member: int, hint: str) -> None:
         now = time.monotonic()

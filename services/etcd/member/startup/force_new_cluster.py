@@ -2,13 +2,15 @@
 
 All entries in this member's log are applied, including entries that it does not know to be
 committed, because other members may have acknowledged them to clients. The other members are
-removed and must never be restarted with their old data.
+removed. The cluster keeps its ID, but starts a new history (see `member.probes.history`), which
+also keeps out the earlier members that this one has never heard of.
 """
 
 from __future__ import annotations
 
 import contextlib
 import logging
+from dataclasses import replace
 
 from services.etcd.api.errors import EtcdError
 from services.etcd.member import conf_changes
@@ -33,7 +35,11 @@ def force_single_member(
             log.warning("removing member %x", member.member_id)
             machine.cluster.remove(member.member_id)
     machine.cluster.promote(own)
-    return begin_log(data, machine, start_state.identity, start_state.wal, index, term, resets=True)
+    # The entry with which the member publishes itself again determines the new history ID.
+    machine.cluster.publish(own, start_state.identity.name, ())
+    identity = replace(start_state.identity, history="")
+    data.write_identity(identity)
+    return begin_log(data, machine, identity, start_state.wal, index, term, resets=True)
 
 
 def apply_log(machine: StateMachine, start_state: StartState) -> None:

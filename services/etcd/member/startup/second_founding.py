@@ -5,14 +5,14 @@ are away, it founds a new cluster under the old IDs, and raft would take the two
 member that returns can tell: it has published its client URLs, which is a committed write, and yet
 a peer with a quorum does not know them.
 
-The check lasts one request, and is made only by a member that has been without a leader since its
-start or for a long time. If a peer gives no proof, its messages pass.
+Each new connection of a peer is checked, and all are checked again after a long time without a
+leader. The same request compares the history IDs, so no message reaches raft before that. The
+messages of a peer that cannot be asked are dropped: it would get no response to them either.
 """
 
 from __future__ import annotations
 
 import asyncio
-import math
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -21,6 +21,8 @@ from services.etcd.daemon.errors import BootstrapError, PeerError
 from services.etcd.member.startup.lost_data import Response
 from services.etcd.raft.model import Message
 from services.lib.runtime import tasks
+
+_RETRY_SECONDS = 0.1
 
 
 class SecondFoundingError(BootstrapError):
@@ -41,51 +43,69 @@ class Gate:
 
     Args:
         ask: requests a peer's members. With True, the peer first catches up with its quorum.
-        has_published: tells whether the member's own committed log has its client URLs.
+        is_returning: tells whether the member has no leader, and its log has its client URLs.
         timeout: the time in seconds for one check.
-        valid_for: how long a peer that has passed is not checked again.
+        unreachable: is told of a peer whose messages are dropped, because it cannot be asked.
+        valid_for: how long a member without a leader relies on a check.
     """
 
     def __init__(
         self,
         own: int,
         ask: Callable[[int, bool], Awaitable[Response]],
-        has_published: Callable[[], Awaitable[bool]],
+        is_returning: Callable[[], Awaitable[bool]],
         deliver: Callable[[list[Message]], None],
         refuse: Callable[[SecondFoundingError], None],
+        unreachable: Callable[[int], None],
         timeout: float,
         valid_for: float,
     ) -> None:
-        self._own, self._ask, self._has_published = own, ask, has_published
+        self._own, self._ask, self._is_returning = own, ask, is_returning
         self._deliver, self._refuse = deliver, refuse
         self._timeout, self._valid_for = timeout, valid_for
         self._held: dict[int, list[Message]] = {}
         self._passed: dict[int, float] = {}
+        self._connections: dict[int, int] = {}
+        self._unreachable = unreachable
         self._tasks = tasks.Owner()
 
-    def receive(self, sender: int, messages: list[Message]) -> None:
+    def receive(self, messages: list[Message], connection: int, is_leaderless: bool) -> None:
+        """Take one peer's messages. `connection` changes whenever that peer connects again."""
+        sender = messages[0].sender
+        if self._connections.get(sender) != connection:
+            self._connections[sender] = connection
+            self._passed.pop(sender, None)
+        elif is_leaderless and time.monotonic() > self._passed.get(sender, 0) + self._valid_for:
+            self._passed.pop(sender, None)
         if sender in self._held:
             self._held[sender] += messages
-        elif time.monotonic() < self._passed.get(sender, -math.inf) + self._valid_for:
+        elif sender in self._passed:
             self._deliver(messages)
         else:
             self._held[sender] = list(messages)
-            self._tasks.start(self._check(sender))
+            self._tasks.start(self._check(sender, connection))
 
     async def stop(self) -> None:
         await self._tasks.cancel()
 
-    async def _check(self, peer: int) -> None:
+    async def _check(self, peer: int, connection: int) -> None:
+        response = None
         with suppress(PeerError, OSError, TimeoutError):
             async with asyncio.timeout(self._timeout):
-                if await self._has_other_history(peer):
+                response = await self._members(peer)
+                if await self._has_other_history(peer, response):
                     self._refuse(SecondFoundingError(peer))
                     return
-        self._passed[peer] = time.monotonic()
-        self._deliver(self._held.pop(peer))
+        if response is None:
+            self._unreachable(peer)
+            await asyncio.sleep(_RETRY_SECONDS)
+        messages = self._held.pop(peer)
+        if response is not None and self._connections[peer] == connection:
+            self._passed[peer] = time.monotonic()
+            self._deliver(messages)
 
-    async def _has_other_history(self, peer: int) -> bool:
-        if not (self._says_never_ran(await self._members(peer)) and await self._has_published()):
+    async def _has_other_history(self, peer: int, response: Response) -> bool:
+        if not (self._says_never_ran(response) and await self._is_returning()):
             return False
         response = await self._ask(peer, True)  # The peer may just be behind.
         return response.get("linearizable") is True and self._says_never_ran(response)

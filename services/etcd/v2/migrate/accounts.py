@@ -141,7 +141,7 @@ async def compare(etcd: Client, wanted: Accounts) -> Accounts:
 
 
 async def _changed_rights(etcd: Client, todo: Accounts, roles: Collection[str]) -> list[str]:
-    """Say what writing `todo` changes for anonymous clients and for the holders of `roles`."""
+    """Say what writing `todo` changes for anonymous clients, new users and holders of `roles`."""
     is_enabled = await etcd.auth.enabled()
     changes = []
     for name, after in todo.roles.items():
@@ -158,9 +158,23 @@ async def _changed_rights(etcd: Client, todo: Accounts, roles: Collection[str]) 
         if lost := _beyond(before, after):
             changes.append(f"the import no longer lets {who} {lost}{when}")
     if is_enabled:
-        admins = (name for name, user in todo.users.items() if _ROOT in user.roles)
-        changes += (f"the import adds the user {name} with the role root" for name in admins)
+        for name, user in todo.users.items():
+            changes.append(f"the import adds the user {name}{await _rights(etcd, todo, user)}")
     return changes
+
+
+async def _rights(etcd: Client, todo: Accounts, user: User) -> str:
+    """Describe a new user's rights, as the end of a sentence."""
+    if _ROOT in user.roles:
+        return " with the role root"
+    permissions: set[Permission] = set()
+    for role in user.roles:
+        permissions.update(
+            todo.roles[role] if role in todo.roles else await etcd.auth.permissions(role)
+        )
+    if not permissions:
+        return ", who can log in"
+    return f", who can {_beyond(permissions, ())}, including the keys of v3 clients"
 
 
 def _beyond(permissions: Collection[Permission], others: Collection[Permission]) -> str:

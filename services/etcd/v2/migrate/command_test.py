@@ -268,6 +268,21 @@ def test_what_a_replaced_role_changes_is_announced(new, role, who):
     assert f"no longer lets {who}" in lost and "read /p*" in lost
 
 
+def test_a_new_user_of_a_closed_cluster_is_announced(new, monkeypatch):
+    roles = {"all": frozenset({Permission(PermissionType.READ, b"\0", b"\0")})}
+    wanted = accounts.Accounts({"test": accounts.User("", frozenset(roles))}, roles)
+
+    async def enabled(_auth):
+        return True
+
+    async def compare(etcd):
+        monkeypatch.setattr(type(etcd.auth), "enabled", enabled)
+        return (await accounts.compare(etcd, wanted)).warnings
+
+    [warning] = with_client(new, compare)
+    assert "adds the user test, who can read *" in warning
+
+
 def test_patterns_that_allow_less_are_named():
     role = {"read": ["/pub", "/pub/x", "/a*/b", "/ok*"], "write": ["/queue", "/ok/*", "/blind"]}
     warnings = accounts.accounts_of(store_with(role)).warnings

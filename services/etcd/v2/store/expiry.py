@@ -22,6 +22,8 @@ from services.etcd.v2.store.transaction import Transaction
 
 FOLLOWER_DELAY = SECOND
 RETRY = 2 * SECOND
+_NOTICE_SECONDS = 1.0
+"""How long after a write a member may see it, without doubting the writer's clock."""
 _MAX_PER_CALL = 2000
 _STALE_PER_TRANSACTION = 100
 _STALE_BYTES_PER_TRANSACTION = 1 << 18
@@ -40,6 +42,11 @@ class _Tracked(NamedTuple):
     It is a full TTL after this member saw the write. A follower whose clock is ahead therefore
     cannot delete a node early.
     """
+    is_witnessed: bool = False
+    """Whether the write was new when this member saw it, and not replayed at its start.
+
+    The leader then waits for the TTL too, in case the writer's clock was behind.
+    """
 
 
 class Expiry:
@@ -53,6 +60,8 @@ class Expiry:
         self._heap: list[tuple[int, bytes]] = []
         """The `due` times. An entry is obsolete if `_tracked` has another time for its key."""
         self._leading = False
+        self.has_caught_up = False
+        """Set this once `due` has seen the writes from before the member's start."""
 
     def due(self, now: int, monotonic: float, leading: bool) -> list[Transaction]:
         """Return the transactions to propose now. Those that have no effect are repeated later."""
@@ -67,7 +76,7 @@ class Expiry:
             tracked = self._tracked.get(key)
             if tracked is None or tracked.due != when:
                 continue
-            if not leading and monotonic < tracked.follower_due:
+            if _is_early(tracked, monotonic, leading):
                 self._track(key, tracked, now + int((tracked.follower_due - monotonic) * SECOND))
                 continue
             self._track(key, tracked, now + RETRY)
@@ -139,7 +148,14 @@ class Expiry:
             self._track(key, _Tracked(record, True, 0, 0.0), now)
         elif (metadata := read_metadata(record)) is not None and metadata.expiration:
             ttl = (metadata.expiration - (metadata.written or now)) / SECOND
-            self._track(key, _Tracked(record, False, 0, monotonic + ttl), metadata.expiration)
+            tracked = _Tracked(record, False, 0, monotonic + ttl, self.has_caught_up)
+            self._track(key, tracked, metadata.expiration)
+
+
+def _is_early(tracked: _Tracked, monotonic: float, leading: bool) -> bool:
+    if leading:
+        return tracked.is_witnessed and monotonic < tracked.follower_due - _NOTICE_SECONDS
+    return monotonic < tracked.follower_due
 
 
 def _combined(parts: list[Transaction]) -> list[Transaction]:

@@ -35,6 +35,17 @@ async def test_a_follower_waits_longer_and_distrusts_its_wall_clock():
 
 
 @in_loop
+async def test_the_leader_distrusts_the_clock_of_a_write_that_it_has_witnessed():
+    cluster = Cluster()
+    leader = Expiry(cluster.first.machine.store.keyspace)
+    leader.has_caught_up = True
+    await cluster.write("PUT", b"/a", ttl=5)
+    assert not leader.due(cluster.time + 3600 * SECOND, 0.0, True)
+    assert not leader.due(cluster.time + 3604 * SECOND, 4.0, True)
+    assert leader.due(cluster.time + 3605 * SECOND, 5.0, True)
+
+
+@in_loop
 async def test_a_restarted_follower_expires_at_once_when_it_becomes_the_leader():
     cluster = Cluster()
     await cluster.write("PUT", b"/a", ttl=500)
