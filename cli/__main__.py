@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import atexit
+import gc
 import os
 import sys
 
@@ -14,10 +16,15 @@ with report_damaged_packages():
     from cli.paths import assembled_product, calling_product
     from cli.program_group import is_ssh_askpass, run_ssh_askpass
 
+_GC_THRESHOLD = 50_000
+
 
 def main() -> int:
     """Run the command line and return the exit status."""
     name = os.environ.get(PROGRAM_NAME_ENV, "./strake")
+    # Imports and metadata make many objects that last, which the collector would walk in vain.
+    gc.set_threshold(_GC_THRESHOLD)
+    atexit.register(gc.freeze)
 
     def run() -> int:
         if not assembled_product() and (root := calling_product()):

@@ -204,11 +204,17 @@ def _with_keys(directory: Path, keys: Path | None, brand: str) -> Repository:
     opened = Repository(directory, key_directory, on_publish, publisher)
     if context := click.get_current_context(silent=True):
         # The collector would walk the metadata of hundreds of releases again and again.
-        context.call_on_close(partial(gc.set_threshold, *gc.get_threshold()))
+        context.call_on_close(partial(_resume_collector, gc.get_threshold()))
         gc.set_threshold(_GC_THRESHOLD)
         opened.dry_run = bool(context.params.get("dry_run"))
         context.call_on_close(lambda: finish_publication(opened, context.params))
     return opened
+
+
+def _resume_collector(thresholds: tuple[int, int, int]) -> None:
+    gc.freeze()
+    gc.unfreeze()  # All objects are now in the oldest generation, without having been walked.
+    gc.set_threshold(*thresholds)
 
 
 def _uncommitted_rules(checkout: Checkout) -> str:

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import datetime
-import hashlib
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
@@ -184,13 +183,13 @@ def _load_once(
     signers = (delegator.get_delegated_role(verify_as) for delegator in delegators)
     key = (
         name,
-        hashlib.sha256(store.read(name) or b"").digest(),
         str(meta.hashes),
         tuple((*signer.keyids, signer.threshold) for signer in signers),
     )
-    if key not in store.verified:
-        store.verified[key] = _load(store, role, meta, Targets, delegators, verify_as)
-    return store.verified[key]
+    data = store.read(name)
+    if key not in store.verified or store.verified[key][0] != data:
+        store.verified[key] = data, _load(store, role, meta, Targets, delegators, verify_as)
+    return store.verified[key][1]
 
 
 def _listing_roles(role: str) -> tuple[str, str]:
@@ -202,9 +201,9 @@ def _listing_roles(role: str) -> tuple[str, str]:
     return channel, archive_role(channel)
 
 
-def delegates(role: Targets) -> tuple[str, ...]:
+def delegates(role: Targets) -> Collection[str]:
     """Return the names of the roles that a role delegates to."""
-    return tuple((role.delegations.roles if role.delegations else None) or ())
+    return (role.delegations.roles if role.delegations else None) or ()
 
 
 def _load(

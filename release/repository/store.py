@@ -72,8 +72,8 @@ class Store:
         self.metadata = directory / "metadata"
         self.targets = directory / "targets"
         self._loaded: dict[str, bytes] = {}
-        self.verified: dict[object, Metadata[Targets]] = {}
-        """The roles that `load_state` has verified, by their digest and their keys."""
+        self.verified: dict[object, tuple[bytes | None, Metadata[Targets]]] = {}
+        """The files and roles that `load_state` has verified, by their name and their keys."""
 
     @property
     def is_bucket(self) -> bool:
