@@ -44,7 +44,7 @@ def check(
     """Compare the timestamp and some files with those at `url`. Return the number of files.
 
     Metadata is compared in full, and targets by their size, so that no release is downloaded.
-    Of each file in `ranged`, one byte is requested.
+    Of each file in `ranged`, a closed range is requested, and an open one as for resuming.
 
     Raises:
         NotPublicError: a file is missing or differs, or the server ignores a range.
@@ -77,7 +77,9 @@ def check(
             )
         raise _error(base, f"{problems[0]}{_more(len(problems))}")
     for path in ranged:
-        _check_range(client, base, path.relative_to(store.directory).as_posix())
+        _check_range(
+            client, base, path.relative_to(store.directory).as_posix(), path.stat().st_size
+        )
     return len(wanted) + 1
 
 
@@ -85,20 +87,30 @@ def _more(count: int) -> str:
     return f" (and {count - 1} more)" if count > 1 else ""
 
 
-def _check_range(client: Client, base: str, relative: str) -> None:
-    address = f"{base}/{quote(relative)}"
-    try:
-        with client.open(address, headers={"Range": "bytes=1-1"}) as response:
-            part = response.getheader("Content-Range") or ""
-            if response.status == HTTPStatus.PARTIAL_CONTENT and part.startswith("bytes 1-1/"):
-                return
-    except HttpError as error:
-        raise _error(base, f"a range request failed: {error.message}") from error
-    raise NotPublicError(
-        f"{base} ignores range requests, so machines download more, and cannot resume",
-        "let the server or the CDN pass on the Range header; then check again",
-        command="./strake repository check",
-    )
+def _check_range(client: Client, base: str, relative: str, size: int) -> None:
+    def is_honoured(offset: int, end: str) -> bool:
+        headers = {"Range": f"bytes={offset}-{end}"}
+        try:
+            with client.open(f"{base}/{quote(relative)}", headers=headers) as response:
+                part = response.getheader("Content-Range") or ""
+                is_partial = response.status == HTTPStatus.PARTIAL_CONTENT
+                return is_partial and part.startswith(f"bytes {offset}-{offset}/")
+        except HttpError as error:
+            raise _error(base, f"a range request failed: {error.message}") from error
+
+    if not is_honoured(1, "1"):
+        raise NotPublicError(
+            f"{base} ignores range requests, so machines download more, and cannot resume",
+            "let the server or the CDN pass on the Range header; then check again",
+            command="./strake repository check",
+        )
+    if not is_honoured(size - 1, ""):
+        raise NotPublicError(
+            f"{base} ignores ranges without an end, so machines cannot resume a download",
+            "on Azure, set the account's DefaultServiceVersion to 2011-08-18 or later; then check "
+            "again",
+            command="./strake repository check",
+        )
 
 
 def _await_timestamp(store: Store, client: Client, base: str, log: Callable[[str], None]) -> None:

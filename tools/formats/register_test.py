@@ -112,6 +112,7 @@ def test_registers_image_and_cleans_up(tmp_path: Path, bucket: str) -> None:
     done = cloud.register(bucket=bucket)
     assert (done.returncode, done.stdout) == (0, "ami-1\n")
     (call,) = cloud.calls("register-image")
+    assert (option(call, "--boot-mode"), option(call, "--tpm-support")) == ("uefi", "v2.0")
     assert option(call, "--description") == 'L\'Atelier "x" $HOME \\ `id` 324.0.1'
     assert "SnapshotId=snap-1," in option(call, "--block-device-mappings")
     assert cloud.calls("cp")[0][-1] == cloud.calls("rm")[0][-1] == "s3://box/acme-324.0.1.raw"

@@ -137,7 +137,7 @@ def test_ec2_script_is_valid_shell(tmp_path: Path) -> None:
 def test_only_the_metal_ami_allows_a_bios(tmp_path: Path, params: Any, mode: str) -> None:
     build = make_step(tmp_path, format="ec2", **params)
     step.build(build)
-    assert f" --boot-mode {mode} " in (build.out / "register.sh").read_text()
+    assert f"\nboot_mode={mode}\n" in (build.out / "register.sh").read_text()
 
 
 def test_iso_boots_the_live_uki_and_has_the_files_for_installation(

@@ -122,6 +122,9 @@ def test_a_check_finds_lost_files_and_ignored_ranges(tree, bucket, tmp_path, mon
     with public_url(top.bucket.read, ranges=False) as other:
         error = call("repository", "check", "--public-url", f"{other}/os").exception
     assert "ignores range requests" in error.message
+    with public_url(top.bucket.read, open_ranges=False) as other:
+        error = call("repository", "check", "--public-url", f"{other}/os").exception
+    assert "DefaultServiceVersion" in error.hint
 
     lost = next(top.glob("targets/alpha/*/*.efi"))
     lost.unlink()

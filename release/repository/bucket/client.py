@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import datetime
 import hashlib
+import html
 import re
 import secrets
 import threading
@@ -18,11 +19,18 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
 from release.repository.bucket import headers, providers
-from release.repository.bucket.errors import BucketError, NoReplyError
+from release.repository.bucket.errors import (
+    BucketError,
+    ChecksumRequiredError,
+    ConditionRefusedError,
+    NoReplyError,
+)
 from services.lib.runtime.retry import Backoff
+from services.lib.text.controls import printable
 
 if TYPE_CHECKING:
     from obstore import ObjectMeta, PutMode, UpdateVersion
@@ -41,6 +49,7 @@ _BACKOFF = Backoff(0.25)
 _UPDATE_ATTEMPTS = 50
 _DIGEST = "sha256"
 _CODE = re.compile(r"<Code>(\w+)</Code>")
+_MESSAGE = re.compile(r"<Message>([^<]{1,300})")
 _QUERY = re.compile(r"(https?://[^\s?]+)\?\S*")
 _Item = TypeVar("_Item")
 _Result = TypeVar("_Result")
@@ -53,11 +62,11 @@ class Revision:
     etag: str | None
     version: str | None
 
-    def condition(self) -> UpdateVersion:
+    def condition(self, *, bare_etag: bool = False) -> UpdateVersion:
         """Return the condition for replacing this content. obstore accepts no None in it."""
         condition: UpdateVersion = {}
         if self.etag:
-            condition["e_tag"] = self.etag
+            condition["e_tag"] = self.etag.strip('"') if bare_etag else self.etag
         if self.version:
             condition["version"] = self.version
         return condition
@@ -111,11 +120,12 @@ class Bucket:
 
     def __init__(self, scheme: str, name: str, store: ObjectStore | None = None) -> None:
         self.url = f"{scheme}://{name}"
-        self._connect: Callable[[], ObjectStore] = lambda: providers.connect(scheme, name)
+        self._connect = partial(providers.connect, scheme, name)
         self._opened = store
         self._mutex = threading.Lock()
         self._local = threading.local()
         self._probed = False
+        self._bare_etags = False
 
     def info(self, key: str) -> Info | None:
         """Return the facts about an object, or None if it does not exist."""
@@ -247,8 +257,11 @@ class Bucket:
         Raises:
             NoReplyError: the outcome is unknown.
         """
-        mode: PutMode = "create" if expected is None else expected.condition()
-        failure = NoReplyError(f"{self.url}/{key} cannot be written: the server keeps refusing")
+        mode: PutMode = expected.condition(bare_etag=self._bare_etags) if expected else "create"
+        failure: NoReplyError = ConditionRefusedError(
+            f"{self.url}/{key} cannot be written: the server keeps refusing",
+            "run the command again, or use a server that honours conditional writes",
+        )
         for delay in (0.0, *_BACKOFF.delays(_ATTEMPTS - 1)):
             time.sleep(delay)
             try:
@@ -324,13 +337,30 @@ class Bucket:
             return "does not return what was just written"
         if self.swap(key, b"2", None):
             return "overwrites an object that must not exist yet (If-None-Match)"
-        if not self.swap(key, b"3", first.revision):
+        if not self._swap_with_either_etag(key, b"3", first.revision):
             return "refuses to replace an unchanged object (If-Match)"
         if self.swap(key, b"4", first.revision):
             return "overwrites an object that has changed (If-Match)"
         return ""
 
+    def _swap_with_either_etag(self, key: str, data: bytes, expected: Revision) -> bool:
+        """Keep the format of If-Match that works. Ceph's gateway wants an ETag without quotes."""
+        for is_bare in (False, True):
+            self._bare_etags = is_bare
+            with suppress(ConditionRefusedError):
+                return self.swap(key, data, expected)
+        return False
+
     def _put(self, key: str, data: bytes, mode: PutMode) -> None:
+        """Checksums are sent only once the server has asked, since some servers refuse them."""
+        try:
+            self._put_once(key, data, mode)
+        except ChecksumRequiredError:
+            with self._mutex:
+                self._opened = self._connect(checksums=True)
+            self._put_once(key, data, mode)
+
+    def _put_once(self, key: str, data: bytes, mode: PutMode) -> None:
         attributes = _attributes(key, hashlib.sha256(data).hexdigest())
         with self._request("write", key) as store:
             try:
@@ -379,6 +409,12 @@ def _explain(url: str, what: str, text: str, is_denied: bool) -> BucketError:
             f"{what}: the server does not implement the request",
             "use a server that honours conditional writes",
         )
+    if "status code: 400" in line and code not in ("", "RequestTimeout", "IncompleteBody"):
+        found = _MESSAGE.search(line)
+        message = printable(" ".join(html.unescape(found[1]).split())) if found else "bad request"
+        wants_checksum = re.search("content-md5|x-amz-checksum", message, re.IGNORECASE)
+        kind = ChecksumRequiredError if wants_checksum else BucketError
+        return kind(f"{what}: {message} ({code})", "check the bucket's settings and the login")
     reason = " ".join(line.partition("<?xml")[0].split()).rstrip(":")
     return NoReplyError(
         f"{what}: {reason[:300]}{f' ({code})' if code else ''}",

@@ -11,3 +11,11 @@ class BucketError(ReleaseError):
 
 class NoReplyError(BucketError):
     """A request got no usable reply. If it was a write, it may have taken effect."""
+
+
+class ConditionRefusedError(NoReplyError):
+    """The server keeps refusing a conditional write, although its condition holds."""
+
+
+class ChecksumRequiredError(BucketError):
+    """The server takes no upload without a checksum, as in a bucket with Object Lock."""

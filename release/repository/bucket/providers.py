@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from release import aws_login
 from release.repository.bucket import google
 from release.repository.bucket.errors import BucketError
 from services.lib.text.redaction import shown_invalid_url
@@ -61,8 +62,10 @@ def parse_url(url: str) -> tuple[str, str, str]:
     return scheme.lower(), name, prefix
 
 
-def connect(scheme: str, name: str) -> ObjectStore:
+def connect(scheme: str, name: str, *, checksums: bool = False) -> ObjectStore:
     """Return obstore's client for a bucket. No request is sent to the bucket yet.
+
+    With `checksums`, each upload to S3 has a header with its SHA-256.
 
     Raises:
         BucketError: there are no credentials, or a variable is invalid.
@@ -70,7 +73,9 @@ def connect(scheme: str, name: str) -> ObjectStore:
     from obstore.exceptions import BaseError
 
     try:
-        return {"s3": _s3, "gs": _google, "az": _azure}[scheme](name, os.environ)
+        if scheme == "s3":
+            return _s3(name, os.environ, checksums)
+        return {"gs": _google, "az": _azure}[scheme](name, os.environ)
     except (BaseError, ValueError) as error:
         reason = str(error).partition("\n")[0]
         raise BucketError(f"{scheme}://{name} cannot be opened: {reason}") from error
@@ -91,28 +96,45 @@ def _options(endpoint: str | None) -> dict[str, Any]:
     return {"client_options": client, "retry_config": retries}
 
 
-def _s3(name: str, env: Mapping[str, str]) -> ObjectStore:
+def _s3(name: str, env: Mapping[str, str], checksums: bool) -> ObjectStore:
     from obstore.store import S3Store
 
     endpoint = env.get("AWS_ENDPOINT_URL_S3") or env.get("AWS_ENDPOINT_URL")
     endpoint = endpoint or env.get("AWS_ENDPOINT")
     region = env.get("AWS_REGION") or env.get("AWS_DEFAULT_REGION")
-    options: dict[str, Any] = {}
+    options: dict[str, Any] = {"checksum_algorithm": "SHA256"} if checksums else {}
     if not (env.get("AWS_ACCESS_KEY_ID") and env.get("AWS_SECRET_ACCESS_KEY")):
-        options["credential_provider"], profile = _aws_profile(name, env)
-        endpoint, region = (
-            endpoint or profile.get("endpoint_url"),
-            region or profile.get("region"),
-        )
+        options["credential_provider"] = _aws_credentials(name, env)
+    if not (endpoint and region):
+        profile_endpoint, profile_region = _aws_profile(name)
+        endpoint = endpoint or profile_endpoint
+        region = region or profile_region
     options |= {"endpoint": endpoint.rstrip("/")} if endpoint else {}
     options |= {"region": region} if region else {}
     return S3Store(name, **options, **_options(endpoint))
 
 
-def _aws_profile(name: str, env: Mapping[str, str]) -> tuple[object, Mapping[str, str]]:
-    """Return a provider of the credentials that AWS's own tools would use, and their profile."""
+def _aws_profile(name: str) -> tuple[str | None, str | None]:
+    """Return the S3 endpoint and the region of the profile that AWS's own tools would use."""
     import botocore.session
-    from botocore.exceptions import BotoCoreError, ClientError
+    from botocore.configprovider import ConfiguredEndpointProvider
+    from botocore.exceptions import BotoCoreError
+
+    try:
+        session = botocore.session.get_session()
+        profile = session.get_scoped_config()
+        endpoint = None
+        if not session.get_config_variable("ignore_configured_endpoint_urls"):
+            endpoint = ConfiguredEndpointProvider(session.full_config, profile, "s3").provide()
+    except BotoCoreError as error:
+        raise BucketError(f"the AWS profile for s3://{name} cannot be used: {error}") from error
+    return endpoint, profile.get("region")
+
+
+def _aws_credentials(name: str, env: Mapping[str, str]) -> object:
+    """Return a provider of the credentials that AWS's own tools would use."""
+    import botocore.session
+    from botocore.exceptions import BotoCoreError, ClientError, MissingDependencyException
 
     try:
         session = botocore.session.get_session()
@@ -125,6 +147,8 @@ def _aws_profile(name: str, env: Mapping[str, str]) -> tuple[object, Mapping[str
                 f"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; {_OR_INSTANCE}",
             )
         found.get_frozen_credentials()
+    except MissingDependencyException as error:
+        raise BucketError(f"s3://{name}: {aws_login.UNSUPPORTED}", aws_login.HINT) from error
     except (BotoCoreError, ClientError, OSError) as error:
         raise BucketError(f"the credentials for s3://{name} cannot be used: {error}") from error
 
@@ -137,7 +161,7 @@ def _aws_profile(name: str, env: Mapping[str, str]) -> tuple[object, Mapping[str
             "expires_at": datetime.datetime.now(datetime.UTC) + datetime.timedelta(minutes=9),
         }
 
-    return provide, session.get_scoped_config()
+    return provide
 
 
 def _google(name: str, env: Mapping[str, str]) -> ObjectStore:

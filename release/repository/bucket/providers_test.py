@@ -127,3 +127,17 @@ def test_a_job_token_is_exchanged_for_that_of_a_google_service_account(tmp_path,
 )
 def test_only_names_that_never_change_are_cached(name, is_immutable):
     assert ("immutable" in headers.cache_control(name)) == is_immutable
+
+
+def test_a_profiles_services_section_and_its_login_session(tmp_path, monkeypatch):
+    (tmp_path / ".aws").mkdir()
+    (tmp_path / ".aws/config").write_text(
+        "[default]\nservices = own\nlogin_session = arn:aws:iam::1:user/dummy\n"
+        "[services own]\ns3 =\n  endpoint_url = http://127.0.0.1:1\n"
+    )
+    with pytest.raises(BucketError, match="aws login") as caught:
+        providers.connect("s3", "acme")
+    assert "export-credentials" in caught.value.hint
+    for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
+        monkeypatch.setenv(name, "dummy")
+    assert providers.connect("s3", "acme").config["endpoint"] == "http://127.0.0.1:1"

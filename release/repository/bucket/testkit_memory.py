@@ -63,17 +63,20 @@ class Connection:
 
 
 @contextmanager
-def public_url(read: Callable[[str], bytes | None], *, ranges: bool = True) -> Iterator[str]:
+def public_url(
+    read: Callable[[str], bytes | None], *, ranges: bool = True, open_ranges: bool = True
+) -> Iterator[str]:
     """Serve on loopback what `read` returns for each path, and yield the URL."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             data = read(unquote(self.path.lstrip("/")))
-            part = re.fullmatch(r"bytes=(\d+)-(\d+)", self.headers.get("Range", ""))
-            if data and part and ranges:
+            part = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
+            if data and part and ranges and (part[2] or open_ranges):
+                last = int(part[2] or len(data) - 1)
                 self.send_response(206)
-                self.send_header("Content-Range", f"bytes {part[1]}-{part[2]}/{len(data)}")
-                data = data[int(part[1]) : int(part[2]) + 1]
+                self.send_header("Content-Range", f"bytes {part[1]}-{last}/{len(data)}")
+                data = data[int(part[1]) : last + 1]
             else:
                 self.send_response(404 if data is None else 200)
             self.send_header("Content-Length", str(len(data or b"")))

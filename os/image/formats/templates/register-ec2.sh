@@ -6,6 +6,9 @@
 # Requires the aws command with credentials, and the `vmimport` role for importing snapshots.
 # Prints the AMI ID to stdout and progress to stderr. On exit, including errors and signals, it
 # deletes the uploaded disk from the bucket and cancels an import that is still running.
+#
+# Instances get a TPM if the AMI boots only with UEFI. TPM=yes or TPM=no in the environment
+# overrides that. EC2 has no TPM for an AMI that can also boot with a BIOS.
 set -eu
 
 [ $# = 3 ] || { echo "usage: sh $0 BUCKET REGION DISK.raw.zst" >&2; exit 2; }
@@ -20,6 +23,13 @@ log() { echo "$name: $*" >&2; }
 die() { echo "error: $*" >&2; exit 1; }
 ec2() { aws ec2 --region "$region" --output text "$@"; }
 s3() { verb=$1; shift; aws s3 "$verb" --region "$region" --only-show-errors "$@"; }
+
+boot_mode=@boot_mode@
+case ${TPM:-}:$boot_mode in
+    yes:* | :uefi) boot_mode=uefi tpm=v2.0 ;;
+    no:* | :*) tpm='' ;;
+    *) die "TPM must be yes or no" ;;
+esac
 
 # Resources that clean_up has to remove.
 scratch='' uploaded='' task='' snapshot=''
@@ -125,7 +135,8 @@ done
 
 log "register $snapshot"
 retry ec2 register-image --name "$name" --description "$description" \
-    --architecture @architecture@ --virtualization-type hvm --boot-mode @boot_mode@ \
+    --architecture @architecture@ --virtualization-type hvm --boot-mode "$boot_mode" \
+    ${tpm:+--tpm-support "$tpm"} \
     --ena-support --imds-support v2.0 --root-device-name /dev/xvda \
     --block-device-mappings "DeviceName=/dev/xvda,Ebs={SnapshotId=$snapshot,VolumeType=gp3,DeleteOnTermination=true}" \
     --query ImageId || die "cannot register the image: $reason"

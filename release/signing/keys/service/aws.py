@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 import os
+import time
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
 import boto3
 from botocore.config import Config
-from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError, NoRegionError
+from botocore.exceptions import (
+    BotoCoreError,
+    ClientError,
+    MissingDependencyException,
+    NoCredentialsError,
+    NoRegionError,
+)
 
+from release import aws_login
 from release.signing.keys.service.key import KeyType, NoSuchKeyError, ServiceError, one_line
 from release.signing.keys.service.uri import ServiceUri
+from services.lib.runtime.retry import Backoff
 
 _SPECS = {KeyType.P256: "ECC_NIST_P256", KeyType.RSA: "RSA_2048"}
 _ALGORITHMS = {KeyType.P256: "ECDSA_SHA_256", KeyType.RSA: "RSASSA_PKCS1_V1_5_SHA_256"}
@@ -22,7 +32,11 @@ _PERMISSIONS = {
     "create_alias": "kms:CreateAlias",
 }
 _LOG_IN = "set AWS_PROFILE, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+NEW_KEY_DELAYS_S = tuple(Backoff(0.25, 8.0).delays(12))
+"""KMS is eventually consistent: for a while, any request may fail to find a new key."""
 
+_created: set[str] = set()
+"""The ARNs of the keys that this process has created. A ceremony opens each of them again."""
 _clients: dict[object, Any] = {}
 """Clients by their settings. A keyring has several keys, and each client would log in again."""
 
@@ -62,6 +76,7 @@ class KmsKey:
             "create_key", KeySpec=_SPECS[key_type], KeyUsage="SIGN_VERIFY", Description=name
         )
         self._key = created["KeyMetadata"]["Arn"]
+        _created.add(self._key)
         try:
             self._call("create_alias", AliasName=f"alias/{name}", TargetKeyId=self._key)
         except ServiceError as error:
@@ -74,10 +89,19 @@ class KmsKey:
         return replace(self._uri, path=self._key, parameters=parameters)
 
     def _call(self, operation: str, **arguments: object) -> Any:
+        for delay in NEW_KEY_DELAYS_S if self._key in _created else ():
+            with suppress(NoSuchKeyError):
+                return self._call_once(operation, **arguments)
+            time.sleep(delay)
+        return self._call_once(operation, **arguments)
+
+    def _call_once(self, operation: str, **arguments: object) -> Any:
         try:
             return getattr(self._client(), operation)(**arguments)
         except NoCredentialsError as error:
             raise ServiceError(f"{self._uri}: there are no AWS credentials", _LOG_IN) from error
+        except MissingDependencyException as error:
+            raise ServiceError(f"{self._uri}: {aws_login.UNSUPPORTED}", aws_login.HINT) from error
         except NoRegionError as error:
             hint = "set AWS_REGION, or append ?region=REGION"
             raise ServiceError(f"{self._uri}: there is no AWS region", hint) from error

@@ -254,3 +254,26 @@ def test_a_uri_keeps_its_text_and_lists_its_secrets():
     assert {"A", "B"} <= set(credential_variables(str(uri)))
     assert "VAULT_TOKEN" in credential_variables("vault:transit/key")
     assert credential_variables("file:key.pem") == ()
+
+
+def test_a_standby_redirects_with_the_token_and_a_replica_may_lag(vault, start, tmp_path):
+    standby = start(MockVault())
+    standby.active_url = vault.url
+    standby.failures = [412, 307, 307]
+    open_key("vault:transit/key", tmp_path).check_access()
+    assert vault.signed == ["key"]
+
+
+def test_kms_may_not_find_a_new_key_at_first(start, tmp_path, monkeypatch):
+    class LaggingKms(MockKms):
+        is_late = itertools.cycle([True, False])
+
+        def handle(self, path, headers, body):
+            if self.keys and next(self.is_late):
+                return 400, {"__type": "NotFoundException", "message": "not found"}
+            return super().handle(path, headers, body)
+
+    monkeypatch.setattr("release.signing.keys.service.aws.NEW_KEY_DELAYS_S", (0,))
+    kms = start(LaggingKms())
+    provide_key(ServiceUri.parse("awskms:alias/key"), tmp_path, KeyType.P256)
+    assert list(kms.aliases.values()) == list(kms.keys) == kms.signed

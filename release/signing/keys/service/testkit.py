@@ -95,11 +95,13 @@ def make_service_keys(
 class MockService:
     """A JSON server. `signed` lists the name of the key of each signature.
 
-    `tamper` changes each signature, and `failures` are statuses for the next requests.
+    `tamper` changes each signature, and `failures` are statuses for the next requests. A
+    redirect among them leads to the server `active_url`.
     """
 
     def __init__(self) -> None:
         self.url = ""
+        self.active_url = ""
         self.signed: list[str] = []
         self.failures: list[int] = []
         self.tamper: Callable[[bytes], bytes] = lambda signature: signature
@@ -124,6 +126,8 @@ class MockService:
                     reply = dict(answer)
                 content = json.dumps(reply).encode()
                 self.send_response(status)
+                if status == 307:
+                    self.send_header("Location", service.active_url + self.path)
                 self.send_header("Content-Type", "application/json")
                 self.send_header("Content-Length", str(len(content)))
                 self.end_headers()

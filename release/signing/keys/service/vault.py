@@ -15,6 +15,7 @@ from dataclasses import replace
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
+from urllib.parse import urljoin
 
 from release.signing.keys.service import identity
 from release.signing.keys.service.key import KeyType, NoSuchKeyError, ServiceError, one_line
@@ -28,6 +29,7 @@ from services.lib.text.redaction import without_secrets
 CREDENTIALS = tuple(f"{p}_{name}" for p in ("VAULT", "BAO") for name in ("TOKEN", "ID_TOKEN"))
 RETRY_DELAYS_S = tuple(Backoff(1.0).delays(3))
 _MAX_BYTES = 4 << 20
+_REDIRECTS = (301, 302, 307, 308)
 
 
 def setting(name: str) -> str:
@@ -99,7 +101,7 @@ class _Server:
         if not self._url:
             hint = "set VAULT_ADDR or BAO_ADDR, as in https://vault.example.org:8200"
             raise ServiceError(f"{key}: the server's URL is not set", hint)
-        self._client = Client(tls=self._tls)
+        self._client = Client(tls=self._tls, redirects=False)
         self._role = setting("AUTH_ROLE")
         self._token = ""
 
@@ -155,21 +157,14 @@ class _Server:
 
     def _request(self, path: str, body: Mapping[str, object] | None, token: str) -> Any:
         """Send a request, and repeat it while the server is busy. Raises StatusError too."""
-        headers = {"Content-Type": "application/json", "X-Vault-Request": "true"}
-        if namespace := setting("NAMESPACE"):
-            headers["X-Vault-Namespace"] = namespace
         delays = list(RETRY_DELAYS_S)
         while True:
             try:
-                with self._client.open(
-                    f"{self._url}/v1/{path}",
-                    headers=headers,
-                    secret_headers={"X-Vault-Token": token} if token else {},
-                    body=None if body is None else json.dumps(body).encode(),
-                ) as response:
-                    return json.loads(response.read_all(_MAX_BYTES) or b"{}")
+                return self._send_to_active_node(f"{self._url}/v1/{path}", body, token)
             except HttpError as error:
-                if error.transient and delays:
+                # 412 is from a replica that has not yet seen the login or the new key.
+                is_lagging = isinstance(error, StatusError) and error.status == 412
+                if (error.transient or is_lagging) and delays:
                     time.sleep(delays.pop(0))
                 elif isinstance(error, StatusError):
                     raise
@@ -182,6 +177,31 @@ class _Server:
             except ValueError as error:
                 message = f"{self._key}: {without_secrets(self._url)} does not respond with JSON"
                 raise ServiceError(message, "check VAULT_ADDR") from error
+
+    def _send_to_active_node(self, url: str, body: Mapping[str, object] | None, token: str) -> Any:
+        """Follow a standby's redirect with the token, as Vault's client does: once, and in TLS."""
+        try:
+            return self._send(url, body, token)
+        except StatusError as error:
+            if error.status not in _REDIRECTS or not error.headers.get("Location"):
+                raise
+            active = urljoin(url, error.headers["Location"])
+        if url.lower().startswith("https:") and not active.lower().startswith("https:"):
+            reason = f"it redirects to {without_secrets(active)}, which is not HTTPS"
+            raise HttpError(url, reason, "correct the active node's api_addr")
+        return self._send(active, body, token)
+
+    def _send(self, url: str, body: Mapping[str, object] | None, token: str) -> Any:
+        headers = {"Content-Type": "application/json", "X-Vault-Request": "true"}
+        if namespace := setting("NAMESPACE"):
+            headers["X-Vault-Namespace"] = namespace
+        with self._client.open(
+            url,
+            headers=headers,
+            secret_headers={"X-Vault-Token": token} if token else {},
+            body=None if body is None else json.dumps(body).encode(),
+        ) as response:
+            return json.loads(response.read_all(_MAX_BYTES) or b"{}")
 
     def _tls(self) -> ssl.SSLContext:
         try:

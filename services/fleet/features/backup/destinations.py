@@ -67,7 +67,9 @@ class Remote:
         credentials, headers = self._credentials, dict[str, str]()
         if self._destination.startswith("s3://"):
             url = s3.url(self._destination, name, credentials)
-            headers = s3.headers(method, url, sha256, credentials, time.time())
+            headers = s3.headers(
+                method, url, sha256, credentials, time.time(), _md5(body) if body else ""
+            )
         else:
             url = f"{self._destination.rstrip('/')}/{quote(name)}"
             if credentials:
@@ -84,8 +86,18 @@ class Remote:
         error = refusal(response)
         if self._destination.startswith("s3://"):
             with suppress(HttpError):
-                code, error.hint = s3.explain(response.read_all(_MAX_ERROR_BYTES))
+                body = response.read_all(_MAX_ERROR_BYTES)
+                code, error.hint = s3.explain(body)
                 error.message += f", {code}" if code else ""
+                if error.status == 400 and (cause := s3.message(body, self._credentials)):
+                    error.message += f": {cause}"
         elif error.status in (401, 403):
             error.hint = f"check {USER} and {PASSWORD}, and that the server allows PUT"
         return error
+
+
+def _md5(body: Body) -> str:
+    digest = hashlib.md5(usedforsecurity=False)
+    for chunk in body.chunks():
+        digest.update(chunk)
+    return b64encode(digest.digest()).decode()

@@ -9,6 +9,8 @@ import time
 from collections.abc import Mapping
 from urllib.parse import quote, urlsplit
 
+from services.lib.text.controls import printable
+
 KEY_ID, SECRET = "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"
 REGION, ENDPOINT = "AWS_REGION", "AWS_ENDPOINT_URL"
 _DEFAULT_REGION = "us-east-1"
@@ -41,12 +43,23 @@ def explain(body: bytes) -> tuple[str, str]:
     return code, _HINTS.get(code, "")
 
 
+def message(body: bytes, variables: Mapping[str, str]) -> str:
+    """Return the message of an error response as one line, without the access key's ID."""
+    found = re.search(rb"<Message>([^<]+)", body)
+    text = found[1].decode(errors="replace").replace(variables[KEY_ID], "***") if found else ""
+    return printable(" ".join(text.split())[:300])
+
+
 def headers(
-    method: str, url: str, sha256: str, variables: Mapping[str, str], now: float
+    method: str, url: str, sha256: str, variables: Mapping[str, str], now: float, md5: str = ""
 ) -> dict[str, str]:
-    """Return the headers for a request without a query, whose body has the digest `sha256`."""
+    """Return the headers for a request without a query, whose body has the digest `sha256`.
+
+    `md5` is the body's MD5 in base64. A bucket with Object Lock takes no upload without it.
+    """
     place, stamp = urlsplit(url), time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now))
-    signed = {"host": place.netloc, "x-amz-content-sha256": sha256, "x-amz-date": stamp}
+    checksum = {"content-md5": md5} if md5 else {}
+    signed = checksum | {"host": place.netloc, "x-amz-content-sha256": sha256, "x-amz-date": stamp}
     names, lines = ";".join(signed), "".join(f"{name}:{text}\n" for name, text in signed.items())
     canonical = "\n".join((method, place.path, "", lines, names, sha256))
     scope = (stamp[:8], variables.get(REGION, _DEFAULT_REGION), "s3", "aws4_request")
@@ -56,6 +69,7 @@ def headers(
         signature = hmac.digest(signature, part.encode(), "sha256")
     credential = "/".join((variables[KEY_ID], *scope))
     return {
+        **checksum,
         "x-amz-content-sha256": sha256,
         "x-amz-date": stamp,
         "Authorization": f"AWS4-HMAC-SHA256 Credential={credential}, SignedHeaders={names},"
