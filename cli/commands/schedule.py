@@ -2,10 +2,25 @@
 
 from __future__ import annotations
 
+import itertools
 import shlex
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from types import MappingProxyType
+
+import click
+
+from services.lib.text.redaction import shown_location
+
+_VARIABLES = {
+    "--debian-feed": "STRAKE_DEBIAN_FEED",
+    "--kernel-feed": "STRAKE_KERNEL_FEED",
+    "--kernel-rejected": "STRAKE_KERNEL_REJECTED",
+    "--python-feed": "STRAKE_PYTHON_FEED",
+    "--repository": "STRAKE_REPOSITORY",
+}
+"""The variable for each option whose URL may have a login or a token."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +34,7 @@ class Task:
         secrets: the environment variables from which the command reads keys.
         hour: when cron and CI start it. Tasks differ in this, because a command fails while
             another one is publishing.
+        required: those of `secrets` that replace options. Without them, defaults would apply.
     """
 
     argv: Sequence[str]
@@ -26,12 +42,42 @@ class Task:
     purpose: str
     secrets: Sequence[str] = ()
     hour: int = 3
+    required: Sequence[str] = ()
+
+    @property
+    def guard(self) -> str:
+        """A shell command that fails unless the `required` variables are set."""
+        return " ".join([":", *(f'"${{{name}:?}}"' for name in self.required)])
+
+
+def _render(template: Callable[[Task], str], place: str, task: Task) -> str:
+    """Return a job that reads each URL with a secret from a variable, defined in `place`."""
+    argv = [task.argv[0]]
+    required = []
+    for option, value in itertools.pairwise(task.argv):
+        if "pin-value=" in value:
+            raise click.UsageError(
+                f"the job would show the PIN in {option}; use pin-source=env:NAME"
+            )
+        if option in _VARIABLES and shown_location(value) != value:
+            argv.pop()
+            required.append(_VARIABLES[option])
+            click.echo(
+                f"note: the URL of {option} may have a secret, so the job does not contain it; "
+                f"define {_VARIABLES[option]} {place.format(name=task.name)}",
+                err=True,
+            )
+        else:
+            argv.append(value)
+    return template(replace(task, argv=argv, secrets=(*task.secrets, *required), required=required))
 
 
 def _systemd(task: Task) -> str:
     """Return a shell script that installs a system timer as root, or else a user timer."""
     unit = task.name
     secrets = f"EnvironmentFile=%h/.config/{unit}.env\n" if task.secrets else ""
+    if task.required:
+        secrets += f"ExecStartPre=/bin/sh -c {_quote_for_systemd(task.guard)}\n"
     return f"""\
 # {task.purpose} daily. Run this script with sh to install the timer.
 set -e
@@ -70,12 +116,16 @@ $systemctl enable --now {unit}.timer
 def _cron(task: Task) -> str:
     """Return a crontab line."""
     command = shlex.join(task.argv).replace("%", "\\%")
+    if task.required:
+        command = f'set -a && . "$HOME/.config/{task.name}.env" && {task.guard} && {command}'
     return f"17 {task.hour} * * * {command}\n"
 
 
 def _github(task: Task) -> str:
     """Return a GitHub Actions workflow for a self-hosted runner on the repository's host."""
     command = shlex.join(task.argv)
+    if task.required:
+        command = f"{task.guard} && {command}"
     env = "".join(f"          {name}: ${{{{ secrets.{name} }}}}\n" for name in task.secrets)
     return f"""\
 # .github/workflows/{task.name}.yml; it runs on the machine that has the repository.
@@ -93,8 +143,13 @@ jobs:
 {"        env:" + chr(10) + env if env else ""}"""
 
 
+_IN_FILE = "in ~/.config/{name}.env, as NAME='URL'"
 TEMPLATES: Mapping[str, Callable[[Task], str]] = MappingProxyType(
-    {"systemd": _systemd, "cron": _cron, "github": _github}
+    {
+        "systemd": partial(_render, _systemd, _IN_FILE),
+        "cron": partial(_render, _cron, _IN_FILE),
+        "github": partial(_render, _github, "as a secret of the repository"),
+    }
 )
 
 

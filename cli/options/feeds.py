@@ -26,6 +26,7 @@ class FeedFlags:
     max_age: float | None = None
     offline: bool = False
     refresh: bool = False
+    python: str | None = None
 
 
 def _max_age(context: click.Context, parameter: click.Parameter, text: str | None) -> float | None:
@@ -44,18 +45,28 @@ def _location(context: click.Context, parameter: click.Parameter, text: str | No
 _OPTIONS = (
     click.option(
         "--debian-feed",
+        envvar="STRAKE_DEBIAN_FEED",
         metavar="LOCATION",
         callback=_location,
         help="The JSON of Debian's security tracker, or OSV records: a URL or a path.",
     ),
     click.option(
         "--kernel-feed",
+        envvar="STRAKE_KERNEL_FEED",
         metavar="LOCATION",
         callback=_location,
         help="The kernel's CVE records: a URL or a path.",
     ),
     click.option(
+        "--python-feed",
+        envvar="STRAKE_PYTHON_FEED",
+        metavar="LOCATION",
+        callback=_location,
+        help="OSV records for Python packages: a URL or a path.",
+    ),
+    click.option(
         "--kernel-rejected",
+        envvar="STRAKE_KERNEL_REJECTED",
         metavar="LOCATION",
         callback=_location,
         help="A list of rejected CVE IDs, if the kernel feed does not mark them.",
@@ -76,7 +87,7 @@ def feed_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
     @functools.wraps(function)
     def command(*args: Any, **given: Any) -> Any:
-        names = "debian_feed kernel_feed kernel_rejected max_age offline refresh_feeds"
+        names = "debian_feed kernel_feed kernel_rejected max_age offline refresh_feeds python_feed"
         flags = FeedFlags(*map(given.pop, names.split()))
         if flags.offline and flags.refresh:
             raise click.UsageError("choose one of --offline and --refresh-feeds")
@@ -97,6 +108,7 @@ def open_feeds(flags: FeedFlags, config: settings.Settings) -> feeds.Feeds:
         kernel=flags.kernel or own.kernel,
         kernel_rejected=flags.kernel_rejected or own.kernel_rejected,
         max_age=own.max_age if flags.max_age is None else flags.max_age,
+        python=flags.python or own.python,
         offline=flags.offline,
         refresh=flags.refresh,
     )

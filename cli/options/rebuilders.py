@@ -54,8 +54,3 @@ def _public_key(path: Path) -> bytes:
         hint = "keep only the rebuilders' public keys in this directory"
         raise BundleError(f"{path}: {error.message}", hint) from error
     return pem
-
-
-def release_signers(keys: KeyDirectory) -> Verifier:
-    """Return a verifier for the keys that sign a release. Raises BundleError, KeysError."""
-    return Verifier(keys_by_hint(keys.public_keys(ARTIFACTS)))

@@ -12,6 +12,7 @@ The parts, from top to bottom:
     resign                           replaces the signatures of a revoked key
     move                             copies a repository into a bucket, or out of one
     garbage                          removes files that the metadata no longer references
+    withdrawn                        reads the manifest and the SBOMs of a withdrawn release
     synthetic                        a large fake channel for tests and benchmarks
     publish                          the operations (add, promote, roll out, withdraw, refresh), one
                                      transaction each

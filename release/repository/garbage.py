@@ -12,6 +12,8 @@ These files are live:
 - every root, since clients walk the whole chain of roots;
 - the target files of every role that is still delegated to.
 
+A withdrawn release keeps what an audit reads.
+
 Rebuilder statements and test results are never removed. In a bucket, neither is metadata whose
 version is still ahead, because caches rely on a number never getting another content.
 """
@@ -24,7 +26,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from release.repository import unreferenced
+from release.repository import unreferenced, withdrawn
 from release.repository.bucket import BucketPath
 from release.repository.documents import location
 from release.repository.errors import RefusedError
@@ -76,12 +78,14 @@ def collect_garbage(
         if state is None:
             return GcResult()
         live = frozenset(live_files(state))
+        withdrawn_folders = withdrawn.folders(state)
         sizes = {
             path: size
             for path, size in (
                 store.sizes(store.metadata, live) | store.sizes(store.targets, live)
             ).items()
             if not is_root(path.rpartition("/")[2])
+            if not withdrawn.is_kept(path, withdrawn_folders)
             if not (store.is_bucket and is_ahead(state, path))
         }
         # Record first, so that a power cut does not restart the grace periods.

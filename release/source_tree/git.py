@@ -12,6 +12,7 @@ import getpass
 import os
 import re
 import shlex
+import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -284,6 +285,22 @@ class WorkTree:
             self._run([*self._base_argv(), *_CONFIG_OVERRIDES, *args], timeout=_FETCH_TIMEOUT_S)
             return True
         return False
+
+    def push(self, *refspecs: str, dry_run: bool = False) -> None:
+        """Push to `origin`. git itself prints why that fails. Raises GitError."""
+        options = ["--dry-run"] if dry_run else []
+        self._git("push", "--quiet", *options, "origin", *refspecs, output=Output.INTERACTIVE)
+
+    def merged(self, first: str, second: str, message: str) -> str:
+        """Return a merge of two commits, made in a temporary work tree. Raises GitError."""
+        with tempfile.TemporaryDirectory(prefix="strake-merge-") as name:
+            self._git("worktree", "add", "--quiet", "--detach", name, first)
+            try:
+                scratch = WorkTree(Path(name))
+                scratch._git("merge", "--quiet", "--no-ff", "--message", message, second)
+                return scratch.head()
+            finally:
+                self._git("worktree", "remove", "--force", name)
 
     def annotated_tags(self, pattern: str) -> dict[str, str]:
         """Return the message of each annotated tag that matches a glob. Raises GitError."""

@@ -49,6 +49,7 @@ def fetch_suite(
     architecture: str = NATIVE,
     gpgv: Sequence[str] = ("gpgv",),
     note: Callable[[str], None] = lambda _: None,
+    allow_expired: bool = False,
 ) -> SuiteIndex:
     """Fetch and verify a suite's indices for its components and one architecture.
 
@@ -63,7 +64,7 @@ def fetch_suite(
     signed = transport.read(f"{base}/InRelease", _INRELEASE_LIMIT)
     text = signature.verify(signed, keys, f"{suite.name}/InRelease", gpgv)
     verified = release.parse(text)
-    release.check(verified, suite.name, now)
+    release.check(verified, suite.name, now, allow_expired)
     parts = []
     architectures = (architecture, "all") if verified.splits_arch_all else (architecture,)
     for component, arch in product(suite.components, architectures):

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
-from tools.debian import deb822, fetch
+from tools.debian import deb822, fetch, origins
 from tools.debian.archive import SuiteIndex
 from tools.debian.deb import Deb
 from tools.debian.errors import PackageError
@@ -100,6 +100,17 @@ class Catalogue:
             for package, fields in found.items()
             if package.sha256 not in absent
         }
+
+    def assumed_controls(self, packages: Sequence[LockedPackage]) -> dict[str, deb822.Stanza]:
+        """Return control fields by name. A package that is gone is assumed to keep its source."""
+        found = self.available_controls(packages)
+
+        def assumed(package: LockedPackage) -> deb822.Stanza:
+            newest = self.newest(package.name)
+            source = origins.source(newest).name if newest else package.name
+            return {"package": package.name, "version": package.version, "source": source}
+
+        return {package.name: found.get(package) or assumed(package) for package in packages}
 
     def _listed(self, package: LockedPackage) -> deb822.Stanza | None:
         listed = (each.fields for each in self.candidates.versions_of(package.name))

@@ -98,12 +98,14 @@ def lock(
     now: datetime | None = None,
     architecture: str = NATIVE,
     keep_versions: bool = False,
+    held: Callable[[Catalogue], Iterable[LockedPackage]] = lambda _: (),
 ) -> LockResult:
     """Resolve a package list against the mirror's current indices, and write its lock file.
 
     Args:
         package_list: one of `package_list_paths`. The default is the main package list.
         keep_versions: only add and remove packages. Those that are locked keep their versions.
+        held: returns the packages that keep their versions even without `keep_versions`.
 
     Raises:
         SignatureError: an index fails verification against the pinned keys.
@@ -130,7 +132,7 @@ def lock(
         after = _resolve_keeping(wanted, catalogue, before).with_set_dates(before)
     else:
         before = _load_if_valid(path)
-        after = resolve_lock(wanted, catalogue).with_set_dates(before)
+        after = resolve_lock(wanted, catalogue, held(catalogue)).with_set_dates(before)
     _write(path, locks.dump(after))
     empty = Lock(0, (), (), {})
     return LockResult(after, locks.changes(before or empty, after), catalogue)
@@ -171,8 +173,12 @@ def open_catalogue(
     env: Mapping[str, str] = os.environ,
     now: datetime | None = None,
     architecture: str = NATIVE,
+    allow_expired: bool = False,
 ) -> Catalogue:
-    """Fetch and verify the mirror's current indices for a package list. Raises like `lock`."""
+    """Fetch and verify the mirror's current indices for a package list. Raises like `lock`.
+
+    `allow_expired` is for looking up locked versions in a snapshot, and never for choosing any.
+    """
     source = package_list or package_list_path(root)
     wanted = package_lists.load(source)
     choice = mirrors.choose_debian(store, env)
@@ -196,6 +202,7 @@ def open_catalogue(
                 architecture=name,
                 gpgv=programs["gpgv"],
                 note=note,
+                allow_expired=allow_expired,
             )
             for suite in wanted.suites
         )

@@ -78,6 +78,36 @@ def with_required(
                     reasons.setdefault(each, reason)
 
 
+def kept_back(
+    names: Collection[str], locked: Mapping[str, Stanza], newest: Newest
+) -> dict[str, str]:
+    """Return the packages that cannot move while some sources or binaries keep their versions.
+
+    These are the packages that `names` select, and those whose update would require theirs. Each
+    maps to the name that keeps it back.
+    """
+    kept = {package: name for name in names for package in selected(name, locked, newest) or ()}
+    if not kept:
+        return {}
+    outdated: dict[frozenset[str], set[str]] = {}
+    for package, fields in locked.items():
+        if package not in kept and (newest(package) or fields)["version"] != fields["version"]:
+            outdated.setdefault(_family(origins.source(fields).name), set()).add(package)
+    for packages in outdated.values():
+        if blockers := kept.keys() & with_required(packages, locked, newest):
+            kept |= dict.fromkeys(packages, kept[min(blockers)])
+    # An old version may need a library that Debian has since removed.
+    queue = list(kept)
+    while queue:
+        package = queue.pop()
+        for options in _relations(locked[package], "pre-depends", "depends"):
+            for needed in (option[1] for option in options):
+                if needed in locked and needed not in kept and not newest(needed):
+                    kept[needed] = kept[package]
+                    queue.append(needed)
+    return kept
+
+
 def indices_holding(
     indices: Sequence[SuiteIndex], held: Mapping[LockedPackage, Stanza]
 ) -> list[SuiteIndex]:

@@ -265,6 +265,7 @@ def _daily_task(
     feeds = {
         "--debian-feed": flags.debian,
         "--kernel-feed": flags.kernel,
+        "--python-feed": flags.python,
         "--kernel-rejected": flags.kernel_rejected,
         "--max-age": None if flags.max_age is None else f"{flags.max_age:.0f}s",
     }

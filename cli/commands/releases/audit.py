@@ -24,13 +24,14 @@ from cli.options.repository_reader import history_session, location_option, root
 from cli.paths import resolve_from_caller
 from release.assurance.advisories.baseline import AuditBaseline
 from release.assurance.audit import assess, contents, fields, output, settings
-from release.assurance.audit.model import AuditError, Contents, Severity
+from release.assurance.audit.model import PYPI, AuditError, Contents, Severity
 from release.assurance.audit.settings import FailOn, Threshold
 from release.contents.artifacts import artifact_set
 from release.manifest import Artifact, Kind, Manifest, describe_file
 from release.repository import RepositoryError
 from release.signing.keys import KeysError
 from release.source_tree import versions
+from release.vendor.brand import holds
 from services.lib.release import flavors, variants
 from services.lib.release.version import LINE_NAME, Version, parse_version
 from services.lib.trust import Session, TrustError
@@ -112,7 +113,8 @@ def audit(
 
     A channel stands for its newest release. Without an argument, the work tree is built and
     audited. The packages are compared with Debian's security tracker, and the kernel also with its
-    own CVE records. The brand's audit.toml has your decisions, and other defaults for the options.
+    own CVE records. Python packages are compared with OSV. The brand's audit.toml has your
+    decisions, and other defaults for the options. VERSION may be a withdrawn release.
 
     \b
     ./strake audit stable                      what is open, and what Debian has fixed
@@ -130,6 +132,9 @@ def audit(
     threshold = Threshold(
         FailOn(fail_on or config.threshold.fail_on), Severity(severity or config.threshold.severity)
     )
+    # The brands of one tree share the base's lock, so all their holds apply.
+    brands = {path.parent for path in brand_dir(brand).parent.glob("*/brand.toml")}
+    all_holds = holds.load(sorted({brand_dir(brand), *brands}), now().date())
     only = _variant_names(flavor, arch)
     subjects = _subjects(names, only, repository, root, keys, brand)
     feeds = open_feeds(feed_flags, config)  # before the build, which can take long
@@ -149,7 +154,7 @@ def audit(
     notes = list(assess.idle_decisions(decisions, reports, time.date()))
     for name in sorted(ids - {each.id for report in reports for each in report.findings}):
         notes.append(assess.why_no_finding(name, feeds))
-    result = output.Result(audits, feeds.info, threshold, time, notes)
+    result = output.Result(audits, feeds.info, threshold, time, notes, all_holds)
     if as_json:
         json.dump(output.as_json(result, everything=everything or bool(ids)), sys.stdout, indent=1)
         print(flush=True)
@@ -183,7 +188,9 @@ def _checked_ids(wanted: Sequence[str]) -> frozenset[str]:
             raise click.BadParameter(
                 f"{name!r} is not an ID such as CVE-2026-12345", param_hint="--cve"
             )
-    return ids
+    return frozenset(
+        f"GHSA{name[4:].lower()}" if name.startswith("GHSA-") else name for name in ids
+    )
 
 
 def _subjects(
@@ -218,9 +225,14 @@ def _subjects(
                 continue
             channel, version = _locate(session(), name)
             if version not in found:
-                published = contents.of_published(session(), channel, version, only)
+                if channel:
+                    published = contents.of_published(session(), channel, version, only)
+                else:
+                    published = contents.of_withdrawn(session(), version, only)
                 found[version] = replace(
-                    _subject(str(version), published, only),
+                    _subject(
+                        str(version) if channel else f"{version} (withdrawn)", published, only
+                    ),
                     baseline=_baseline(session, version),
                 )
             if name == channel:
@@ -264,7 +276,7 @@ def _directory(name: str) -> Path:
 
 
 def _locate(session: Session, name: str) -> tuple[str, Version]:
-    """Return the channel to read a release from, and its version."""
+    """Return the channel to read a release from, or "" if it is withdrawn, and its version."""
     if not _VERSION.fullmatch(name):
         if (offer := session.channel(name).current) is None:
             raise AuditError(f"{name} has no release", "list them", command="./strake channels")
@@ -277,8 +289,7 @@ def _locate(session: Session, name: str) -> tuple[str, Version]:
         each for name in session.channel_names() for each in session.channel(name).withdrawn
     )
     if any(each.version == version for each in withdrawn):
-        message = f"{version} was withdrawn, so its SBOMs are no longer published"
-        raise AuditError(message, "list the releases", command="./strake log")
+        return "", version
     raise AuditError(f"no channel contains {version}", "list the releases", command="./strake log")
 
 
@@ -320,4 +331,7 @@ def _exit_if_failed(result: output.Result, brand: str) -> None:
         f"{shell_path(brand_dir(brand) / settings.FILE)}",
         err=True,
     )
+    findings = (finding for audit in result.audits for finding in audit.report.findings)
+    if any(finding.source.startswith(PYPI) and limit.counts(finding) for finding in findings):
+        click.echo("hint: update the Python packages with `./strake lock --python`", err=True)
     sys.exit(FAILED_STATUS)

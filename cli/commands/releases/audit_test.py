@@ -1,4 +1,5 @@
 import json
+import shutil
 
 import pytest
 
@@ -7,11 +8,11 @@ from release.assurance.audit import testkit
 from release.assurance.audit.testkit import cna_record, control, cyclonedx, kernel_inputs, tracker
 from release.contents.artifacts import artifact_set
 from release.manifest import Policy, Release, load_manifest
-from release.repository import add, promote
+from release.repository import Repository, add, collect_garbage, promote, withdraw
 from release.signing.keys.policy import ChannelRules, QualificationPolicy
 from release.signing.sigstore import KeySigner, sign_release
 from release.source_tree.versions import load
-from release.testkit import NOW, ONE, TWO, make_repository
+from release.testkit import DAY, NOW, ONE, TWO, make_repository
 from services.lib.errors import StrakeError
 from tests.runner import execute, plan
 
@@ -154,3 +155,21 @@ def test_a_policy_can_require_the_audit(tmp_path):
         setting = execute.Setting(tmp_path, tmp_path / "acme", lambda: tmp_path, fields=fields)
         words = execute._arguments(job, setting, tmp_path, tmp_path)
         assert words[words.index("audit") + 1 :] == [*release, "--brand", "acme"]
+
+
+def test_a_withdrawn_release_is_audited_after_its_images_are_gone(audit, published, tmp_path):
+    copy = Repository(shutil.copytree(published.store.directory, tmp_path / "copy"), published.keys)
+    withdraw(copy, ONE, "It is bad.", NOW)
+    for days in (0, 15):
+        collect_garbage(copy, NOW + days * DAY)
+    assert not list(copy.store.targets.glob(f"*/{ONE}/*.root"))
+    (tmp_path / "holds.toml").write_text(
+        '[[hold]]\npackage = "openssl"\nreason = "It crashes."\nexpires = 2999-01-01\n'
+    )
+    done = audit(str(ONE), "--repository", str(tmp_path / "copy"))
+    assert done.exit_code == 3, done.exception
+    assert f"{ONE} (withdrawn), default flavor: 1 fixable, 1 open, 1 not affected" in done.stdout
+    assert "openssl is held until 2999-01-01" in done.stdout
+    next(copy.store.targets.glob(f"alpha/{ONE}/*.cdx.json")).write_text("{}")
+    done = audit(str(ONE), "--repository", str(tmp_path / "copy"))
+    assert "is not the file that was signed" in done.exception.message

@@ -5,6 +5,7 @@ from __future__ import annotations
 import textwrap
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -47,9 +48,12 @@ from release.rules.requests import Overrides
 from release.signing.keys import has_own_keys, open_rsa
 from release.signing.sigstore import ArtifactSigner, KeySigner, find_token, keyless_signer
 from release.source_tree import versions
+from release.source_tree.git import GitError
+from release.vendor.brand.packages import debian_architectures
 from release.workflows import cut as cuts
 from release.workflows.cut.cut import plan_cut
 from release.workflows.cut.older_tree import cut_older_tree, with_gate_waived
+from release.workflows.cut.push import push_commit, require_pushable
 from release.workflows.hotfix import contents
 from release.workflows.hotfix.carry import Tools
 from release.workflows.hotfix.checkout import Checkout
@@ -57,7 +61,9 @@ from release.workflows.hotfix.guard import Guard
 from release.workflows.sources import archive
 from services.lib.cli.table import table_lines
 from services.lib.errors import StrakeError
-from services.lib.release.version import parse_version
+from services.lib.release.version import Version, parse_version
+from services.lib.text import textfile
+from services.lib.text.plural import counted
 from services.lib.text.sizes import megabytes
 from tests.runner import runs
 from tests.runner.release_check import boot_problems
@@ -77,6 +83,7 @@ from tools.workspace import repo_root, store_dir
 @click.option(
     "--trust-config",
     type=CallerPath(dir_okay=False),
+    envvar="STRAKE_SIGSTORE_CONFIG",
     help="Trust config of a private Sigstore instance, for keyless signing.",
 )
 @drop_option
@@ -87,6 +94,9 @@ from tools.workspace import repo_root, store_dir
 @rebuilders_option
 @click.option(
     "--new-repository", is_flag=True, help="Create a repository although the brand has releases."
+)
+@click.option(
+    "--push", is_flag=True, help="Push the commits to origin before publishing, and then the tag."
 )
 @effect_options
 def cut(
@@ -105,6 +115,7 @@ def cut(
     brand: str,
     trusted: Path | None,
     new_repository: bool,
+    push: bool,
     dry_run: bool,
     as_json: bool,
 ) -> None:
@@ -159,6 +170,9 @@ def cut(
         version, _ = plan_cut(request)
         report_change(repo, "", as_json, **offer_fields(repo, channel, version))
         return
+    if push:
+        require_pushable(checkout.own)
+    earlier_tags = checkout.release_tags().keys()
     _tag_interrupted_cut(checkout, selected, repo)
     checks = runs.Request(root, selected, repo.keys, channel, (), now)
     with DelayedProgressBar("publishing") as bar:
@@ -172,14 +186,21 @@ def cut(
             on_total=bar.set_total,
             generate_delta=generate_delta,
             archive=lambda: _archive(root, selected, repo),
+            restore=lambda: _restore(checkout, selected, repo),
             qualify=staged_qualifier(repo, checks, request.overrides.waiver),
         )
+        if push:
+            effects = replace(
+                effects, push=lambda commit: push_commit(checkout.own, checkout.find(commit))
+            )
         if is_older_tree:
             options = ["--trust-config", str(trust_config)] if trust_config else []
             result = cut_older_tree(request, effects, options)
         else:
             result = cuts.cut(request, effects)
     tag = _tag(checkout, selected, result, repo)
+    if push:
+        _push_tags(checkout, sorted(checkout.release_tags().keys() - earlier_tags), result.version)
     print_admission(result.qualification, channel)
     tally = Store(repo.store.directory).tally(result.manifest, rebuilders(trusted, repo.keys))
     if as_json:
@@ -194,7 +215,7 @@ def cut(
         err=True,
     )
     print_effect(repo)
-    if tag and checkout.own.origin():
+    if tag and checkout.own.origin() and not push:
         if not checkout.origin_has_brand():
             text = f"origin is {checkout.own.origin()}, which lacks this brand; if it is not yours"
             suggest(text, command="git remote set-url origin URL", err=True)
@@ -291,6 +312,26 @@ def _tag_interrupted_cut(checkout: Checkout, brand: Brand, repository: Repositor
                 return
 
 
+def _push_tags(checkout: Checkout, tags: Sequence[str], version: Version) -> None:
+    try:
+        for tag in tags:
+            checkout.own.push(f"refs/tags/{tag}")
+    except GitError as error:
+        raise GitError(
+            f"{version} is published and its commit is pushed, but origin refuses the tag {tag}",
+            "do not cut again for this; let this login create tags, and the next cut adds the tag",
+        ) from error
+
+
+def _restore(checkout: Checkout, brand: Brand, repository: Repository) -> None:
+    """A hotfix may be cut on a host with an empty cache, after Debian has deleted its packages."""
+    if not repository.store.exists():
+        return
+    locked = archive.locked_at(checkout.built, "HEAD", checkout.brand, debian_architectures(brand))
+    if count := archive.restore(locked, repository.store.directory, store_dir()):
+        log(f"took {counted(count, 'package')} from the repository's archive")
+
+
 def _archive(root: Path, brand: Brand, repository: Repository) -> None:
     log(f"archive the Debian packages in {repository.store.directory / archive.DIRECTORY}")
     with download_bar("archive") as (_, progress):
@@ -317,7 +358,7 @@ def _signer(repository: Repository, trust_config: Path | None) -> Iterator[Artif
     keyring = repository.keys.keyring
     token = find_token() if keyring.keyless else None
     if token:
-        config = trust_config.read_text("utf-8") if trust_config else None
+        config = textfile.read(trust_config) if trust_config else None
         with keyless_signer(token, config) as signer:
             yield signer
     else:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import click
 
-from cli.options.rebuilders import rebuilders, release_signers
+from cli.options.rebuilders import rebuilders
 from cli.options.release_options import now, open_keys, open_repository, pinned_root, prompt_secret
 from cli.options.repository_reader import history_session
 from cli.paths import resolve_from_caller
@@ -41,12 +41,14 @@ from release.signing.sigstore import (
     parse_statement,
 )
 from release.signing.sigstore.bundle import Envelope
+from release.signing.sigstore.trusted import release_signers
 from release.source_tree.git import WorkTree
 from release.workflows.sources import archive
 from services.lib import files
 from services.lib.cli.table import format_table
 from services.lib.release.version import Version
 from services.lib.text.plural import counted
+from services.lib.trust.statements import MAX_BYTES
 from tools.brand import load_brand
 from tools.workspace import cache_dir, repo_root, store_dir
 
@@ -150,9 +152,12 @@ def _read_statement(path: Path, published: PublishedRelease) -> bytes:
         ReleaseError: the file is unreadable, is not a statement, or is about another release.
     """
     try:
-        data = resolve_from_caller(path).read_bytes()
+        with resolve_from_caller(path).open("rb") as file:
+            data = file.read(MAX_BYTES + 1)
     except OSError as error:
         raise BundleError(f"no statement in {path}: {error.strerror}") from error
+    if len(data) > MAX_BYTES:
+        raise BundleError(f"{path} is not a statement, which has at most 1 MiB")
     bundle = parse_bundle(data, str(path))
     content = bundle.content
     if not isinstance(content, Envelope):

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import click
 
-from cli.options.rebuilders import release_signers
 from cli.options.release_options import (
     complete_versions,
     keys_option,
@@ -21,6 +20,7 @@ from cli.progress.builds import log
 from cli.progress.download_bar import download_bar
 from release.assurance.rebuilds.published import PublishedRelease, find
 from release.repository import Repository, add_supplements, supplements
+from release.signing.sigstore.trusted import release_signers
 from release.source_tree.git import WorkTree
 from release.workflows.sources import archive, bundle
 from release.workflows.sources.collect import Network
@@ -28,7 +28,7 @@ from services.lib.release.version import parse_version
 from services.lib.text.controls import printable
 from services.lib.text.plural import counted
 from services.lib.trust.layout import SOURCES
-from tools.debian import commands, mirrors, settings
+from tools.debian import commands, mirrors, settings, snapshot
 from tools.debian.catalogue import Catalogue
 from tools.debian.transport import Transport
 from tools.workspace import repo_root, store_dir
@@ -55,8 +55,9 @@ def sources(
     """Collect the corresponding source code of release VERSION in DIR/VERSION.
 
     That is the Debian source of every package in the release and of the code linked into it, the
-    kernel's configuration, and the release's commit. One DIR can hold many releases, and stores
-    each file once. If any source is missing, the command lists it and exits with status 1.
+    source of its Python packages, the kernel's configuration, and the release's commit. One DIR can
+    hold many releases, and stores each file once. If any source is missing, the command lists it
+    and exits with status 1.
 
     \b
     ./strake sources 400.0.0 /srv/sources
@@ -75,7 +76,7 @@ def sources(
 
         def catalogue() -> Catalogue:
             archive.restore(packages, repo.store.directory, store)  # Only the catalogue reads them.
-            return commands.open_catalogue(tree.root, store, note, progress)
+            return commands.open_catalogue(tree.root, store, note, progress, allow_expired=True)
 
         network = Network(
             catalogue=catalogue,
@@ -99,8 +100,9 @@ def sources(
     if result.directory is None:
         raise bundle.SourcesError(
             f"the sources of {incomplete} are missing, so {directory / version} was not written",
-            "the downloads are kept; set STRAKE_DEBIAN_MIRROR to a mirror that has the rest, such "
-            "as snapshot.debian.org, or pass --accept-gaps",
+            "the downloads are kept; pass --accept-gaps, or set STRAKE_DEBIAN_MIRROR to a mirror "
+            f"that has the rest, such as '{snapshot.URL}/archive/debian/DATE "
+            f"{snapshot.URL}/archive/debian-security/DATE' with a DATE like 20270101T000000Z",
         )
     for path in result.private_keys:
         log(f"left out, because it has a private key: {path}")

@@ -1,5 +1,6 @@
 """`bump`, `cut`, `reproduce` and `sources` together, against local Debian archives."""
 
+import datetime
 import hashlib
 import json
 import shutil
@@ -9,6 +10,8 @@ import tarfile
 import pytest
 
 from cli.testkit import call, ok, small_tree, stub_slow_operations
+from release.assurance.audit.testkit import with_wheel
+from release.repository.bucket.testkit_memory import public_url
 from release.workflows.bump.testkit import copy_world, make_world
 from release.workflows.cut.testkit import NOW
 from tests.harness.programs import programs
@@ -120,6 +123,7 @@ def test_a_release_without_a_source_lock_is_resolved_late(world, tmp_path):
     world.tree.git("commit", "-qm", "Be an older release")
     ok("cut", "alpha")
     world.old.sources = [each for each in world.old.sources if each["Package"] != "golang"]
+    world.old.valid_for = datetime.timedelta(seconds=1)  # A snapshot's indices have expired.
     world.old.publish(world.key)
     done = ok("sources", VERSION, tmp_path / "out", "--accept-gaps")
     assert done.stdout == "missing: golang 1: the mirror does not list this version\n"
@@ -145,3 +149,30 @@ def test_bump_builds_boots_and_reports(world, monkeypatch):
     line = ok("bump", "--only", "kernel", "--daily", "cron").stdout
     assert line.startswith(f"17 5 * * * {world.tree.root}/strake bump --brand strake")
     assert line.endswith(" --only kernel\n")
+
+
+def test_a_downgrade_is_refused_before_the_build(world):
+    update = world.bump("openssl").commit
+    ok("cut", "alpha")
+    world.tree.git("revert", "--no-edit", update)
+    world.tree.built.clear()
+    before = world.snapshot()
+    assert "openssl would go back from 2 to 1" in call("cut", "alpha").exception.message
+    assert (world.tree.built, world.snapshot()) == ([], before)
+    ok("cut", "alpha", "--allow-regressions", "--dry-run")
+
+
+def test_the_sources_of_wheels_are_verified_and_outlive_the_index(world, tmp_path, monkeypatch):
+    world.tree.overrides["sbom-cyclonedx"] = with_wheel(b'{"components": []}', "tuf", "6.0")
+    ok("cut", "alpha")
+    link = f"../../tuf-6.0.tar.gz#sha256={hashlib.sha256(b'source').hexdigest()}"
+    served = {"simple/tuf/": f'<a href="{link}">tuf</a>'.encode(), "tuf-6.0.tar.gz": b"other"}
+    out = tmp_path / "out"
+    with public_url(served.get) as url:
+        monkeypatch.setenv("PIP_INDEX_URL", f"{url}/simple")
+        assert "missing: Python package tuf 6.0" in call("sources", VERSION, str(out)).stdout
+        served["tuf-6.0.tar.gz"] = b"source"
+        ok("sources", VERSION, out)
+        served.clear()
+        ok("sources", VERSION, out)
+    assert (out / VERSION / "python/tuf_6.0/tuf-6.0.tar.gz").read_bytes() == b"source"

@@ -6,7 +6,7 @@ import json
 import shlex
 import sys
 from collections.abc import Callable
-from functools import wraps
+from functools import partial, wraps
 from pathlib import Path
 from typing import TypeVar, cast
 
@@ -29,6 +29,7 @@ from release.vendor.brand import (
     create,
     find_inconsistencies,
     find_traces,
+    holds,
     lock_packages,
     replace_test_key,
 )
@@ -156,8 +157,12 @@ def lock(selected: Brand) -> None:
 def lock_brand(selected: Brand, as_json: bool = False) -> None:
     """Resolve and lock a brand's packages, and print the changes."""
     before, modules_before = load_brand_lock(selected), module_lock.load(selected)
+    own_holds = holds.load([selected.directory])
+    for hold in own_holds:
+        click.echo(f"note: {hold}", err=True)
     with spinner("resolving packages"):
-        modules, gaps = module_lock.update(repo_root(), store_dir(), selected)
+        held = partial(holds.kept, own_holds, modules_before.packages)
+        modules, gaps = module_lock.update(repo_root(), store_dir(), selected, held)
         found = lock_packages(repo_root(), store_dir(), selected, lambda _: None)
         warnings = lock_brand_sources(repo_root(), store_dir(), selected.directory, found)
     for line in (*warnings, *gaps):

@@ -75,7 +75,8 @@ def bump(
 
     The report lists the new versions, the CVEs that they fix, new dependencies and changed
     maintainer scripts. All work happens in a temporary clone, so your tree is unchanged if anything
-    fails. Packages that Debian has deleted come from the repository's archive.
+    fails. Packages that Debian has deleted come from the repository's archive. Those in a brand's
+    holds.toml keep their versions.
 
     \b
     ./strake bump                        update everything
@@ -134,6 +135,8 @@ def _print_result(result: bumps.Result, names: Sequence[str], channel: str, as_j
         suggest("release it", command=f"./strake cut {channel}", err=True)
     elif result.report.changes:
         log(f"{counted(len(result.report.changes), 'package')} would change; nothing was committed")
+    elif result.report.kept_back:
+        log("holds keep back every update that the mirror has")
     else:
         log(f"the mirror has no update for {', '.join(names) or 'any package'}")
 

@@ -6,6 +6,7 @@ import dataclasses
 import json
 import os
 import sys
+from functools import partial
 from pathlib import Path
 
 import click
@@ -18,6 +19,7 @@ from cli.options.release_options import brand_dir
 from cli.paths import CallerPath, assembled_product
 from cli.progress.download_bar import download_bar
 from release.contents.drivers import lock as module_lock
+from release.vendor.brand import holds
 from release.vendor.brand.packages import debian_architectures, load_brand_lock, lock_is_stale
 from tools.brand import Brand, load_brand
 from tools.debian import commands, source_lock
@@ -84,10 +86,16 @@ def _lock(names: tuple[str, ...], as_json: bool, keep_versions: bool) -> None:
     packages, changes, warnings = 0, [], []
     root = repo_root()
     lists = commands.package_list_paths(root, names)
+    all_holds = holds.load(map(brand_dir, brand_names(root)))
+    for hold in all_holds:
+        click.echo(f"note: {hold}", err=True)
     for path, arch in [(each, arch) for each in lists for arch in commands.architectures_of(each)]:
         if keep_versions and commands.is_locked(path, arch):
             packages += len(load_lock(commands.lock_file_of(path, arch)).packages)
             continue
+        before = commands.lock_file_of(path, arch)
+        has_holds = all_holds and path == commands.package_list_path(root) and before.exists()
+        held = partial(holds.kept, all_holds, load_lock(before).packages if has_holds else ())
         with download_bar("lock") as (note, progress):
             done = commands.lock(
                 root,
@@ -97,6 +105,7 @@ def _lock(names: tuple[str, ...], as_json: bool, keep_versions: bool) -> None:
                 package_list=path,
                 architecture=arch,
                 keep_versions=keep_versions,
+                held=held,
             )
             if path == commands.package_list_path(root):
                 directory = commands.lock_path(root, arch).parent

@@ -110,7 +110,8 @@ def _vulnerability(
             action = markdown.escape(each.action)
             remediations.append({"category": category, "details": action, **scope})
     summary = markdown.escape(statements[0].summary) or "The feeds have no description."
-    other_id = [{"system_name": "Debian Security Tracker", "text": name}]
+    system = "Debian Security Tracker" if name.startswith("TEMP-") else "OSV"
+    other_id = [{"system_name": system, "text": name}]
     found: dict[str, object] = {
         **({"cve": name} if _CVE.fullmatch(name) else {"ids": other_id}),
         "notes": [{"category": "description", "text": summary}, *details.values()],

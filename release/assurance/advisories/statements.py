@@ -8,7 +8,15 @@ import re
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from release.assurance.audit.model import AuditError, Basis, Finding, Report, Status, by_product
+from release.assurance.audit.model import (
+    PYPI,
+    AuditError,
+    Basis,
+    Finding,
+    Report,
+    Status,
+    by_product,
+)
 from release.assurance.audit.settings import JOINERS
 from services.lib.release.version import Version, parse_version
 from services.lib.text.controls import printable
@@ -65,6 +73,8 @@ class Statement:
         """What the user of an affected release can do."""
         if self.fixed_in:
             return f"Update: release {self.fixed_in} does not have this vulnerability."
+        if self.package_fix.startswith(PYPI):
+            return f"No release has the fix yet. It is in {self.package_fix.removeprefix(PYPI)}."
         if self.package_fix:
             return f"No release has the fix yet. Debian has fixed it in {self.package_fix}."
         return "There is no fix yet."
@@ -160,7 +170,8 @@ def _with_fixes(draft: Draft, all_drafts: Sequence[Draft]) -> Draft:
     def completed(statement: Statement) -> Statement:
         if statement.verdict is not Verdict.AFFECTED:
             return statement
-        free = (each.version for each in later if statement.id not in each.assessment.by_id)
+        name = _listed_id(statement.id)
+        free = (each.version for each in later if name not in each.assessment.by_id)
         return replace(statement, fixed_in=min(free, default=None))
 
     return replace(draft, statements=tuple(map(completed, draft.statements)))
@@ -169,29 +180,39 @@ def _with_fixes(draft: Draft, all_drafts: Sequence[Draft]) -> Draft:
 def _assessment(report: Report, now: datetime.datetime) -> Assessment:
     entries: dict[tuple[str, str], Vulnerability] = {}
     for finding in report.findings:
-        if not is_id(finding.id):
+        name = _listed_id(finding.id)
+        if not is_id(name):
             raise AuditError(f"{finding.id[:40]!r} is not a vulnerability's ID", "check the feeds")
         if not finding.status.applies:
             continue
-        other = entries.get((finding.id, finding.source))
+        other = entries.get((name, finding.source))
         parts = {part for binary in finding.binaries for part in binary.parts}
-        entries[finding.id, finding.source] = Vulnerability(
-            finding.id,
+        summary = finding.summary if name == finding.id else f"{finding.id}: {finding.summary}"
+        entries[name, finding.source] = Vulnerability(
+            name,
             _line(finding.source, MAX_TEXT),
             str(finding.severity),
             format_time(now),
-            _line(finding.summary, MAX_TEXT),
+            _line(summary, MAX_TEXT),
             _line(finding.fixed_version, MAX_TEXT),
             tuple(sorted(parts.union(other.parts if other else ()))),
             _line(_reason(finding), MAX_TEXT),
         )
-    cleared = {each.id for each in report.findings} - {name for name, _ in entries}
+    cleared = {_listed_id(each.id) for each in report.findings} - {name for name, _ in entries}
     return Assessment(
         min([now, *(feed.date for feed in report.feeds)]).replace(microsecond=0),
         tuple(most_severe_first(entries.values())),
         " ".join(sorted(cleared)),
         tuple(_line(gap, _MAX_STATEMENT_TEXT) for gap in report.gaps),
     )
+
+
+def _listed_id(name: str) -> str:
+    """Return an ID for machines, which refuse a list if one is not three parts in uppercase."""
+    if not name.startswith("GHSA-"):
+        return name
+    start, _, end = name.upper().rpartition("-")
+    return start + end
 
 
 def _line(text: str, limit: int) -> str:

@@ -10,7 +10,7 @@ import datetime
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
-from release.assurance.audit import debian, evidence, kernel
+from release.assurance.audit import debian, evidence, kernel, pypi
 from release.assurance.audit.feeds import Feeds
 from release.assurance.audit.model import (
     LINUX,
@@ -45,13 +45,11 @@ def assess(
         if not each.has_expired(today) and each.covers(variants.named(contents.flavor)):
             current.setdefault((each.id, each.package), []).append(each)
     findings: list[Finding] = []
-    for source in contents.sources:
-        of_source = _of_kernel if source.kernel else _of_package
-        for finding in of_source(source, contents, feeds):
-            if own := current.get((finding.id, finding.source)):
-                findings += _decided(finding, own)
-            else:
-                findings.append(finding)
+    for finding in _of_feeds(contents, feeds):
+        if own := current.get((finding.id, finding.source)):
+            findings += _decided(finding, own)
+        else:
+            findings.append(finding)
     findings.sort(key=lambda each: (each.source, each.id))
     gaps = (*_outdated_records(contents, feeds), *contents.gaps, *_gaps(contents, feeds))
     return Report(contents.version, contents.flavor, tuple(findings), feeds.info, gaps)
@@ -110,6 +108,15 @@ def _require(feeds: Feeds, release: str) -> None:
             f"the Debian feed has no entry for Debian {release}",
             "name a feed that covers it with --debian-feed",
         )
+
+
+def _of_feeds(contents: Contents, feeds: Feeds) -> Iterator[Finding]:
+    for source in contents.sources:
+        of_source = _of_kernel if source.kernel else _of_package
+        yield from of_source(source, contents, feeds)
+    if feeds.of_python:
+        for wheel in contents.wheels:
+            yield from pypi.findings(feeds.of_python, wheel)
 
 
 def _of_package(source: Source, contents: Contents, feeds: Feeds) -> Iterator[Finding]:
@@ -282,6 +289,9 @@ def _outdated_records(contents: Contents, feeds: Feeds) -> Iterator[str]:
 
 
 def _gaps(contents: Contents, feeds: Feeds) -> Iterator[str]:
+    if contents.wheels and not feeds.of_python:
+        names = ", ".join(sorted(wheel.binaries[0].name for wheel in contents.wheels))
+        yield f"No feed covers these packages: {names}. Name one with --python-feed."
     uncovered = {
         (part, source.debian)
         for source in contents.sources

@@ -19,6 +19,7 @@ from release.assurance.audit import evidence, kernel
 from release.assurance.audit.model import (
     IMAGE,
     LINUX,
+    PYPI,
     AuditError,
     Binary,
     Contents,
@@ -26,6 +27,7 @@ from release.assurance.audit.model import (
     Source,
 )
 from release.manifest import Artifact, Kind, Manifest, load_manifest, parse_manifest
+from release.repository import withdrawn
 from release.repository.channel_log import listed_target
 from release.sbom import cyclonedx
 from services.lib.release import debian_version, variants
@@ -42,6 +44,7 @@ PART_KINDS = ("sysext-cyclonedx", "toolbox-cyclonedx", "container-cyclonedx")
 
 _CARRIED = "container-cyclonedx"
 _PURL = re.compile(r"pkg:deb/debian/([^@]+)@([^?]+)(?:\?(.*))?")
+_WHEEL = re.compile(r"pkg:pypi/([a-z0-9-]+)@([\w.!+%-]+)", re.ASCII)
 
 Read = Callable[[Artifact], bytes]
 
@@ -64,6 +67,7 @@ class _Sbom:
     packages: list[_Package] = field(default_factory=list)
     kernel_sha256: str = ""
     debian_kernel: bool = False
+    wheels: list[Source] = field(default_factory=list)
     foreign: list[str] = field(default_factory=list)
     drivers: list[str] = field(default_factory=list)
     images: list[str] = field(default_factory=list)
@@ -100,6 +104,23 @@ def of_published(
     return of_release(manifest, lambda artifact: read(artifact.name), only)
 
 
+def of_withdrawn(
+    session: Session, version: Version, only: Sequence[str] = ()
+) -> tuple[Contents, ...]:
+    """Like `of_release`, for a release that no channel offers any more. Raises StrakeError."""
+    release = withdrawn.find(session, version)
+    return of_release(release.manifest, release.read, only)
+
+
+def python_packages(sbom: bytes) -> list[Binary]:
+    """Return the packages from PyPI that the verified SBOM of a system lists as shipped."""
+    return [
+        Binary(component["name"], component["version"], component["purl"])
+        for component in json.loads(sbom)["components"]
+        if component.get("bom-ref", "").startswith("wheel/")
+    ]
+
+
 def of_directory(directory: Path, only: Sequence[str] = ()) -> tuple[Contents, ...]:
     """Like `of_release`, for a directory with a manifest. Raises ReleaseError, OSError."""
     return of_release(
@@ -134,7 +155,14 @@ class _Release:
         sources = _sources({("", IMAGE): system, **parts})
         gaps = tuple(map(printable, (*self._gaps(system, parts), *kernel_gaps)))
         return Contents(
-            str(version), variant.name, system.debian, sources, inputs, gaps, system.debian_kernel
+            str(version),
+            variant.name,
+            system.debian,
+            sources,
+            inputs,
+            gaps,
+            system.debian_kernel,
+            tuple(system.wheels),
         )
 
     def sbom(
@@ -233,6 +261,9 @@ def _parse(document: Any, source_versions: Callable[[], Mapping[str, str]]) -> _
             sbom.images.append(str(component["name"]))
         elif role == "own":
             sbom.drivers += cyclonedx.drivers(component)
+        elif role == "wheel" and (wheel := _WHEEL.fullmatch(purl)):
+            name, version = wheel[1], unquote(wheel[2])
+            sbom.wheels.append(Source(PYPI + name, version, (Binary(name, version, purl),)))
         elif role in ("package", "kernel", "wheel") and not _PURL.fullmatch(purl):
             sbom.foreign.append(str(component["name"]))
         elif role == "kernel":

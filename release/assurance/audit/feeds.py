@@ -13,12 +13,12 @@ from http import HTTPStatus
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from release.assurance.audit import cache, debian, feed_files, kernel
+from release.assurance.audit import cache, debian, feed_files, kernel, pypi
 from release.assurance.audit.cache import Copy
 from release.assurance.audit.json_stream import MalformedError
 from release.assurance.audit.model import AuditError, FeedInfo
 from release.assurance.audit.reduced_feed import ReducedFeed
-from release.assurance.audit.settings import FeedSettings
+from release.assurance.audit.settings import DEBIAN_FEED, PYTHON_FEED, FeedSettings
 from services.lib.cli.durations import format_age
 from services.lib.http import body
 from services.lib.http.client import Client
@@ -50,13 +50,14 @@ class _Kind:
 
 _DEBIAN = _Kind("debian", "the Debian feed", "--debian-feed", debian.parse, debian.is_feed_file)
 _KERNEL = _Kind("kernel", "the kernel feed", "--kernel-feed", kernel.parse, kernel.is_feed_file)
+_PYTHON = _Kind("python", "the Python feed", "--python-feed", pypi.parse, debian.is_feed_file)
 _REJECTED = _Kind(
     "rejected", "the list of rejected CVEs", "--kernel-rejected", kernel.parse_rejected, bool
 )
 
 
 class Feeds:
-    """The data of both feeds. `info` says where they are from, and how old they are."""
+    """The data of the feeds. `info` says where they are from, and how old they are."""
 
     def __init__(
         self,
@@ -64,7 +65,9 @@ class Feeds:
         of_kernel: ReducedFeed,
         info: tuple[FeedInfo, ...] = (),
         rejected: frozenset[str] = frozenset(),
+        of_python: ReducedFeed | None = None,
     ) -> None:
+        self.of_python = of_python
         self.info = info
         self.debian_releases = debian.releases(of_debian)
         self.rejected = rejected | kernel.rejected(of_kernel)
@@ -96,7 +99,10 @@ def load(
     """
     getter = _Getter(settings, now.timestamp(), log, directory or cache_dir() / "audit")
     reduced, info = [], []
-    for kind, location in ((_DEBIAN, settings.debian), (_KERNEL, settings.kernel)):
+    locations = {_DEBIAN: settings.debian, _KERNEL: settings.kernel}
+    if python := _python_feed(settings, getter.directory):
+        locations[_PYTHON] = python
+    for kind, location in locations.items():
         copy = getter.get(kind, location)
         date = datetime.datetime.fromtimestamp(int(copy.date), datetime.UTC)
         if (age := now.timestamp() - copy.date) > settings.max_age:
@@ -112,7 +118,15 @@ def load(
     rejected: frozenset[str] = frozenset()
     if settings.kernel_rejected:
         rejected = kernel.rejected(getter.get(_REJECTED, settings.kernel_rejected).reduced)
-    return Feeds(reduced[0], reduced[1], tuple(info), rejected)
+    return Feeds(reduced[0], reduced[1], tuple(info), rejected, reduced[2] if python else None)
+
+
+def _python_feed(settings: FeedSettings, directory: Path) -> str:
+    """Return the location of the Python feed, or "" if audits must report it as a gap."""
+    if settings.python or settings.debian != DEBIAN_FEED:
+        return settings.python
+    is_cached = cache.path_of(directory, _PYTHON.name, PYTHON_FEED).exists()
+    return PYTHON_FEED if is_cached or not settings.offline else ""
 
 
 @dataclass(frozen=True, slots=True)

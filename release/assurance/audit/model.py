@@ -13,6 +13,8 @@ IMAGE = "image"
 """The part of a release that every machine has: the root slot, the kernel and the boot loaders."""
 LINUX = "linux"
 """The source package of the kernel."""
+PYPI = "pypi/"
+"""The prefix of a Python package's name, which tells it from a source package of Debian."""
 
 
 class AuditError(ReleaseError):
@@ -58,6 +60,7 @@ class Basis(enum.StrEnum):
 
     DEBIAN = "debian"
     KERNEL_RECORD = "kernel-record"
+    PYTHON = "python"
     BUILD = "build"
     """The files that the kernel's build used."""
     DECISION = "decision"
@@ -129,6 +132,7 @@ class Contents:
         kernel_inputs: None for Debian's own kernel, and if the release has no such evidence.
         gaps: sentences that say what cannot be known about this release.
         debian_kernel: Debian compiled the kernel.
+        wheels: the packages from PyPI.
     """
 
     version: str
@@ -138,6 +142,7 @@ class Contents:
     kernel_inputs: KernelInputs | None = None
     gaps: tuple[str, ...] = ()
     debian_kernel: bool = False
+    wheels: tuple[Source, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,7 +182,7 @@ class FeedInfo:
     """A feed that an audit used.
 
     Attributes:
-        name: `debian` or `kernel`.
+        name: `debian`, `kernel` or `python`.
         format: `tracker`, `osv` or `cve`.
         location: its URL, without credentials, or its path.
         date: the last time at which its content is known to have been current.

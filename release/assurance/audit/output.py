@@ -7,11 +7,12 @@ import itertools
 import textwrap
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from typing import Any
 
 from release.assurance.audit.model import Basis, Binary, FeedInfo, Finding, Report, Severity, Status
 from release.assurance.audit.settings import Threshold
+from release.vendor.brand.holds import PackageHold
 from services.lib.cli.durations import format_age
 from services.lib.cli.table import table_lines
 from services.lib.release import variants
@@ -29,6 +30,7 @@ _REASONS = {
     Basis.BUILD: "the kernel's build does not use their files",
     Basis.DECISION: "the vendor has decided so",
     Basis.DEBIAN: "Debian says so",
+    Basis.PYTHON: "the Python feed lists only other versions",
 }
 
 
@@ -50,6 +52,7 @@ class Result:
     threshold: Threshold
     now: datetime.datetime
     notes: Sequence[str] = ()
+    holds: Sequence[PackageHold] = ()
 
     def failing(self) -> list[str]:
         """Return the sorted IDs of the vulnerabilities that fail the audit."""
@@ -77,6 +80,7 @@ def as_json(result: Result, *, everything: bool) -> dict[str, Any]:
         ],
         "releases": [_release(each, result.threshold, everything) for each in result.audits],
         "notes": list(result.notes),
+        "holds": [asdict(hold) for hold in result.holds],
     }
 
 
@@ -106,7 +110,7 @@ def as_text(result: Result, *, everything: bool, detailed: bool = False) -> Iter
             yield from _wrapped(f"Not known: {gap}", "  ", "    ")
     if not (everything or detailed):
         yield from ("", "--all lists every finding with its reason, and --cve ID explains one.")
-    for note in result.notes:
+    for note in (*result.notes, *map(str, result.holds)):
         yield ""
         yield from _wrapped(note, "", "")
 

@@ -24,6 +24,7 @@ from services.lib.text.toml import StringFormat, Table
 FILE = "audit.toml"
 DEBIAN_FEED = "https://security-tracker.debian.org/tracker/data/json"
 KERNEL_FEED = "https://git.kernel.org/pub/scm/linux/security/vulns.git/snapshot/vulns-master.tar.gz"
+PYTHON_FEED = "https://storage.googleapis.com/osv-vulnerabilities/PyPI/all.zip"
 MAX_AGE = "7d"
 MAX_FILE_BYTES = 2 << 20
 SEVERITIES = tuple(each.value for each in Severity if each is not Severity.UNRATED)
@@ -32,7 +33,9 @@ JOINERS = "\u200c\u200d"
 """Invisible characters that emoji and some scripts need."""
 
 _ID = StringFormat(fields.ID, "an ID such as CVE-2026-12345")
-_PACKAGE = StringFormat("[a-z0-9][a-z0-9.+-]+", "the name of a Debian package")
+_PACKAGE = StringFormat(
+    "(pypi/)?[a-z0-9][a-z0-9.+-]+", "the name of a Debian package, or pypi/NAME"
+)
 _VERSION = StringFormat("[0-9][0-9A-Za-z.+:~-]*", "a Debian version")
 
 
@@ -63,6 +66,8 @@ class FeedSettings:
         max_age: in seconds.
         offline: use the cached copy of a URL without a request.
         refresh: ask the server even if the cached copy is recent.
+        python: if it is empty, `PYTHON_FEED` is used, but only beside the default Debian feed. A
+            host with its own copy of that may have no access to the Internet.
     """
 
     debian: str = DEBIAN_FEED
@@ -71,6 +76,7 @@ class FeedSettings:
     max_age: float = duration(MAX_AGE)
     offline: bool = False
     refresh: bool = False
+    python: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,6 +204,7 @@ def _feeds(table: Table, directory: Path) -> FeedSettings:
         location(table.string("kernel", default=KERNEL_FEED), directory),
         location(table.string("kernel_rejected", default=""), directory),
         max_age,
+        python=location(table.string("python", default=""), directory),
     )
 
 

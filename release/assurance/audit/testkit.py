@@ -144,3 +144,20 @@ def open_feeds(directory: Path, debian: object, records: Iterable[object] = ()) 
     """Write both feeds, and load them with a cache in the same directory."""
     settings = write_feeds(directory, debian, records)
     return feeds.load(settings, datetime.datetime.now(datetime.UTC), len, directory / "cache")
+
+
+def with_wheel(sbom: bytes, name: str, version: str) -> bytes:
+    """Add a package from PyPI to an SBOM."""
+    wheel = Component(name, version, Role.WHEEL, f"pkg:pypi/{name}@{version}")
+    bom = Bom("acme", "Acme", "1.0.0", "Acme", "https://example.org", 1, (wheel,))
+    document = json.loads(sbom)
+    document["components"] += json.loads(renderer.render(bom))["components"]
+    return json.dumps(document).encode()
+
+
+def pypi_record(name: str, package: str, *events: str, **more: object) -> dict[str, Any]:
+    """Return an OSV record with one range. Each event is like `fixed=2.0`."""
+    pairs = (event.partition("=") for event in events)
+    span = {"type": "ECOSYSTEM", "events": [{kind: version} for kind, _, version in pairs]}
+    affected = {"package": {"ecosystem": "PyPI", "name": package}, "ranges": [span]}
+    return {"id": name, "summary": "A flaw", "affected": [affected], **more}

@@ -10,7 +10,7 @@ from release.assurance.rebuilds import store as stores
 from release.assurance.rebuilds.signer import self_verified
 from release.assurance.rebuilds.testkit import Rebuilder, published_digests
 from release.manifest import Artifact, Manifest
-from release.signing.sigstore import BadSignatureError, parse_bundle
+from release.signing.sigstore import BadSignatureError, Verifier, keys_by_hint, parse_bundle
 from release.testkit import DAY, NOW
 from services.lib.release.version import parse_version
 from services.lib.trust import statements
@@ -70,3 +70,14 @@ def test_a_copy_says_if_it_cannot_take_every_statement(monkeypatch):
     assert len(asked) == 301
     monkeypatch.setattr(stores, "_MAX_COPIED_BYTES", 100)
     assert not stores.copy_statements(VERSION, fetch)
+
+
+@pytest.mark.parametrize(("days", "is_corrected"), [(1, True), (0, False), (-1, False)])
+def test_only_its_authors_later_statement_ends_a_dispute(tmp_path, days, is_corrected):
+    author, other = (Rebuilder(tmp_path / name) for name in ("a.pem", "b.pem"))
+    store = Store(tmp_path / "repository")
+    store.add(VERSION, signed_at(author, NOW + days * DAY))
+    store.add(VERSION, author.sign_report(MANIFEST, {}))
+    store.add(VERSION, signed_at(other, NOW + 2 * DAY))
+    tally = store.tally(MANIFEST, Verifier(keys_by_hint([author.pem, other.pem])))
+    assert (not tally.mismatched, tally.count("a.root") == 2) == (is_corrected, is_corrected)

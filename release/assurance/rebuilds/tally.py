@@ -40,10 +40,12 @@ class Tally:
 def tally(manifest: Manifest, bundles: Iterable[tuple[str, bytes]], rebuilders: Verifier) -> Tally:
     """Count the statements about this exact release that trusted keys have signed.
 
-    `bundles` yields the file name and content of each statement.
+    `bundles` yields the file name and content of each statement. Only a key's newest statement
+    counts, as on a machine. Of two with the same time, the one that disputes more counts.
     """
     signers: dict[str, set[str]] = {}
     different: dict[str, set[str]] = {}
+    reports: dict[str, list[Report]] = {}
     passed_over = []
     strangers = 0
     published = {each.name: each.sha256 for each in manifest.artifacts}
@@ -61,6 +63,9 @@ def tally(manifest: Manifest, bundles: Iterable[tuple[str, bytes]], rebuilders: 
                 f"{name}: is about a different release with version {manifest.version}"
             )
             continue
+        reports.setdefault(signer, []).append(report)
+    for signer, own in reports.items():
+        report = max(own, key=lambda one: (one.finished.timestamp(), len(one.different)))
         for artifact in report.reproduced:
             signers.setdefault(artifact, set()).add(signer)
         for artifact in report.different:

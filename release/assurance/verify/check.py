@@ -26,7 +26,6 @@ from release.repository.retention import pruned_names
 from release.signing.keys.keyring import QUALIFIERS
 from release.signing.sigstore import (
     SUFFIX,
-    Identity,
     Statement,
     UnknownSignerError,
     Verifier,
@@ -34,6 +33,7 @@ from release.signing.sigstore import (
     parse_bundle,
 )
 from release.signing.sigstore.bundle import MAX_BUNDLE_BYTES, Envelope
+from release.signing.sigstore.trusted import published_signers
 from services.lib.errors import StrakeError
 from services.lib.files import sha256
 from services.lib.release.version import Version
@@ -297,25 +297,20 @@ def _outdated_copy(directory: Path, target: Target) -> str | None:
 
 def _signers(session: Session, scratch: Path, others: tuple[bytes, ...]) -> _Signers:
     """Build the verifiers from the keys in the top-level targets and extra rebuilder keys."""
-    artifacts, rebuilders, qualifiers, identity = [], list(others), [], None
+    artifacts = published_signers(session, scratch)
+    rebuilders, qualifiers = list(others), []
     for path in session.targets.targets:
         target = session.find(path)
         if target is None or not path.startswith(f"{KEYS}/"):
             continue
         usage = target.custom.get(CUSTOM_KEY)
-        if isinstance(usage, dict) and usage.get("usage") == "artifacts":
-            artifacts.append(session.read(target))
-        elif isinstance(usage, dict) and usage.get("usage") == "rebuilders":
+        if isinstance(usage, dict) and usage.get("usage") == "rebuilders":
             rebuilders.append(session.read(target))
         elif isinstance(usage, dict) and usage.get("usage") == QUALIFIERS:
             qualifiers.append(session.read(target))
-        elif isinstance(usage, dict) and usage.get("usage") == "keyless":
-            trusted_root = scratch / "trusted_root.json"
-            session.fetch(target, trusted_root)
-            identity = Identity(str(usage["issuer"]), str(usage["identity"]), trusted_root)
     return _Signers(
-        Verifier(keys_by_hint(artifacts), identity),
-        Verifier(keys_by_hint([*artifacts, *rebuilders])),
+        artifacts,
+        Verifier({**artifacts.keys, **keys_by_hint(rebuilders)}),
         Verifier(keys_by_hint(qualifiers)),
     )
 

@@ -6,7 +6,7 @@ kernel, and stays valid when the base gets a new one. sources.lock is beside it.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
 
@@ -52,8 +52,15 @@ def is_stale(brand: Brand) -> bool:
     return load(brand).wanted != _digests(brand)
 
 
-def update(root: Path, store: Path, brand: Brand) -> tuple[Lock, list[str]]:
+def update(
+    root: Path,
+    store: Path,
+    brand: Brand,
+    held: Callable[[Catalogue], Iterable[LockedPackage]] = lambda _: (),
+) -> tuple[Lock, list[str]]:
     """Write or remove the lock and its companions. Return it, and warnings about its sources.
+
+    `held` returns the packages that keep their versions.
 
     Raises:
         ModulePackagesError: the packages cannot be resolved.
@@ -67,7 +74,7 @@ def update(root: Path, store: Path, brand: Brand) -> tuple[Lock, list[str]]:
     catalogue = offering(commands.open_catalogue(root, store), _names(brand))
     before, after = (
         load(brand),
-        resolve(root, brand, locks.load(commands.lock_path(root)), catalogue),
+        resolve(root, brand, locks.load(commands.lock_path(root)), catalogue, held(catalogue)),
     )
     if replace(after, suites=before.suites, epoch=before.epoch) == before:
         after = before  # only the mirror's date has changed

@@ -237,6 +237,8 @@ def _key_target(
     else:
         keyless = keyring.keyless
         fields = {"usage": "keyless", "issuer": keyless.issuer, "identity": keyless.identity}
+        if keyless.more_identities:
+            fields = {**fields, "more_identities": " ".join(keyless.more_identities)}
     target.unrecognized_fields["custom"] = {CUSTOM_KEY: dict(fields)}
     return target
 

@@ -15,9 +15,12 @@
     [days]                      # optional: overrides the lifetime of a role's metadata
     timestamp = 1
 
-    [keyless]                   # optional: an OIDC identity that may also sign artifacts
+    [keyless]                   # optional: OIDC identities that may also sign artifacts
     issuer = "https://token.actions.example.com"
-    identity = "https://example.com/acme/os/release.yml@refs/heads/main"
+    identities = [              # or `identity`, for one
+      "https://example.com/acme/os/cut.yml@refs/heads/main",
+      "https://example.com/acme/os/cut.yml@refs/heads/hotfix/*",
+    ]
     trusted_root = "trusted_root.json"
 
 `root`, `targets`, `snapshot` and `timestamp` are the top-level TUF roles. `alpha`, `beta` and
@@ -28,7 +31,6 @@ results, which the optional table `[qualification]` requires; see `release.signi
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -47,6 +49,10 @@ REBUILDERS = "rebuilders"
 QUALIFIERS = "qualifiers"
 ALL_ROLES = (*ROLES, REBUILDERS, QUALIFIERS)
 FILE = "keyring.toml"
+_IDENTITY = StringFormat(
+    r"[^*\s]+(@refs/(heads|tags)/[^*\s]+/\*)?",
+    "an identity, with a * only after a branch's prefix, as in …@refs/heads/hotfix/*",
+)
 
 DEFAULT_LIFETIME_DAYS: Mapping[str, int] = {
     "root": 365,
@@ -75,11 +81,25 @@ class KeyEntry:
 
 @dataclass(frozen=True, slots=True)
 class Keyless:
-    """The OIDC identity for keyless signing. `trusted_root` is a file next to the keyring."""
+    """The OIDC identities for keyless signing. `trusted_root` is a file next to the keyring."""
 
     issuer: str
     identity: str
     trusted_root: str
+    more_identities: tuple[str, ...] = ()
+
+    @property
+    def identities(self) -> tuple[str, ...]:
+        """All identities. One that ends in `/*` stands for the branches with that prefix."""
+        return (self.identity, *self.more_identities)
+
+    def render(self) -> list[str]:
+        """Return the table as lines of TOML."""
+        names = f"identity = {toml.quote(self.identity)}"
+        if self.more_identities:
+            names = f"identities = [{', '.join(map(toml.quote, self.identities))}]"
+        root = f"trusted_root = {toml.quote(self.trusted_root)}"
+        return ["[keyless]", f"issuer = {toml.quote(self.issuer)}", names, root, ""]
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,8 +150,7 @@ class Keyring:
             if table:
                 lines += [f"[{title}]", *(f"{name} = {n}" for name, n in table.items()), ""]
         if self.keyless:
-            fields = dataclasses.asdict(self.keyless)
-            lines += ["[keyless]", *(f"{k} = {toml.quote(v)}" for k, v in fields.items()), ""]
+            lines += self.keyless.render()
         if self.qualification:
             lines += self.qualification.render()
         return "\n".join(lines)
@@ -212,7 +231,11 @@ def _numbers(table: Table, lines: Sequence[str]) -> dict[str, int]:
 
 
 def _keyless(table: Table) -> Keyless:
-    return Keyless(*(table.string(name) for name in ("issuer", "identity", "trusted_root")))
+    issuer = table.string("issuer")
+    names = table.strings("identities", _IDENTITY, default=())
+    if "identity" in table or not names:
+        names = (table.string("identity", _IDENTITY), *names)
+    return Keyless(issuer, names[0], table.string("trusted_root"), names[1:])
 
 
 def _check(keyring: Keyring, top: Table) -> None:

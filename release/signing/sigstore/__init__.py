@@ -2,6 +2,7 @@
 
 The parts, from top to bottom:
 
+    trusted    reads from the TUF metadata who may sign a release
     verify     verifies both kinds of bundle offline
     signers    signs with a key whose public key is listed in the TUF metadata
     keyless    signs with an OIDC identity that is listed in the TUF metadata

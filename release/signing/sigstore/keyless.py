@@ -14,8 +14,11 @@ import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+from cryptography import x509
 
 from release.signing.sigstore.bundle import Bundle, Envelope
 from release.signing.sigstore.errors import BadSignatureError, SigningError
@@ -96,16 +99,23 @@ class KeylessSigner:
             return self._signer.sign_dsse(Statement(statement)).to_json().encode()
 
 
-@dataclass(frozen=True, slots=True)
+def covers(pattern: str, identity: str) -> bool:
+    """Return whether a trusted identity, which may end in `/*`, includes that of a certificate."""
+    return identity.startswith(pattern[:-1]) if pattern.endswith("/*") else identity == pattern
+
+
+@dataclass(frozen=True)
 class Identity:
     """A trusted keyless signer: the issuer and identity that its certificates must contain.
 
-    `trusted_root` is the path of the Sigstore instance's trusted root, a JSON file.
+    `trusted_root` is the path of the Sigstore instance's trusted root, a JSON file. Any of
+    `more_identities` is accepted in place of `identity`.
     """
 
     issuer: str
     identity: str
     trusted_root: Path
+    more_identities: tuple[str, ...] = ()
 
     def check(self, bundle: Bundle, sha256: bytes | None, where: str) -> None:
         """Verify a keyless bundle offline.
@@ -124,16 +134,25 @@ class Identity:
 
         try:
             parsed = models.Bundle.from_json(bundle.raw)
-            policy = Policy(identity=self.identity, issuer=self.issuer)
-            verifier = self._verifier()
+            policy = Policy(identity=self._expected(parsed.signing_certificate), issuer=self.issuer)
+            verifier = self._verifier
             if isinstance(bundle.content, Envelope):
                 verifier.verify_dsse(parsed, policy)
             elif sha256 is not None:
                 hashed = Hashed(algorithm=HashAlgorithm.SHA2_256, digest=sha256)
                 verifier.verify_artifact(hashed, parsed, policy)
-        except (Error, ValueError) as error:
+        except (Error, ValueError, x509.ExtensionNotFound) as error:
             raise BadSignatureError(f"{where}: {_line(error)}") from error
 
+    def _expected(self, certificate: x509.Certificate) -> str:
+        """Return the certificate's identity if it is trusted, or else one that it lacks."""
+        extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+        names = (name.value for name in extension.value if isinstance(name.value, str))
+        patterns = (self.identity, *self.more_identities)
+        trusted = (name for name in names if any(covers(pattern, name) for pattern in patterns))
+        return next(trusted, self.identity)
+
+    @cached_property
     def _verifier(self) -> Verifier:
         from sigstore.models import TrustedRoot
         from sigstore.verify import Verifier

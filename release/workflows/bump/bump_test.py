@@ -3,12 +3,14 @@
 import json
 import shutil
 import tomllib
+from functools import partial
 
 import pytest
 
 from release.repository import Store
 from release.repository.bucket.testkit_memory import Connection
 from release.source_tree.git import GitError, WorkTree
+from release.vendor.brand import holds
 from release.vendor.brand import packages as brand_packages
 from release.workflows.bump import reviews
 from release.workflows.bump.errors import BumpError
@@ -18,7 +20,7 @@ from release.workflows.hotfix import commits
 from release.workflows.sources import archive
 from tests.harness.programs import programs
 from tools.buildsystem.pants import BuildError
-from tools.debian import lock, sources, testkit
+from tools.debian import commands, lock, sources, testkit
 from tools.debian.errors import PackageError
 from tools.debian.store import blob_path
 
@@ -215,3 +217,37 @@ def test_a_hotfix_needs_only_what_its_brand_has_archived(world, in_bucket):
     assert {"openssl", "linux-image-amd64", "htop"} <= moved(result)
     assert moved(result).isdisjoint({"bash", "libc6", "linux-source-6"})
     assert commits.missing(WorkTree(tree.root), result.commit, "main", tree.name) == []
+
+
+def hold(world, package, expires="2999-01-01"):
+    text = f'[[hold]]\npackage = "{package}"\nreason = "It crashes."\nexpires = {expires}\n'
+    world.tree.write("os/brands/strake/holds.toml", text)
+    world.tree.git("add", "-A")
+    world.tree.git("commit", "-qm", "Hold")
+
+
+def test_a_hold_keeps_a_package_and_what_needs_its_update_until_it_expires(world):
+    hold(world, "glibcc")
+    with pytest.raises(BumpError, match=r"holds\.toml: no locked package"):
+        world.bump()
+    hold(world, "glibc")
+    for name in ("libc6", "curl"):
+        with pytest.raises(BumpError, match="glibc is held until 2999-01-01"):
+            world.bump(name)
+    text = world.bump().report.text()
+    assert [world.versions()[name] for name in ("libc6", "curl", "bash")] == ["1", "1", "2"]
+    assert "It crashes." in text
+    assert "curl 1, not 2, for the hold on glibc" in text
+    tree = world.tree
+    packages = lock.load(commands.lock_path(tree.root)).packages
+    held = partial(holds.kept, holds.load([tree.brand.directory]), packages)
+    assert not commands.lock(
+        tree.root, tree.store, env=world.env, now=testkit.NOW, held=held
+    ).changes
+    hold(world, "glibc", "2001-01-01")
+    assert "expired on 2001-01-01" in world.bump().report.text()
+    assert world.versions()["libc6"] == "2"
+    hold(world, "libc6")
+    newer = lock.load(commands.lock_path(tree.root)).packages
+    with pytest.raises(holds.HoldError, match="libc6 is held"):
+        holds.refuse_moved(holds.load([tree.brand.directory]), packages, newer)

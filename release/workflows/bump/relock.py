@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import functools
 import tempfile
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from pathlib import Path
 
 from release.contents.drivers import lock as module_lock
 from release.vendor.brand import packages as brand_packages
+from release.vendor.brand.holds import FILE as HOLDS_FILE
+from release.vendor.brand.holds import PackageHold
 from release.workflows.bump.errors import BumpError
 from release.workflows.sources import archive
 from services.lib import files
@@ -55,10 +57,14 @@ class Relocked:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The locks that change, and why packages that were not named had to be updated too."""
+    """The locks that change, and why packages that were not named had to be updated too.
+
+    `kept_back` has a line for each update that a hold prevents.
+    """
 
     locks: tuple[Relocked, ...]
     required: Mapping[str, str]
+    kept_back: tuple[str, ...] = ()
 
 
 def plan(
@@ -69,6 +75,7 @@ def plan(
     *,
     built: Brand,
     frozen_base: bool = False,
+    holds: Sequence[PackageHold] = (),
 ) -> Plan:
     """Resolve the new locks, without writing them.
 
@@ -79,7 +86,7 @@ def plan(
         frozen_base: whether only the brands' packages may change, as in a product.
 
     Raises:
-        BumpError: a name is unknown, or the mirror is older than the lock.
+        BumpError: a name is unknown or held, or the mirror is older than the lock.
         DebianError: the packages cannot be resolved, or one that is to be kept is unavailable.
     """
     scopes = [
@@ -88,6 +95,10 @@ def plan(
         if (scope := _Scope.of(root, brands, name, catalogue)).is_used or not frozen_base
     ]
     names = _with_sources(only, scopes)
+    current = {entry.package: entry for entry in holds if not entry.expired}
+    if not only:  # A hotfix may be of a release that is older than a held package.
+        _require_known(current.values(), scopes)
+    kept_back: list[str] = []
     changed: list[Relocked] = []
     required: dict[str, str] = {}
     for scope in scopes:
@@ -96,10 +107,71 @@ def plan(
         # What had to move on this architecture moves on the next too.
         shipped = {each.name for each in scope.base.packages if sources.shipped_sets(each)}
         names |= _with_sources(shipped.intersection(more), [scope])
-        changed += _relock(root, scope, {*named, *more} if only else None, frozen_base=frozen_base)
+        kept = _kept_back(current, scope, built)
+        if only:
+            _refuse_held(kept, {*named, *more})
+            keeps = _all_but({*named, *more})
+        else:
+            keeps = kept.__contains__
+            kept_back += (str(entry) for entry in kept.values() if entry.update and scope.is_used)
+        changed += _relock(root, scope, keeps, frozen_base=frozen_base)
     for each in changed:
         _refuse_downgrades(each)
-    return Plan(tuple(changed), required)
+    return Plan(tuple(changed), required, tuple(sorted(set(kept_back))))
+
+
+@dataclass(frozen=True, slots=True)
+class _KeptPackage:
+    """A package that a hold keeps back. `update` is the mirror's version, if that is another."""
+
+    name: str
+    version: str
+    update: str
+    cause: PackageHold
+
+    def __str__(self) -> str:
+        return (
+            f"{self.name} {self.version}, not {self.update}, for the hold on {self.cause.package}"
+        )
+
+
+def _all_but(names: Collection[str]) -> Callable[[str], bool]:
+    return lambda name: name not in names
+
+
+def _require_known(holds: Iterable[PackageHold], scopes: Sequence[_Scope]) -> None:
+    for entry in holds:
+        try:
+            _with_sources([entry.package], scopes)
+        except BumpError as error:
+            raise BumpError(f"{entry.brand}/{HOLDS_FILE}: {error.message}", error.hint) from None
+
+
+def _kept_back(
+    holds: Mapping[str, PackageHold], scope: _Scope, built: Brand
+) -> dict[str, _KeptPackage]:
+    if not holds:
+        return {}
+    newest = functools.cache(scope.catalogue.newest)
+    gone = {} if scope.is_used else _lost_extras(scope, (), built)
+    found = {}
+    for state in scope.states:
+        for name, cause in hold.kept_back(holds, state, newest).items():
+            version = state[name]["version"]
+            offered = (newest(name) or state[name])["version"]
+            if name not in gone:
+                update = "" if offered == version else offered
+                found[name] = _KeptPackage(name, version, update, holds[cause])
+    return found
+
+
+def _refuse_held(kept: Mapping[str, _KeptPackage], moving: Collection[str]) -> None:
+    for name, package in kept.items():
+        if package.update and name in moving:
+            raise BumpError(
+                f"this would update {name}, but {package.cause}",
+                f"to update it, remove the hold from the brand's {HOLDS_FILE}, and commit that",
+            )
 
 
 @dataclass(frozen=True)
@@ -135,17 +207,17 @@ class _Scope:
         """The control fields of the base's packages, and then of each brand's image and modules."""
         images = ((*self.base.subset("image"), *lock.packages) for _, lock in self.own)
         modules = ((*self.module_tools, *module_lock.load(e).packages) for e in self.with_modules)
-        return [_controls(each, self.catalogue) for each in (self.base.packages, *images, *modules)]
+        return list(map(self.catalogue.assumed_controls, (self.base.packages, *images, *modules)))
 
 
 def _relock(
-    root: Path, scope: _Scope, free: Collection[str] | None, *, frozen_base: bool
+    root: Path, scope: _Scope, keeps: Callable[[str], bool], *, frozen_base: bool
 ) -> list[Relocked]:
-    """Return the locks that change if the packages in `free`, or else all, are updated."""
+    """Return the locks that change if all packages are updated, but for those that it `keeps`."""
     base, catalogue, architecture = scope.base, scope.catalogue, scope.architecture
 
     def held(packages: Iterable[LockedPackage]) -> list[LockedPackage]:
-        return [p for p in packages if free is not None and p.name not in free]
+        return [p for p in packages if keeps(p.name)]
 
     new = base
     if not frozen_base:
@@ -235,18 +307,6 @@ def _lost_extras(scope: _Scope, named: Collection[str], built: Brand) -> dict[st
         extras += lock.packages if brand.directory != built.directory else ()
     lost = set(extras) - scope.catalogue.available_controls(extras).keys()
     return {each.name: "the locked version is gone" for each in lost if each.name not in named}
-
-
-def _controls(packages: Sequence[LockedPackage], catalogue: Catalogue) -> dict[str, Stanza]:
-    """Return the fields of locked packages. One that is gone is assumed to have kept its source."""
-    found = catalogue.available_controls(packages)
-
-    def assumed(package: LockedPackage) -> Stanza:
-        newest = catalogue.newest(package.name)
-        source = origins.source(newest).name if newest else package.name
-        return {"package": package.name, "version": package.version, "source": source}
-
-    return {each.name: found.get(each) or assumed(each) for each in packages}
 
 
 def _unknown(name: str, states: Iterable[Mapping[str, Stanza]]) -> BumpError:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from release.sbom import debs
+from release.vendor.brand.holds import PackageHold
 from release.workflows.bump.relock import Plan
 from services.lib.release.debian_changelog import fixed_between
 from services.lib.text.controls import printable
@@ -58,10 +59,12 @@ class PackageChange:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """The changes of all locks, and warnings about them."""
+    """The changes of all locks, warnings about them, and the updates that holds prevent."""
 
     changes: tuple[PackageChange, ...] = ()
     warnings: tuple[str, ...] = ()
+    holds: tuple[PackageHold, ...] = ()
+    kept_back: tuple[str, ...] = ()
 
     @property
     def compiles_kernel(self) -> bool:
@@ -102,6 +105,8 @@ class Report:
                 for each in self.changes
                 if each.scripts != {}
             ],
+            "Holds": list(map(str, self.holds)),
+            "Kept back": list(self.kept_back),
             "Warnings": list(self.warnings),
         }
         parts = [

@@ -12,6 +12,7 @@ from pathlib import Path
 from release.contents.artifacts import BRANDS
 from release.source_tree import settings
 from release.source_tree.git import GitError, WorkTree
+from release.vendor.brand import holds
 from release.workflows.bump import relock, report, reviews
 from release.workflows.bump.errors import BumpError
 from release.workflows.bump.report import Report
@@ -136,6 +137,7 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
     everyone = sorted(path.parent.name for path in (clone.root / BRANDS).glob("*/brand.toml"))
     names = [request.brand] if request.frozen_base else everyone
     brands = [load_brand(clone.root / BRANDS / name) for name in names]
+    all_holds = holds.load(brand.directory for brand in brands)
     locked = (each for name in names for each in archive.locked_at(clone, head, name))
     archive.restore(locked, request.repository, request.store)
     catalogue = effects.catalogue(clone.root)
@@ -146,13 +148,17 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
         catalogue,
         built=load_brand(clone.root / BRANDS / request.brand),
         frozen_base=request.frozen_base,
+        holds=all_holds,
     )
     if not plan.locks:
-        return Report()
+        unchanged = Report(holds=all_holds, kept_back=plan.kept_back)
+        if all_holds:
+            effects.show(unchanged)
+        return unchanged
     changes = report.changes(plan, catalogue)
     gaps = [(each.is_used, relock.write(each, catalogue)) for each in plan.locks]
     warnings = dict.fromkeys(line for is_used, each in gaps if is_used for line in each.lines())
-    found = effects.complete(Report(changes, tuple(warnings)))
+    found = effects.complete(Report(changes, tuple(warnings), all_holds, plan.kept_back))
     effects.show(found)
     is_base_changed = any(
         e.path == commands.lock_path(clone.root, e.architecture) for e in plan.locks

@@ -1,6 +1,6 @@
 """Cut a release: everything from a git commit to a published release.
 
-    choose version → commit version → build → stage → check → qualify → sign → publish
+    choose version → commit version → build → stage → check → qualify → sign → verify → publish
 
 Clients see nothing until the last step, which is a single atomic rename (`release.repository`). If
 an earlier step fails, the repository is unchanged and the staging directory is removed. Build
@@ -10,6 +10,9 @@ The parts, from top to bottom:
 
     older_tree       publishes what the commands of an early release have cut
     cut              runs the steps in order
+    signatures       verifies the cut's own signatures
+    downgrades       finds older packages in the locks, before the build
+    push             pushes the cut's commits before it publishes
     stage            manages the staging directory
     promotion        asks the gate and runs the checks that a cut skipped, before a promotion
     checks, modules  the checks that run before signing; the one for unused modules

@@ -27,8 +27,9 @@ from release.signing.sigstore import ArtifactSigner, sign_release
 from release.source_tree import versions
 from release.source_tree.git import WorkTree
 from release.vendor.brand.consistency import find_inconsistencies
-from release.workflows.cut import architectures, secureboot
+from release.workflows.cut import architectures, downgrades, secureboot
 from release.workflows.cut.checks import BOOT, CHECKS, Candidate, CheckResult, run_checks
+from release.workflows.cut.signatures import require_trusted_signer, verify_release
 from release.workflows.cut.stage import (
     Stage,
     check_free_space,
@@ -106,6 +107,8 @@ class SideEffects:
         generate_delta: generates the delta between two releases. If None, no deltas are published.
         qualify: runs the gate's checks on the staged files, and stores the signed results.
         archive: saves the Debian packages that the build used.
+        restore: gets the locked Debian packages from the archive, before the build.
+        push: receives the release's commit just before it is published.
     """
 
     build: Callable[[Sequence[str]], None]
@@ -118,6 +121,8 @@ class SideEffects:
     generate_delta: GenerateDelta | None = None
     qualify: Callable[[Path, Manifest], None] = lambda *_: None
     archive: Callable[[], None] = lambda: None
+    restore: Callable[[], None] = lambda: None
+    push: Callable[[str], None] = lambda _: None
 
 
 def cut(request: Request, effects: SideEffects) -> Result:
@@ -136,6 +141,9 @@ def cut(request: Request, effects: SideEffects) -> Result:
         _require_complete_brand(request.root, request.brand)
         _check_keys(request, tree)
         version, planned = plan_cut(request)
+        with request.signing() as signer:
+            require_trusted_signer(request.repository.keys, signer)
+        effects.restore()
         line = versions.line_of(request.channel)
         new_version = _commit_version(tree, version, line, effects.log)
         if not new_version and not any(release_notes.cuts(tree, request.brand)):
@@ -161,7 +169,12 @@ def plan_cut(request: Request) -> tuple[Version, ApprovedChange]:
     kinds = (v.kind(kind) for v in request.brand.variants for kind in (Kind.SLOT, Kind.UKI))
     unbuilt = Manifest(version, tuple(Artifact(kind, "0" * 64, 0, kind) for kind in kinds))
     early = contents.Contents(version, WorkTree(request.root).head())
-    facts = ReleaseFacts(None, losses=_losses(request, state, early))
+    losses = _losses(request, state, early)
+    if state and request.guard:
+        losses += tuple(
+            downgrades.in_locks(request.guard, state, request.channel, request.brand, version)
+        )
+    facts = ReleaseFacts(None, losses=losses)
     return version, _preview(request, state, unbuilt, facts, request.now)
 
 
@@ -212,7 +225,9 @@ def _build_and_publish(
             _require_same_head(tree, commit)  # The manifest and provenance were derived from HEAD.
             with request.signing() as signer:
                 sign_release(manifest, {PROVENANCE: statement}, signer, stage.statements)
+            verify_release(request.repository.keys, manifest, [PROVENANCE], stage.statements)
             effects.archive()
+        effects.push(commit)
         effects.log(f"publish in {request.channel}")
         release = Release(version, stage.files, stage.statements, True, manifest.digest)
         moment = effects.clock()

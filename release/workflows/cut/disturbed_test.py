@@ -22,6 +22,7 @@ from release.repository import AlreadyPublishedError, DamagedError
 from release.signing.sigstore import KeySigner
 from release.source_tree.git import GitError, WorkTree
 from release.workflows.cut import CutError, SideEffects, cut, published_versions, stage
+from release.workflows.cut.signatures import SAMPLE_DIGEST
 from release.workflows.cut.testkit import FIRST, NOW, FakeTree, assert_nothing_published
 from services.lib.release.version import Version
 from services.lib.trust.file_names import MANIFEST
@@ -163,7 +164,7 @@ def test_a_file_that_changes_after_it_was_hashed(
     monkeypatch.setattr(KeySigner, "sign_digest", noted)
     with pytest.raises(DamagedError, match=f"{name} does not match its manifest entry"):
         cut(tree.request(), _at(tree, moment, change))
-    assert signed == before
+    assert signed == before | {SAMPLE_DIGEST}
     assert_nothing_published(tree)
 
 

@@ -20,7 +20,8 @@ from release.rules.checks import Waiver
 from release.rules.requests import ReleaseFacts
 from release.signing.keys.policy import ALL
 from release.source_tree.git import WorkTree
-from release.workflows.cut.cut import CutError, Request, Result, SideEffects, plan_cut
+from release.workflows.cut.cut import PROVENANCE, CutError, Request, Result, SideEffects, plan_cut
+from release.workflows.cut.signatures import require_trusted_signer, verify_release
 from release.workflows.cut.stage import Stage, staging
 from release.workflows.hotfix import contents, launcher
 from services.lib.files import link_or_copy
@@ -43,6 +44,9 @@ def cut_older_tree(request: Request, effects: SideEffects, options: Sequence[str
     """Like `cut`. `options` go to the tree's own command. Raises ReleaseError."""
     repository = request.repository
     version, _ = plan_cut(request)
+    with request.signing() as signer:
+        require_trusted_signer(repository.keys, signer)
+    effects.restore()
     with staging(repository.store.local_directory, version) as stage:
         temporary = Repository(stage.files.with_name("repository"), repository.keys)
         effects.log(f"cut {version} with the tree's own commands, into a temporary repository")
@@ -54,6 +58,8 @@ def cut_older_tree(request: Request, effects: SideEffects, options: Sequence[str
             losses = request.guard.losses(state, request.channel, staged) if request.guard else ()
             return replace(gather_facts(repository, manifest), losses=losses)
 
+        verify_release(repository.keys, manifest, [PROVENANCE], stage.statements)
+        effects.push(staged.commit)
         effects.log(f"publish in {request.channel}")
         effects.on_total(sum(artifact.size for artifact in manifest.artifacts))
         add(

@@ -23,6 +23,7 @@ from release.signing.keys import keyring as keyrings
 from release.signing.keys.service.uri import COMMAND, ServiceUri, is_service_uri
 from release.source_tree import settings
 from release.source_tree.git import WorkTree
+from release.vendor.brand import holds
 from release.vendor.brand.secureboot_service import certified_key
 from release.workflows.hotfix import brand_settings, launcher
 from release.workflows.hotfix.checkout import Checkout
@@ -110,15 +111,18 @@ def carry(
             settings.rewrite(tree.root / trust / keyrings.FILE, readable.render())
     audit = checkout.brand_path / audit_settings.FILE
     programs += [audit, *(Path(os.path.normpath(checkout.brand_path / name)) for name in checks)]
-    if not tree.has_path(source, audit) and tree.has_path("HEAD", audit):
-        (tree.root / audit).write_text("")
+    held = checkout.brand_path / holds.FILE
+    programs.append(held)
+    for path in (audit, held):
+        if not tree.has_path(source, path) and tree.has_path("HEAD", path):
+            (tree.root / path).write_text("")
     if not tools.has_rules:
         launcher.forward_to(tree, source, without_gate=without_gate and not tools.has_gate)
     programs = [path for path in programs if tree.has_path(source, path)]
     for path in programs:
         tree.take(source, path)
     paths = map(Path, tree.uncommitted())
-    carried = (brand_file, audit, launcher.LAUNCHER, *programs)
+    carried = (brand_file, audit, held, launcher.LAUNCHER, *programs)
     changed = [p for p in paths if p in carried or _is_carried(tree, p, trust)]
     if changed:
         tree.commit(CARRY_SUBJECT, *changed)
@@ -182,6 +186,7 @@ def for_older_tools(keyring: Keyring, tools: Tools) -> Keyring:
         thresholds={role: n for role, n in keyring.thresholds.items() if role not in unknown},
         days={role: n for role, n in keyring.days.items() if role not in unknown},
         qualification=policy,
+        keyless=replace(keyring.keyless, more_identities=()) if keyring.keyless else None,
         lines=(),
     )
 

@@ -27,7 +27,7 @@ _REVERTS = re.compile(r"This reverts commit ([0-9a-f]{40,64})")
 _BOOKKEEPING = re.compile(
     r"release/version\.toml|os/rootfs/maintainer-scripts\.toml|os/inventory/[^/]+\.json"
     r"|os/(packages|brands/[^/]+)/([a-z0-9]+/)?(packages\.lock|sources\.lock|notices\.json)"
-    r"|os/brands/[^/]+/(audit\.toml|inventory\.json|keys/secure-boot\.json|trust/.+)"
+    r"|os/brands/[^/]+/((audit|holds)\.toml|inventory\.json|keys/secure-boot\.json|trust/.+)"
     r"|\.github/.+|\.gitlab-ci\.yml"
 )
 _BRAND = re.compile(r"os/brands/([^/]+)/.+")

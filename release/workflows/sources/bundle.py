@@ -14,7 +14,7 @@ import hashlib
 import json
 import shutil
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
@@ -30,7 +30,7 @@ from release.repository.bucket import BucketPath, contents
 from release.repository.bucket.client import TRANSFERS, in_parallel
 from release.repository.bucket.contents import DigestError
 from release.source_tree.git import WorkTree
-from release.workflows.sources import own
+from release.workflows.sources import own, sdists
 from release.workflows.sources.collect import Collection, Gap, Network, collect
 from services.lib import files
 from services.lib.release.version import Version
@@ -80,8 +80,11 @@ def write(
     network: Network,
     *,
     accept_gaps: bool = False,
+    earlier: Path | None = None,
 ) -> Result:
     """Collect the sources of a release in `directory`. Files from earlier runs are reused.
+
+    `earlier` is where those runs have written, if that is not `directory`.
 
     Raises:
         SourcesError: the directory is in use, or has something else under the version's name.
@@ -96,7 +99,9 @@ def write(
         local = cache_dir() / "published-sources"
         shutil.rmtree(local / target.name, ignore_errors=True)  # It may be another brand's.
         network = replace(network, recover=partial(_recover, directory))
-        result = write(tree, repository, release, local, network, accept_gaps=accept_gaps)
+        result = write(
+            tree, repository, release, local, network, accept_gaps=accept_gaps, earlier=directory
+        )
         if result.directory is None:
             return result
         network.note(f"uploading to {target}")
@@ -118,6 +123,10 @@ def write(
             out.make_directory(directory / "sha256" / f"{shard:02x}")
         with locks.held(directory, busy=busy):
             found = collect(clone.root, brand, directory, network)
+            wheels = own.python_packages(repository, channel, manifest)
+            of_python, gaps = _python_sources(wheels, earlier or directory, network)
+            made |= of_python
+            found = replace(found, gaps=(*found.gaps, *gaps))
             index = _index(release, made, found)
             if found.gaps and not accept_gaps:
                 return Result(index, found.gaps, None, private_keys)
@@ -126,6 +135,35 @@ def write(
             title = f"Source code of {brand.pretty_name(manifest.version)}"
             _link(out, target, index, _page(title, index, found.gaps))
     return Result(index, found.gaps, target, private_keys)
+
+
+def _python_sources(
+    wheels: Sequence[tuple[str, str]], directory: Path, network: Network
+) -> tuple[dict[str, bytes], list[Gap]]:
+    """Return the source distributions by their paths in a release's folder, and the gaps."""
+    found: dict[str, bytes] = {}
+    gaps = []
+    for name, version in wheels:
+        folder = f"python/{name}_{version}/"
+        network.note(f"getting the source of {name} {version}")
+        try:
+            file, data = _collected(directory, folder) or sdists.download(name, version)
+            found[folder + file] = data
+        except sdists.NoSdistError as error:
+            gaps.append(Gap(f"Python package {name} {version}", "", error.message))
+    return found, gaps
+
+
+def _collected(directory: Path, folder: str) -> tuple[str, bytes] | None:
+    """Return the name and the content of the file that any release has in a folder."""
+    for release in sorted(directory.iterdir(), key=str, reverse=True) if directory.is_dir() else ():
+        with suppress(OSError, ValueError, KeyError, TypeError):
+            for row in json.loads((release / INDEX).read_bytes())["files"]:
+                if row["path"].startswith(folder):
+                    data = (directory / content_path(row["sha256"])).read_bytes()
+                    if hashlib.sha256(data).hexdigest() == row["sha256"]:
+                        return row["path"].rpartition("/")[2], data
+    return None
 
 
 def _recover(directory: Path, sha256: str, path: Path) -> None:

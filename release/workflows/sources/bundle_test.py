@@ -42,6 +42,8 @@ def write(tree, place, tmp_path, monkeypatch):
     monkeypatch.setattr(collect.source_lock, "find", lambda *_: {})
     monkeypatch.setattr(bundle, "channels_with", lambda *_: ["alpha"])
     monkeypatch.setattr(own, "kernel_config", lambda *_: b"CONFIG_X=y\n")
+    monkeypatch.setattr(own, "python_packages", lambda *_: [("tuf", "6")])
+    monkeypatch.setattr(bundle.sdists, "download", lambda *_: ("tuf-6.tar.gz", b"tuf"))
     env, store = {"STRAKE_MIRROR": str(tmp_path / "mirror")}, tmp_path / "store"
     network = collect.Network(
         lambda: None,
@@ -60,7 +62,12 @@ def write(tree, place, tmp_path, monkeypatch):
 def test_the_bundle_matches_its_sums_and_outlives_the_mirror_and_the_cache(write, tmp_path):
     folder = write().directory
     rows = [line.split() for line in (folder / "SHA256SUMS").read_text().splitlines()]
-    assert [name for _, name in rows] == [f"strake_{FIRST}.tar.gz", "kernel/config", NAME]
+    assert [name for _, name in rows] == [
+        f"strake_{FIRST}.tar.gz",
+        "kernel/config",
+        "python/tuf_6/tuf-6.tar.gz",
+        NAME,
+    ]
     for digest, name in rows:
         assert hashlib.sha256((folder / name).read_bytes()).hexdigest() == digest
     (tmp_path / "mirror" / content_path(FILE.sha256)).unlink()

@@ -11,10 +11,11 @@ import tarfile
 from pathlib import Path
 from typing import IO, cast
 
+from release.assurance.audit import contents
 from release.assurance.audit.settings import FILE as AUDIT_SETTINGS
 from release.contents.artifacts import BRANDS, DEFAULT_BRAND
 from release.errors import ReleaseError
-from release.manifest import Manifest
+from release.manifest import Artifact, Manifest
 from release.repository import Repository
 from release.repository.bucket.contents import sha256_of
 from release.repository.documents import file_target, location
@@ -74,11 +75,32 @@ def kernel_config(repository: Repository, channel: str, manifest: Manifest) -> b
     """
     by_kind = {each.kind: each for each in manifest.artifacts}
     artifact = by_kind.get("kernel-config") or by_kind["kernel-facts"]
+    data = _published(repository, channel, manifest, artifact)
+    if artifact.kind == "kernel-config":
+        return data
+    symbols = json.loads(data)["symbols"]
+    return "".join([_SET_OPTIONS, *(f"CONFIG_{k}={v}\n" for k, v in symbols.items())]).encode()
+
+
+def python_packages(
+    repository: Repository, channel: str, manifest: Manifest
+) -> list[tuple[str, str]]:
+    """Return the name and the version of each wheel in a release's images. Raises ReleaseError."""
+    kinds = {variant.kind(contents.SYSTEM_KIND) for variant in manifest.variants}
+    sboms = (
+        _published(repository, channel, manifest, artifact)
+        for artifact in manifest.artifacts
+        if artifact.kind in kinds
+    )
+    wheels = (wheel for sbom in sboms for wheel in contents.python_packages(sbom))
+    return sorted({(wheel.name, wheel.version) for wheel in wheels})
+
+
+def _published(
+    repository: Repository, channel: str, manifest: Manifest, artifact: Artifact
+) -> bytes:
     blob = Blob(artifact.name, artifact.sha256, artifact.size)
     path = repository.store.targets / location(file_target(channel, manifest.version, blob))
     if sha256_of(path) != artifact.sha256:
         raise ReleaseError(f"{path} is damaged", "check the repository", command="./strake verify")
-    if artifact.kind == "kernel-config":
-        return path.read_bytes()
-    symbols = json.loads(path.read_bytes())["symbols"]
-    return "".join([_SET_OPTIONS, *(f"CONFIG_{k}={v}\n" for k, v in symbols.items())]).encode()
+    return path.read_bytes()

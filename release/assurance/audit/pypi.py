@@ -1,0 +1,158 @@
+"""The vulnerabilities of Python packages: OSV records of the ecosystem PyPI.
+
+OSV is specified at ossf.github.io/osv-schema, and the order of versions in PEP 440. GitHub and the
+PyPA often both have a record of one vulnerability. It is named by its CVE ID, if it has one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from packaging.utils import canonicalize_name
+from packaging.version import InvalidVersion, Version
+
+from release.assurance.audit import cvss, debian, feed_files, fields
+from release.assurance.audit.json_stream import JsonStream, MalformedError
+from release.assurance.audit.model import PYPI, Basis, Finding, Severity, Source, Status
+from release.assurance.audit.reduced_feed import FeedReducer, ReducedFeed
+
+_EVENTS = ("fixed", "introduced", "last_affected")
+"""In the order in which events of one version apply."""
+_GITHUB_RATINGS = {
+    "LOW": Severity.LOW,
+    "MODERATE": Severity.MEDIUM,
+    "HIGH": Severity.HIGH,
+    "CRITICAL": Severity.CRITICAL,
+}
+
+_Events = Sequence[Sequence[str]]
+"""The kind and the version of each event of a range."""
+
+
+class _AffectedPackage(NamedTuple):
+    """What one record says about one package. `versions` are separated by spaces."""
+
+    id: str
+    ranges: Sequence[_Events]
+    versions: str
+    severity: str
+    summary: str
+
+
+def parse(path: Path, latest: float) -> ReducedFeed:
+    """Read a feed. Raises MalformedError, OSError."""
+    reducer = FeedReducer(latest)
+    for member in feed_files.members(path, debian.is_feed_file):
+        reducer.saw_date(member.date)
+        for record in JsonStream(member.read).records():
+            _read(record, reducer)
+    reduced = reducer.finish()
+    if not reduced.groups:
+        raise MalformedError("it has no OSV record of the ecosystem PyPI")
+    return reduced
+
+
+def findings(reduced: ReducedFeed, wheel: Source) -> Iterator[Finding]:
+    """Yield a package's findings. Where records disagree, the most urgent status counts."""
+    by_id: dict[str, list[Finding]] = {}
+    for row in map(_AffectedPackage._make, reduced.rows(wheel.name.removeprefix(PYPI))):
+        by_id.setdefault(row.id, []).append(_finding(row, wheel))
+    for same in by_id.values():
+        urgent = min(same, key=lambda finding: list(Status).index(finding.status))
+        if urgent.status is Status.NOT_AFFECTED:  # A record may have a row for each series.
+            urgent = next((one for one in same if one.status is Status.FIXED), urgent)
+        yield replace(urgent, severity=_highest([finding.severity for finding in same]))
+
+
+def _finding(row: _AffectedPackage, wheel: Source) -> Finding:
+    where = (wheel.name, wheel.version, wheel.binaries)
+    found = Finding(row.id, *where, Status.OPEN, Basis.PYTHON, Severity(row.severity), row.summary)
+    try:
+        verdicts = [_judge(events, Version(wheel.version)) for events in row.ranges]
+    except InvalidVersion:
+        return replace(found, undetermined=True, note="the feed's versions cannot be compared")
+    for verdict in verdicts:
+        if verdict.status.applies:
+            return replace(found, status=verdict.status, fixed_version=verdict.fixed_version)
+    if wheel.version in row.versions.split():
+        return found
+    if not (verdicts or row.versions):
+        return replace(found, undetermined=True, note="the record names no versions")
+    if fixes := [verdict.fixed_version for verdict in verdicts if verdict.fixed_version]:
+        return replace(found, status=Status.FIXED, fixed_version=max(fixes, key=Version))
+    return replace(
+        found,
+        status=Status.NOT_AFFECTED,
+        justification="vulnerable_code_not_present",
+        evidence="The record lists only other versions as affected.",
+    )
+
+
+def _judge(events: _Events, ours: Version) -> debian.Verdict:
+    verdict = debian.Verdict(Status.NOT_AFFECTED)
+    for kind, text in sorted(
+        events, key=lambda event: (Version(event[1]), _EVENTS.index(event[0]))
+    ):
+        if Version(text) > ours:
+            if kind == "fixed" and verdict.status.applies:
+                return debian.Verdict(Status.FIXABLE, text)
+        elif kind == "introduced":
+            verdict = debian.Verdict(Status.OPEN)
+        elif kind == "fixed":
+            verdict = debian.Verdict(Status.FIXED, text)
+        elif Version(text) < ours:
+            verdict = debian.Verdict(Status.NOT_AFFECTED)
+    return verdict
+
+
+def _read(record: Any, reducer: FeedReducer) -> None:
+    if not isinstance(record, dict) or "id" not in record:
+        raise MalformedError("it does not consist of OSV records")
+    reducer.count(debian.OSV)
+    reducer.saw_date(fields.timestamp(record, "modified"))
+    if record.get("withdrawn"):
+        return
+    summary = fields.text(record, "summary") or fields.text(record, "details")
+    for affected in fields.get(record, "affected", list):
+        package = fields.get(affected, "package", dict)
+        if fields.name(package, "ecosystem") != "PyPI":
+            continue
+        ranges = [
+            _events(span)
+            for span in fields.get(affected, "ranges", list)
+            if fields.name(span, "type") in ("ECOSYSTEM", "SEMVER")
+        ]
+        versions = " ".join(map(str, fields.get(affected, "versions", list)))
+        for name in _names(record):
+            row = _AffectedPackage(name, ranges, versions, _severity(record), summary)
+            reducer.add(canonicalize_name(fields.get(package, "name", str)), row)
+
+
+def _events(span: Any) -> _Events:
+    events = fields.get(span, "events", list)
+    return [
+        (kind, text) for event in events for kind in _EVENTS if (text := fields.name(event, kind))
+    ]
+
+
+def _names(record: Any) -> list[str]:
+    known = [fields.identifier(record["id"]), *map(str, fields.get(record, "aliases", list))]
+    for prefix in ("CVE-", "GHSA-"):
+        if names := [name for name in known if name.startswith(prefix)]:
+            return [fields.identifier(name.strip()) for name in names]
+    return known[:1]
+
+
+def _severity(record: Any) -> Severity:
+    scores = (fields.get(score, "score", str) for score in fields.get(record, "severity", list))
+    ratings = [cvss.rating(score[: fields.MAX_NAME]) for score in scores]
+    label = str(fields.get(record, "database_specific", dict).get("severity"))
+    return _highest([*ratings, _GITHUB_RATINGS.get(label, Severity.UNRATED)])
+
+
+def _highest(ratings: Sequence[Severity]) -> Severity:
+    rated = (rating for rating in ratings if rating is not Severity.UNRATED)
+    return max(rated, key=lambda rating: rating.rank, default=Severity.UNRATED)

@@ -1,0 +1,90 @@
+"""Download the source distributions of a release's Python packages, from pip's index.
+
+The index is read as PEP 503 specifies. A lock pins only wheels, so a file must match the SHA-256
+that the index gives for it.
+"""
+
+from __future__ import annotations
+
+import configparser
+import hashlib
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
+from html.parser import HTMLParser
+from pathlib import Path
+from urllib.parse import unquote, urljoin, urlsplit
+
+from packaging.utils import InvalidSdistFilename, parse_sdist_filename
+from packaging.version import Version
+
+from release.errors import ReleaseError
+from services.lib.http.client import Client, is_same_server
+from services.lib.http.errors import HttpError
+from services.lib.http.tls import client_context
+from services.lib.trust.file_names import is_file_name
+
+_DEFAULT_INDEX = "https://pypi.org/simple"
+_MAX_PAGE_BYTES = 64 << 20
+_MAX_FILE_BYTES = 256 << 20
+
+
+class NoSdistError(ReleaseError):
+    """The index does not supply the source distribution of a package."""
+
+
+class _LinkParser(HTMLParser):
+    def __init__(self) -> None:
+        super().__init__()
+        self.links: list[str] = []
+
+    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+        if tag == "a" and (link := dict(attrs).get("href")):
+            self.links.append(link)
+
+
+def download(name: str, version: str, env: Mapping[str, str] = os.environ) -> tuple[str, bytes]:
+    """Return the file name and the content for a normalized package name. Raises NoSdistError."""
+    if _pip_setting("no-index", env).lower() in ("1", "true", "yes", "on"):
+        raise NoSdistError("pip is set to use no index")
+    index = _pip_setting("index-url", env) or _DEFAULT_INDEX
+    client = Client(tls=partial(client_context, ca_file=_pip_setting("cert", env)))
+    try:
+        with client.open(f"{index.rstrip('/')}/{name}/", headers={"Accept": "text/html"}) as page:
+            parser = _LinkParser()
+            parser.feed(page.read_all(_MAX_PAGE_BYTES).decode(errors="replace"))
+        for url in (urlsplit(urljoin(page.url, link)) for link in parser.links):
+            file = unquote(url.path.rpartition("/")[2])
+            if not _is_sdist(file, name, version):
+                continue
+            # The index's login is in its URL.
+            server = urlsplit(index) if is_same_server(index, url.geturl()) else url
+            data = client.read(url._replace(netloc=server.netloc).geturl(), _MAX_FILE_BYTES)
+            if url.fragment != f"sha256={hashlib.sha256(data).hexdigest()}":
+                raise NoSdistError(f"the index gives no SHA-256 for {file}, or another one")
+            return file, data
+    except (HttpError, ValueError) as error:
+        raise NoSdistError(f"pip's index cannot be read: {error}") from error
+    raise NoSdistError("pip's index has no source distribution of this version")
+
+
+def _is_sdist(file: str, name: str, version: str) -> bool:
+    try:
+        return is_file_name(file) and parse_sdist_filename(file) == (name, Version(version))
+    except InvalidSdistFilename:
+        return False
+
+
+def _pip_setting(name: str, env: Mapping[str, str]) -> str:
+    if value := env.get(f"PIP_{name.upper().replace('-', '_')}"):
+        return value
+    home = Path(env.get("HOME", "/"))
+    config = Path(env.get("XDG_CONFIG_HOME") or home / ".config")
+    own = env.get("PIP_CONFIG_FILE")
+    user_files = [Path(own)] if own else [home / ".pip/pip.conf", config / "pip/pip.conf"]
+    parser = configparser.RawConfigParser()
+    with suppress(configparser.Error, UnicodeError):
+        parser.read(["/etc/xdg/pip/pip.conf", "/etc/pip.conf", *user_files], "utf-8")
+    values = (parser.get(section, name, fallback="") for section in ("install", "global"))
+    return next(filter(None, values), "")
