@@ -132,7 +132,7 @@ def test_a_failed_delta_aborts_publishing(repository: Repository) -> None:
 
     with pytest.raises(RepositoryError, match=r"the delta from 1\.0\.0 to 2\.0\.0: the disk"):
         publish(repository, VERSIONS[1], DeltaGenerator(fail))
-    assert all("manifest" in path.name for path in repository.store.targets.glob("alpha/2.0.0/*"))
+    assert not (repository.store.targets / "alpha/2.0.0").exists()
     with pytest.raises(trust.NotFoundError):
         deltas_of(repository, "alpha", VERSIONS[1])
 

@@ -42,6 +42,13 @@ def server(
             yield listener.getsockname()[1]
 
 
+def command(argv: Sequence[str | Path]) -> list[str | Path]:
+    """Return a command line that runs a program in such a namespace, without a relay."""
+    path = os.pathsep.join(map(os.path.abspath, sys.path))
+    module = (sys.executable, "-P", "-m", "tests.harness.isolated")
+    return ["env", f"PYTHONPATH={path}", *module, "--", "env", "-u", "PYTHONPATH", *argv]
+
+
 def _pump(source: socket.socket, target: socket.socket) -> None:
     with suppress(OSError):
         while data := source.recv(1 << 18):
@@ -82,7 +89,7 @@ def _make_tmp_private(*needed: str) -> None:
         os.close(descriptor)
 
 
-def _main(descriptor: str, port: str, *argv: str) -> None:
+def _leave_network() -> None:
     uid, gid = os.geteuid(), os.getegid()
     if enter.libc.unshare(enter.CLONE_NEWNET):
         enter.check(enter.libc.unshare(enter.CLONE_NEWUSER | enter.CLONE_NEWNET), "unshare")
@@ -90,6 +97,9 @@ def _main(descriptor: str, port: str, *argv: str) -> None:
         for name, text in maps.items():
             Path("/proc/self", name).write_text(text)
     enter.loopback_up()
+
+
+def _serve(descriptor: str, port: str, *argv: str) -> None:
     _make_tmp_private(os.getcwd(), argv[0], sys.base_prefix)
     listener = socket.socket(fileno=int(descriptor))
     threading.Thread(target=_accept, args=(listener, int(port)), daemon=True).start()
@@ -101,4 +111,7 @@ def _main(descriptor: str, port: str, *argv: str) -> None:
 
 
 if __name__ == "__main__":
-    _main(*sys.argv[1:])
+    _leave_network()
+    if sys.argv[1] == "--":
+        os.execvp(sys.argv[2], sys.argv[2:])
+    _serve(*sys.argv[1:])

@@ -22,6 +22,15 @@ python_tests(
                 "release:version",
             ],
             "tags": ["slow"],
+            "extra_env_vars": [
+                "HOME",
+                "XDG_CACHE_HOME",
+                "STRAKE_MIRROR",
+                "STRAKE_DEBIAN_MIRROR",
+                *NPM_SETTINGS,
+                *PIP_SETTINGS,
+            ],
+            "timeout": 3600,
         },
         "rules_test.py": {
             "dependencies": ["//:docs", "os/brands/strake:brand", "release:data", "release:version"],

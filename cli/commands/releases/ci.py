@@ -17,18 +17,20 @@ from cli.options.release_options import TRUST, brand_dir
 from cli.paths import CallerPath, assembled_product
 from release.contents.artifacts import BRANDS, DEFAULT_BRAND
 from release.repository.bucket.providers import is_bucket, parse_url
-from release.signing.keys import has_own_keys, load_keyring
+from release.signing.keys import Keyring, has_own_keys, load_keyring
 from release.vendor.pipelines import access as roles
-from release.vendor.pipelines import generated, github, gitlab
+from release.vendor.pipelines import generated, github, gitlab, runners
 from release.vendor.pipelines.errors import PipelineError
 from release.vendor.pipelines.identities import BrandKeys
+from release.vendor.pipelines.keyless import missing_identities
 from release.vendor.pipelines.plan import Job, Pipeline, Settings, jobs_of, make_plan
 from services.lib.cli.table import format_table, table_row
+from tests.runner import plan as checks
 from tools.brand import load_brand
 from tools.workspace import repo_root
 
 _PLATFORMS = {"github": (github.pattern, github.render), "gitlab": (gitlab.pattern, gitlab.render)}
-_HELP = """Write {what} that test, bump, cut, qualify, promote and refresh.
+_HELP = """Write {what} for the release routine, and for emergencies.
 
 Each job gets only the keys that it needs. It logs in to Vault, AWS, Azure or Google Cloud with the
 platform's identity token. The command prints what you must set up for that.
@@ -105,13 +107,15 @@ def _add_platform(platform: str, what: str) -> None:
         texts = render(pipelines, settings)
         outcomes = generated.save(root, pattern(brand), texts, settings, force=force)
         if as_json:
-            jobs = [_as_json(job, each) for each in pipelines for job in each.jobs]
+            jobs = [_as_json(platform, job, each) for each in pipelines for job in each.jobs]
             click.echo(json.dumps({"files": outcomes, "jobs": jobs}, indent=2))
         else:
             for name, outcome in outcomes.items():
                 click.echo(table_row((outcome, shell_path(root / name)), (9,)))
             _print_setup(platform, pipelines, settings)
         _warn(jobs_of(pipelines), settings)
+        _warn_of_runners(keys.keyring, settings)
+        _warn_of_identities(keys.keyring, platform, brand)
 
 
 _add_platform("github", "GitHub Actions workflows")
@@ -120,7 +124,11 @@ _add_platform("gitlab", "GitLab pipelines")
 
 @ci.command()
 @click.argument("platform", type=click.Choice(list(_PLATFORMS)), metavar="github|gitlab")
-@click.option("--project", required=True, help="The project's path there, such as acme/os.")
+@click.option(
+    "--project",
+    required=True,
+    help="The project's path: acme/os, or with GitHub's IDs, acme@12/os@34.",
+)
 @click.option("--issuer", metavar="URL", help="Who issues identity tokens, for your own server.")
 @_brand_option
 def access(platform: str, project: str, issuer: str | None, brand: str) -> None:
@@ -139,7 +147,15 @@ def access(platform: str, project: str, issuer: str | None, brand: str) -> None:
             f"{brand} has no generated pipelines for {platform}", "generate them first"
         )
     trusted = roles.Project(platform, project, (issuer or roles.ISSUERS[platform]).rstrip("/"))
-    click.echo(roles.script(jobs_of(make_plan(settings, keys)), settings, trusted), nl=False)
+    jobs = jobs_of(make_plan(settings, keys))
+    click.echo(roles.script(jobs, settings, trusted), nl=False)
+    uses_aws = any("aws" in job.logins for job in jobs)
+    if platform == "github" and uses_aws and not trusted.repository_id:
+        click.echo(
+            "warning: these AWS roles refuse a repository that was created, renamed or transferred "
+            f'since 15 July 2026; for any repository, pass --project "$({trusted.id_lookup})"',
+            err=True,
+        )
 
 
 def _checkout() -> Path:
@@ -187,7 +203,10 @@ def _settings(
 def _print_setup(platform: str, pipelines: Sequence[Pipeline], settings: Settings) -> None:
     jobs = jobs_of(pipelines)
     rows = {
-        job.identity.name: (", ".join(k.name for k in job.identity.keys), ", ".join(job.secrets))
+        job.identity.name: (
+            ", ".join(k.name for k in job.identity.keys),
+            ", ".join(_secrets(platform, job)),
+        )
         for job in jobs
         if job.identity
     }
@@ -197,9 +216,15 @@ def _print_setup(platform: str, pipelines: Sequence[Pipeline], settings: Setting
     if variables := dict.fromkeys(name for job in jobs for name in job.variables):
         click.echo(f"define these CI variables, which are not secret: {', '.join(variables)}")
     if platform == "github":
-        click.echo("create the environments, and limit them to the default branch and hotfix/**")
+        branches = f"the default branch and {github.HOTFIX_BRANCHES}"
+        click.echo(f"create the environments, and limit them to {branches}")
+        click.echo(
+            f"protect {branches} with a ruleset that restricts creation and requires reviews"
+        )
+        click.echo(f"let deploy keys bypass it; {github.DEPLOY_KEY} is one that has write access")
     else:
-        click.echo("protect the default branch and hotfix/*, and let job tokens push")
+        click.echo("protect the default branch and hotfix/*")
+        click.echo(f"{gitlab.PUSH_TOKEN} is a project access token that may push to them")
         for each in (each for each in pipelines if each.cron):
             click.echo(f"add a schedule '{each.cron}' with the input pipeline = {each.name}")
     if any(login in ("vault", "aws") for job in jobs for login in job.logins):
@@ -217,7 +242,7 @@ def _warn(jobs: Sequence[Job], settings: Settings) -> None:
     elif any(key.secrets and not key.service for key in keys):
         warning = "warning: keys in CI secrets are long-lived; a key service needs no secret"
         suggest(warning, command="./strake keys replace --service PREFIX", err=True)
-    if settings.runner == settings.test_runner and not settings.runner.startswith("ubuntu-"):
+    if settings.runner == settings.test_runner and not runners.hosted(settings.runner):
         click.echo(
             "warning: tests of unreviewed changes run on the runners that sign; "
             "unless each runner is used only once, pass another --test-runner",
@@ -225,7 +250,39 @@ def _warn(jobs: Sequence[Job], settings: Settings) -> None:
         )
 
 
-def _as_json(job: Job, pipeline: Pipeline) -> dict[str, object]:
+def _warn_of_runners(keyring: Keyring, settings: Settings) -> None:
+    variants = len(load_brand(brand_dir(settings.brand)).variants)
+    minutes = {}
+    if policy := keyring.qualification:
+        for channel in filter(keyring.gates, keyring.channels):
+            minutes[channel] = sum(job.row.cpu_minutes for job in checks.required(policy, channel))
+    for label in dict.fromkeys((settings.runner, settings.test_runner)):
+        if runner := runners.hosted(label):
+            for problem in runner.shortfalls(variants, minutes if label == settings.runner else {}):
+                click.echo(f"warning: {problem}", err=True)
+
+
+def _warn_of_identities(keyring: Keyring, platform: str, brand: str) -> None:
+    if keyring.keyless and (missing := missing_identities(keyring.keyless, platform, brand)):
+        suggest(
+            f"warning: cuts as {' and '.join(missing)} will be refused; add that to `identities` "
+            "in the keyring's [keyless] now, because the change needs the offline keys",
+            command="./strake keys rotate",
+            err=True,
+        )
+
+
+def _push_secret(platform: str, job: Job) -> str | None:
+    if not job.pushes:
+        return None
+    return github.DEPLOY_KEY if platform == "github" else gitlab.PUSH_TOKEN
+
+
+def _secrets(platform: str, job: Job) -> list[str]:
+    return list(filter(None, (*job.secrets, _push_secret(platform, job))))
+
+
+def _as_json(platform: str, job: Job, pipeline: Pipeline) -> dict[str, object]:
     return {
         "name": job.name,
         "pipeline": pipeline.name,
@@ -235,4 +292,6 @@ def _as_json(job: Job, pipeline: Pipeline) -> dict[str, object]:
         "logins": job.logins,
         "variables": job.variables,
         "secrets": job.secrets,
+        "push_secret": _push_secret(platform, job),
+        "optional": job.optional,
     }

@@ -64,13 +64,19 @@ def test_the_files_are_valid_for_every_kind_of_key_and_repository(
         set_keys(tree, keys, keyless=keyless)
         options = ["--repository", repository, "--output", str(tmp_path / f"out{number}")]
         ok("ci", "github", *options, *(["--runner", "ubuntu-24.04"] if number == 0 else []))
-        ok("ci", "gitlab", *options)
+        ok(
+            "ci",
+            "gitlab",
+            *options,
+            *(["--runner", "saas-linux-small-amd64"] if number == 0 else []),
+        )
         header, jobs = yaml.safe_load_all((tmp_path / f"out{number}/.gitlab-ci.yml").read_text())
         assert [e.message for each in (header, jobs) for e in gitlab_schema.iter_errors(each)] == []
+        assert len(header["spec"]["inputs"]) <= 20  # GitLab's limit
         assert jobs["refresh"]["variables"]["STRAKE_REPOSITORY"]["value"] == repository
     assert not gitlab_schema.is_valid({"cut": {**jobs["refresh"], "id_tokens": ["wrong"]}})
     files = sorted(tmp_path.glob("out*/.github/workflows/*.yml"))
-    assert len(files) == 8 * len(SETUPS)
+    assert len(files) == 13 * len(SETUPS)
     argv = [actionlint, "-shellcheck=", "-pyflakes=", *files]
     done = subprocess.run(argv, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -95,7 +101,9 @@ def test_each_job_has_only_its_own_keys_and_no_secret(tree):
             assert trust["Principal"]["Federated"].startswith("arn:aws:iam::111122223333:")
             signing = {each["Resource"] for each in statements if "kms:Sign" in each["Action"]}
             assert signing == {KEY + name for name in job["keys"]}
-            assert ("s3:PutObject" in statements[-1]["Action"]) == (job["name"] != "bump")
+            assert ("s3:PutObject" in statements[-1]["Action"]) == (
+                job["environment"] != "acme-bump"
+            )
 
 
 def aws_policies(script):
@@ -117,7 +125,7 @@ def test_an_edited_file_is_never_overwritten_silently(tree):
     own.write_text("name: ours\n")
     bump.write_bytes(b"\xef\xbb\xbf" + bump.read_bytes().replace(b"\n", b"\r\n"))
     assert set(json.loads(generate().stdout)["files"].values()) == {"unchanged"}
-    cut.write_text(cut.read_text().replace("360", "120"))
+    cut.write_text(cut.read_text().replace("1440", "120"))
     set_keys(tree, "test:{}", qualification=None)
     before = {path: path.read_bytes() for path in folder.iterdir()}
     assert "acme-cut.yml" in refusal("ci", "github", "--runner", "other")
@@ -135,6 +143,8 @@ def test_what_a_job_cannot_use_is_refused(tree):
         (("--repository", "dist/repository"), "must be a bucket"),
         (("--repository", "https://example.org"), "must be a bucket"),
         (("--repository", "/srv/${{ secrets.KEY }}"), "cannot name the repository"),
+        (("--repository", "/srv", "--runner", "ubuntu-latest"), "deleted after each job"),
+        ((*BUCKET, "--runner", "ubuntu-24.04-arm"), "cannot build"),
         ((*BUCKET, "--runner", "a b"), "not a runner's label"),
         (("--repository", "/srv", "--s3-secrets"), "begins with s3://"),
     ):
@@ -147,3 +157,23 @@ def test_what_a_job_cannot_use_is_refused(tree):
         set_keys(tree, keys)
         assert message in refusal("ci", "github", *BUCKET, "--s3-secrets")
     assert not (tree.root / ".github").exists()
+
+
+def test_the_roles_accept_a_subject_with_ids(tree):
+    assert "hotfix/**/*" in ok("ci", "github", *BUCKET).stdout
+    assert "gh api repos/acme/os" in ok("ci", "access", "github", "--project", "acme/os").stderr
+    script = ok("ci", "access", "github", "--project", "acme@12/os@34").stdout
+    trust, _ = aws_policies(script)["acme-bump"]
+    assert "repo:acme@12/os@34:environment:acme-bump" in json.dumps(trust)
+
+
+def test_small_runners_and_missing_identities_are_named(tree):
+    job = "https://github.com/acme/os/.github/workflows/acme-cut.yml@refs/heads/"
+    policy = replace(load_keyring(tree.brand.directory / "trust").qualification, checks="long")
+    keyless = Keyless("https://example.org", f"{job}main", "root.json")
+    set_keys(tree, "test:{}", keyless=keyless, qualification=policy)
+    warnings = ok("ci", "github", *BUCKET, "--runner", "ubuntu-24.04").stderr
+    assert "promises 14 GB" in warnings
+    assert "after 360 minutes, and a hotfix for stable" in warnings
+    assert f"cuts as {job}hotfix/* will be refused" in warnings
+    assert "promises" not in ok("ci", "github", "--runner", "own").stderr

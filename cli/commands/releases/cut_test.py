@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.options.rebuilders import rebuilders, release_signers
+from cli.options.rebuilders import rebuilders
 from cli.testkit import call, small_tree
 from release.assurance.audit.testkit import cyclonedx, with_driver
 from release.assurance.rebuilds import Store, report, statement
@@ -18,6 +18,7 @@ from release.assurance.rebuilds.published import find
 from release.publishing.serve.testkit import serving
 from release.signing.keys.source import generate
 from release.signing.sigstore import KeySigner
+from release.signing.sigstore.trusted import release_signers
 from release.source_tree.versions import load
 from release.workflows.cut.testkit import NOW, FakeTree
 from services.lib.errors import StrakeError
