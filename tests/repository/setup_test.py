@@ -208,6 +208,18 @@ def test_pip_ca_bundle_selection(
     assert (output.strip(), errors) == (trusted.format(tmp_path), "")
 
 
+def test_another_run_does_not_turn_the_snapshot_archive_back_on(tmp_path: Path) -> None:
+    text = (ROOT / "pants").read_text()
+    functions = text[text.index("record_mirror() {") : text.index("build_pex()")]
+    script = f'source "$0"; STORE="$1"; {functions}record_mirror; shift; "$@"; true'
+    launcher = ("bash", "-euc", script, SETUP, tmp_path)
+    meanwhile = ("env", "-u", "STRAKE_DEBIAN_SNAPSHOT", *launcher)
+    assert run(*launcher, *meanwhile, env={"STRAKE_DEBIAN_SNAPSHOT": "off"}, cwd=tmp_path)[0] == 0
+    assert '"off"' in (tmp_path / "mirror.json").read_text()
+    assert run(*meanwhile, env={}, cwd=tmp_path)[0] == 0
+    assert '"off"' not in (tmp_path / "mirror.json").read_text()
+
+
 def test_a_missing_mirror_directory_is_reported(tmp_path: Path) -> None:
     (tmp_path / "here").mkdir()
     text = (ROOT / "pants").read_text()

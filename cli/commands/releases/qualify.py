@@ -46,7 +46,7 @@ from services.lib.cli.table import table_lines
 from services.lib.release.version import parse_version
 from services.lib.trust import Session, is_url
 from services.lib.trust.layout import CHANNELS, previous_channel
-from tests.runner import plan, report, runs, subjects
+from tests.runner import needs, plan, report, runs, subjects
 from tests.runner.definitions import checkout_gates, jobs_for, require_committed
 from tests.runner.errors import QualifyError
 from tests.runner.ledger import SignedLedger
@@ -324,6 +324,11 @@ def _qualify_work_tree(
         count = len(chosen)
         chosen = plan.affected(chosen, WorkTree(request.root).changed_since(since))
         click.echo(f"the changes since {since} affect {len(chosen)} of {count} checks", err=True)
+        if lack := needs.missing("released-samples"):  # No clone has them.
+            unrunnable = [job for job in chosen if "released-samples" in job.row.needs]
+            for job in unrunnable:
+                click.echo(f"NOT CHECKED: {job.name}, because {lack}", err=True)
+            chosen = tuple(job for job in chosen if job not in unrunnable)
     request = replace(request, jobs=chosen)
     run, prepare = runs.of_work_tree(request, lambda targets: run_build(*targets))
     run = replace(run, again=choice.again)

@@ -415,6 +415,14 @@ def test_the_work_tree_resumes_until_it_changes(tree, checks, tmp_path):
     assert not (tmp_path / "repository").exists()
 
 
+def test_a_change_can_pass_without_the_released_samples(tree, checks, monkeypatch):
+    monkeypatch.setattr("tests.runner.needs.missing", {"released-samples": "it lacks them"}.get)
+    tree.write("services/update/new.py", "")
+    done = _ok("qualify", "--changed-since", "HEAD", "--only", "released", "--only", "update")
+    assert "NOT CHECKED: released, because it lacks them" in done.stderr
+    assert checks.ran == ["update"]
+
+
 def test_a_timer_qualifies_the_newest_release(tree, tmp_path):
     _ok("cut", "alpha")
     script = _ok("qualify", "--for", "beta", "--shard", "1/2", "--daily", "systemd").stdout
