@@ -18,6 +18,7 @@ python_test_utils(name="kit", sources=["testkit.py"])
 
 python_tests(
     name="tests",
+    dependencies=["services:programs"],
     overrides={
         # These tests read the docs and cut releases of a small tree.
         ("docs_test.py", "first_release_test.py", "hints_test.py"): {
@@ -33,10 +34,11 @@ python_tests(
                 "tests/bench:results",
                 "release:data",
                 "release:version",
+                "services:programs",
             ],
         },
         # These tests start the entry points as subprocesses instead of importing them.
-        "installed_test.py": {"dependencies": ["./installed.py"]},
-        "main_test.py": {"dependencies": ["./__main__.py", "./installed.py"]},
+        "installed_test.py": {"dependencies": ["./installed.py", "services:programs"]},
+        "main_test.py": {"dependencies": ["./__main__.py", "./installed.py", "services:programs"]},
     },
 )

@@ -4,4 +4,4 @@ python_sources(
 
 resource(name="descriptions", source="settings.toml")
 
-python_tests(name="tests", dependencies=["os/brands/strake:brand"])
+python_tests(name="tests", dependencies=["os/brands/strake:brand", "services:programs"])

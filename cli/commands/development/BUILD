@@ -1,3 +1,3 @@
 python_sources()
 
-python_tests(name="tests")
+python_tests(name="tests", dependencies=["services:programs"])

@@ -14,6 +14,7 @@ python_tests(
                 "3rdparty/python:files",
                 "cli",
                 "release:version",
+                "services:programs",
                 "services/containers/cli",
                 "services/containers/rkt",
                 "services/etcd/client",

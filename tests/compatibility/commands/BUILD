@@ -2,4 +2,4 @@ python_sources()
 
 files(name="lists", sources=["*.txt"])
 
-python_tests(name="tests", dependencies=[":lists", "//:docs", *IMAGE_SERVICES])
+python_tests(name="tests", dependencies=[":lists", "//:docs", "services:programs", *IMAGE_SERVICES])

@@ -24,8 +24,9 @@ python_tests(
         "os/kernel:fragments",
         "os/metal:arguments.toml",
         "release:version",
+        "services:programs",
     ],
-    overrides={"sources_test.py": {"dependencies": ["//:tree", *IMAGE_SERVICES, "services/programs.py"]}},
+    overrides={"sources_test.py": {"dependencies": ["//:tree", *IMAGE_SERVICES, "services:programs"]}},
 )
 
 VARIABLES = [
