@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 import shlex
 import sys
-from collections.abc import Callable
-from functools import partial, wraps
+from collections.abc import Callable, Iterable
+from functools import wraps
 from pathlib import Path
 from typing import TypeVar, cast
 
@@ -38,7 +38,8 @@ from release.vendor.brand.secureboot_service import KEY_NAME, use_service_key
 from release.workflows.sources.brand_lock import lock_brand_sources
 from services.lib.text.plural import counted
 from tools.brand import Brand, load_brand
-from tools.debian.lock import changes
+from tools.debian.catalogue import Catalogue
+from tools.debian.lock import LockedPackage, changes
 from tools.workspace import repo_root, store_dir
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
@@ -149,21 +150,30 @@ def _use_service(selected: Brand, uri: ServiceUri, create: bool, replace: bool) 
 
 @brand.command()
 @_brand_argument
-def lock(selected: Brand) -> None:
+@click.option(
+    "--keep-versions",
+    is_flag=True,
+    help="Only add and remove packages. All others keep their versions.",
+)
+def lock(selected: Brand, keep_versions: bool) -> None:
     """Resolve the packages that brand NAME adds to the image, and write its packages.lock."""
-    lock_brand(selected)
+    lock_brand(selected, keep_versions=keep_versions)
 
 
-def lock_brand(selected: Brand, as_json: bool = False) -> None:
+def lock_brand(selected: Brand, as_json: bool = False, keep_versions: bool = False) -> None:
     """Resolve and lock a brand's packages, and print the changes."""
     before, modules_before = load_brand_lock(selected), module_lock.load(selected)
     own_holds = holds.load([selected.directory])
     for hold in own_holds:
         click.echo(f"note: {hold}", err=True)
+
+    def held(catalogue: Catalogue) -> Iterable[LockedPackage]:
+        locked = modules_before.packages
+        return locked if keep_versions else holds.kept(own_holds, locked, catalogue)
+
     with spinner("resolving packages"):
-        held = partial(holds.kept, own_holds, modules_before.packages)
         modules, gaps = module_lock.update(repo_root(), store_dir(), selected, held)
-        found = lock_packages(repo_root(), store_dir(), selected, lambda _: None)
+        found = lock_packages(repo_root(), store_dir(), selected, lambda _: None, keep_versions)
         warnings = lock_brand_sources(repo_root(), store_dir(), selected.directory, found)
     for line in (*warnings, *gaps):
         click.echo(f"warning: {line}", err=True)

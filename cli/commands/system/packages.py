@@ -66,14 +66,12 @@ def lock(
     """
     if keep_versions and (check or python):
         raise click.UsageError("--keep-versions excludes --check and --python")
-    if keep_versions and assembled_product():
-        raise click.UsageError("--keep-versions is for the base, whose versions a product keeps")
     if assembled_product() and not check:
         if names or python:
             raise click.UsageError(
                 "these locks belong to the base; a product locks only its own packages"
             )
-        lock_brand(load_brand(brand_dir(os.environ["STRAKE_BRAND"])), as_json)
+        lock_brand(load_brand(brand_dir(os.environ["STRAKE_BRAND"])), as_json, keep_versions)
     elif python:
         _lock_python()
     elif check:

@@ -3,6 +3,7 @@
 import json
 import shutil
 import tomllib
+from dataclasses import replace
 from functools import partial
 
 import pytest
@@ -10,7 +11,7 @@ import pytest
 from release.repository import Store
 from release.repository.bucket.testkit_memory import Connection
 from release.source_tree.git import GitError, WorkTree
-from release.vendor.brand import holds
+from release.vendor.brand import create, holds, lock_packages
 from release.vendor.brand import packages as brand_packages
 from release.workflows.bump import reviews
 from release.workflows.bump.errors import BumpError
@@ -251,3 +252,21 @@ def test_a_hold_keeps_a_package_and_what_needs_its_update_until_it_expires(world
     newer = lock.load(commands.lock_path(tree.root)).packages
     with pytest.raises(holds.HoldError, match="libc6 is held"):
         holds.refuse_moved(holds.load([tree.brand.directory]), packages, newer)
+
+
+def test_a_brand_adds_a_package_and_keeps_its_other_versions(world, monkeypatch):
+    root, store = world.tree.root, world.tree.store
+    brand = create(root, "acme")
+    for mirror, names in ((world.old, ("htop",)), (world.new, ("htop", "qemu"))):
+        world.mirror = mirror
+        catalogue = world.catalogue(root)
+        with monkeypatch.context() as patch:
+            patch.setenv("STRAKE_DEBIAN_MIRROR", str(mirror.root))
+            patch.setattr(commands, "open_catalogue", lambda *_, found=catalogue, **__: found)
+            locked = lock_packages(
+                root, store, replace(brand, packages=names), print, keep_versions=True
+            )
+    assert {package.name: package.version for package in locked.packages} == {
+        "htop": "1",
+        "qemu": "2",
+    }
