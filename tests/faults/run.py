@@ -122,7 +122,7 @@ def _choose_faults(
 def _new_cluster(program: Program, plan: Plan) -> LocalCluster:
     site = plan.directory / "site"
     site.mkdir(parents=True, exist_ok=True)
-    flags = ["--snapshot-count=2000"]
+    flags = ["--snapshot-count=500"]
     if not program.is_upstream:
         flags += _OUR_FLAGS
         shutil.copy(shifted_clock.__file__, site / "sitecustomize.py")

@@ -24,7 +24,9 @@ log = logging.getLogger("strake.etcd.snapshot")
 
 _STORE_TO_LOG_RATIO = 4
 """The WAL must grow by at least the store's size divided by this number between snapshots."""
+_DEFAULT_COUNT = 100_000
 _MIN_LOG_BYTES = 16 << 20
+"""Less WAL is not worth a snapshot, unless the user has lowered `--snapshot-count`."""
 _LARGE_LOG_BYTES = 64 << 20
 """This much WAL growth triggers a snapshot even with fewer than `--snapshot-count` entries."""
 _TIME_SLICE_SECONDS = 0.004
@@ -64,7 +66,9 @@ class Snapshotter:
             return
         entries = self._replica.applied - self._last_index
         grown = self._replica.wal_writer.bytes_written - self._last_bytes
-        threshold = max(_MIN_LOG_BYTES, self._machine.store.size // _STORE_TO_LOG_RATIO)
+        threshold = self._machine.store.size // _STORE_TO_LOG_RATIO
+        if not 0 < self._count < _DEFAULT_COUNT:
+            threshold = max(threshold, _MIN_LOG_BYTES)
         if grown >= threshold and (entries >= self._count or grown >= _LARGE_LOG_BYTES):
             self.start()
         self._compact_log()
