@@ -1,4 +1,4 @@
-"""Replace the signatures that a revoked `artifacts` key has made on published releases.
+"""Replace the signatures that a revoked `artifacts` key or keyless identity has made.
 
 Nothing rests on the old signatures: the channel's key has signed the digest of each bundle.
 """
@@ -19,20 +19,31 @@ from release.repository.errors import DamagedError
 from release.repository.publish import Repository, retried
 from release.repository.state import State
 from release.signing.keys.keyring import ARTIFACTS
-from release.signing.sigstore import SUFFIX, KeySigner, keys_by_hint, parse_bundle
+from release.signing.sigstore import (
+    SUFFIX,
+    BadSignatureError,
+    KeySigner,
+    UnknownSignerError,
+    parse_bundle,
+)
 from release.signing.sigstore.bundle import Bundle, Envelope
+from release.signing.sigstore.trusted import release_signers
 from services.lib.release.version import Version
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import release_role, target_path
+
+_KEYLESS = "keyless"
+"""Stands for the signer of a bundle that names no key."""
 
 
 def require_trusted_signature(
     repository: Repository, state: State, channel: str, version: Version
 ) -> None:
     """Raise RefusedError if a release's manifest was signed with a key that has been revoked."""
-    if _revoked_signer(repository, state, channel, version):
+    if signer := _revoked_signer(repository, state, channel, version):
+        what = "a keyless identity" if signer == _KEYLESS else "an artifacts key"
         raise RefusedError(
-            f"{version} is signed with an artifacts key that is no longer trusted",
+            f"{version} is signed with {what} that is no longer trusted",
             "sign the releases again",
             command="./strake repository resign",
         )
@@ -59,7 +70,10 @@ def _resign_release(
     signer = KeySigner(repository.keys.signers(ARTIFACTS)[0])
     role = copy.deepcopy(edit.state.roles[release_role(channel, version)].signed)
     for path, file in role.targets.items():
-        if not path.endswith(SUFFIX) or (old := _bundle(repository, file)).hint != hint:
+        if not path.endswith(SUFFIX):
+            continue
+        old = _bundle(repository, file)
+        if (old.hint or _KEYLESS) != hint:
             continue
         if isinstance(old.content, Envelope):
             data = signer.sign_statement(old.content.payload)
@@ -75,8 +89,17 @@ def _revoked_signer(
 ) -> str | None:
     files = state.roles[release_role(channel, version)].signed.targets
     file = files.get(target_path(channel, version, MANIFEST + SUFFIX))
-    hint = _bundle(repository, file).hint if file else None
-    return None if hint in keys_by_hint(repository.keys.public_keys(ARTIFACTS)) else hint
+    if file is None:
+        return None
+    bundle = _bundle(repository, file)
+    signers = release_signers(repository.keys)
+    if bundle.hint or isinstance(bundle.content, Envelope):
+        return None if bundle.hint in signers.keys else bundle.hint
+    try:
+        signers.check_file(bundle, bundle.content.sha256.hex(), file.path)
+    except (BadSignatureError, UnknownSignerError):
+        return _KEYLESS
+    return None
 
 
 def _bundle(repository: Repository, file: TargetFile) -> Bundle:

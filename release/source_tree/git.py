@@ -297,7 +297,9 @@ class WorkTree:
             self._git("worktree", "add", "--quiet", "--detach", name, first)
             try:
                 scratch = WorkTree(Path(name))
-                scratch._git("merge", "--quiet", "--no-ff", "--message", message, second)
+                scratch._git(
+                    *self._identity(), "merge", "--quiet", "--no-ff", "--message", message, second
+                )
                 return scratch.head()
             finally:
                 self._git("worktree", "remove", "--force", name)

@@ -319,7 +319,9 @@ def _push_tags(checkout: Checkout, tags: Sequence[str], version: Version) -> Non
     except GitError as error:
         raise GitError(
             f"{version} is published and its commit is pushed, but origin refuses the tag {tag}",
-            "do not cut again for this; let this login create tags, and the next cut adds the tag",
+            "do not cut again for this; allow the tag and push it, which the next cut "
+            "in a new clone also does",
+            command=f"git push origin {tag}",
         ) from error
 
 

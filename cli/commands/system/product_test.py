@@ -140,3 +140,14 @@ def test_diff_shows_unreleased_changes(assembled: FakeTree) -> None:
 
 def test_base_fails_outside_a_product(base: FakeTree) -> None:
     assert "there is no strake.toml here" in str(call("base", "show").exception)
+
+
+def test_base_update_obeys_a_hold(acme: Path, base: FakeTree) -> None:
+    (acme / "holds.toml").write_text(
+        '[[hold]]\npackage = "bash"\nreason = "It crashes."\nexpires = 2999-01-01\n'
+    )
+    lock = base.root / "os/packages/packages.lock"
+    lock.write_text(lock.read_text().replace("5.2", "5.3"))
+    base.git("commit", "-qam", "Update bash")
+    shutil.rmtree(acme.parent / "cache/strake/products")
+    assert "bash 5.3, but bash is held" in str(call("base", "update", "main").exception)

@@ -13,8 +13,9 @@ from tuf.api.metadata import Targets
 from release.assurance.verify import Report, Selection, verify
 from release.errors import ReleaseError
 from release.manifest import Policy, Release, load_manifest
-from release.repository import DeltaGenerator, Payload, Repository, add, promote
+from release.repository import DeltaGenerator, Payload, RefusedError, Repository, add, promote
 from release.repository.edit import Edit
+from release.repository.resign import require_trusted_signature, resign
 from release.signing.keys.testkeys import make_test_signer
 from release.signing.sigstore import KeySigner, keyless_signer, sign_release
 from release.testkit import (
@@ -327,6 +328,19 @@ def test_a_keyless_release(tmp_path: Path) -> None:
     report = _verify(repository)
     assert report.good, list(report.problems)
     assert all(file.signed for file in report.releases[0].files)
+    assert resign(repository, (), NOW) == []
+
+    keyring.write_text(keyring.read_text().replace("acme/os", "acme/renamed"))
+    keys = type(keys)(folder, lambda _: "")
+    keys.draft(NOW)
+    keys.sign(keys.ceremony_keys())
+    repository = Repository(tmp_path / "repository", keys)
+    state = repository.state()
+    assert state
+    with pytest.raises(RefusedError, match="keyless identity that is no longer trusted"):
+        require_trusted_signature(repository, state, "alpha", ONE)
+    resign(repository, (), NOW)
+    assert _verify(repository).good
 
 
 def _lists_less(alpha: Targets, files: Targets) -> None:

@@ -121,6 +121,9 @@ def carry(
     programs = [path for path in programs if tree.has_path(source, path)]
     for path in programs:
         tree.take(source, path)
+    for hold in () if tools.has_rules else holds.load([tree.root / checkout.brand_path]):
+        if not hold.expired:
+            log(f"warning: this branch's bump knows no holds, so check its report: {hold}")
     paths = map(Path, tree.uncommitted())
     carried = (brand_file, audit, held, launcher.LAUNCHER, *programs)
     changed = [p for p in paths if p in carried or _is_carried(tree, p, trust)]
