@@ -34,6 +34,11 @@ services:
     volumes: ["./rows:{DATA}:Z"]
     healthcheck: {{test: pg_isready -h 127.0.0.1, interval: 20s, retries: 30}}
 """,
+    "sidecar.yaml": """
+name: side
+services:
+  car: {image: python, restart: always, command: sleep 999, network_mode: container:ctr-site-app-1}
+""",
     "nginx.conf": "events {} http { server { location / { proxy_pass http://app:8080; } } }",
     "code/app.py": shop.APP,
     "client.sh": """
@@ -89,5 +94,8 @@ def test_a_site_keeps_its_rows_through_change_over_update_rollback_and_reboot(la
         system = lab.start("one")
         assert output(system, "getenforce") == "Enforcing"
         change_over(system)
+        # This container has other SELinux categories than the one whose resolver files it gets.
+        succeed(system, f"{IN_PROJECT}gear deploy --allow-host-access sidecar.yaml")
+        succeed(system, "podman exec ctr-side-car-1 cat /etc/hosts /etc/resolv.conf")
         assert output(system, "getenforce") == "Enforcing"
         assert not denials(system.handle.machine)

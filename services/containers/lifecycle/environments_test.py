@@ -30,3 +30,9 @@ def test_arguments_override_files_which_override_the_url(host, url):
 def test_a_failed_download_changes_nothing(host, url):
     assert "cannot download" in host.gear(f"install web:1 web --env-url {url}/none", status=1)
     assert not host.snapshot()[0]
+
+
+def test_a_huge_file_of_variables_is_not_read(host, tmp_path):
+    with (tmp_path / "huge").open("w") as file:
+        file.truncate(3 << 30)
+    assert "is larger than" in host.gear("set-env web --env-file", file.name, status=1)

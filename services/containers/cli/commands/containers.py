@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from services.containers.api.errors import Invalid, NotFound
+from services.containers.api.errors import NotFound
 from services.containers.api.messages import Response
 from services.containers.cli.names import add_allow_shared, add_names, locators
 from services.containers.cli.output import print_json, print_stream, report_errors
@@ -29,6 +29,8 @@ from services.lib.cli.table import format_table
 
 rollback_arguments = status_arguments = add_names
 
+_MAX_ENV_FILE_BYTES = 4 << 20
+"""With comments and escapes, a file is larger than its variables."""
 _OUTCOMES = {
     "fixed": "Fixed",
     "fixable": "Would fix",
@@ -244,9 +246,9 @@ def read_variables(args: Namespace, words: Sequence[str]) -> tuple[list[str], di
     others, from_words = environment.split_words(words)
     variables: dict[str, str] = {}
     for file in args.env_file:
-        from services.lib.text import textfile
+        from services.containers.deploy.local_files import read_text
 
-        found, warnings = environment.parse_file(textfile.read(Path(file), Invalid), file)
+        found, warnings = environment.parse_file(read_text(Path(file), _MAX_ENV_FILE_BYTES), file)
         variables |= found
         sys.stderr.writelines(f"warning: {warning}\n" for warning in warnings)
     return others, variables | from_words
