@@ -29,7 +29,7 @@ def merged(base: Value, override: Value, keys: Sequence[str] = ()) -> Value:
         return base
     if field in _ASSIGNMENTS:
         return _list(
-            override, [*_assignments(_without_resets(base, override)), *_assignments(override)]
+            override, [*_kept_assignments(base, override), *_assignments(override, override)]
         )
     if field in _LISTS or (base.is_list and override.is_list):
         return _list(override, [*base.items(), *override.items()])
@@ -53,22 +53,17 @@ def with_entries(original: Value, entries: Mapping[str, Value]) -> Value:
     return changed
 
 
-def _without_resets(base: Value, override: Value) -> Value:
+def _kept_assignments(base: Value, override: Value) -> list[Value]:
+    """Return the assignments of an earlier file that a later one does not reset."""
+    earlier = _assignments(base, override)
     if not override.is_mapping:
-        return base
+        return earlier
     names = override.entries_and_resets().keys() - override.entries().keys()
-    return _list(
-        base,
-        [
-            assignment
-            for assignment in _assignments(base)
-            if str(assignment.node.value).partition("=")[0] not in names
-        ],
-    )
+    return [item for item in earlier if str(item.node.value).partition("=")[0] not in names]
 
 
-def _assignments(value: Value) -> list[Value]:
-    """Return a mapping as a list of `NAME=VALUE`."""
+def _assignments(value: Value, override: Value) -> list[Value]:
+    """Return a mapping as a list of `NAME=VALUE`. A name alone gets the variable of `override`."""
     if not value.is_mapping:
         return value.items()
     found = []
@@ -76,8 +71,10 @@ def _assignments(value: Value) -> list[Value]:
         name = key.replace("$", "$$")
         if entry.is_list or entry.is_mapping:
             entry.refuse("it must be a single value")
+        elif entry.is_null:
+            found.append(_text(override, name))
         else:
-            found.append(_text(entry, name if entry.is_null else f"{name}={entry.node.value}"))
+            found.append(_text(entry, f"{name}={entry.node.value}"))
     return found
 
 

@@ -404,12 +404,16 @@ def _ports(fields: _Fields, network_mode: str) -> networking.PublishedPorts:
 
 
 def _with_known_values(value: Value) -> dict[str, str]:
-    """A name without a value takes the one from the shell or from `.env`, if there is one."""
-    pairs = {
-        name: part.file.variables.get(name) if text is None else text
-        for part in ([value] if value.is_mapping else value.items())
-        for name, text in part.pairs().items()
-    }
+    """A name without a value takes the one from the shell or from `.env`, if there is one.
+
+    As in Compose, the `.env` of an included file counts only for an `environment` that is a list.
+    """
+    uses_own = value.is_list and value.path.endswith(".environment")
+    pairs = {}
+    for part in value.items() if uses_own else [value]:
+        known = part.file.variables if uses_own else part.document.variables
+        for name, text in part.pairs().items():
+            pairs[name] = known.get(name) if text is None else text
     return {name: text for name, text in pairs.items() if text is not None}
 
 
