@@ -29,6 +29,7 @@ The parts, from top to bottom:
     compaction         incremental removal of compacted versions
     fanout             batches events for many watchers
     keyspace           owns the index, the version log and the current revision
+    churn              the recent creations and deletions, for counts at earlier revisions
     watcher_groups     looks up watchers by key and range
     index              the ordered key index
     watcher            the state of one watcher

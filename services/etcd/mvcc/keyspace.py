@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
+from services.etcd.mvcc.churn import Churn
 from services.etcd.mvcc.index import KeyIndex
 from services.etcd.mvcc.record import first_version, mod_revision, next_version, tombstone, varint
 from services.etcd.mvcc.sizes import KEY_OVERHEAD, VERSION_OVERHEAD
@@ -35,6 +36,7 @@ class Keyspace:
         self.log = VersionLog()
         self.revision = 1
         """The main revision of the last transaction. An empty store is at revision 1."""
+        self.churn = Churn(self.revision)
         self.compacted = NEVER_COMPACTED
         """The compacted revision. Earlier revisions can no longer be read."""
         self.size = 0
@@ -80,6 +82,8 @@ class Keyspace:
                 record = next_version(previous, self._next_revision_varint, value, lease)
             index.entries[key] = extended(entry, record)
         self.log.append(self.revision + 1, sub, record)
+        if previous is None:
+            self.churn.add(self.revision + 1, key, 1)
         self.puts += 1
         self.put_bytes += len(key) + len(value)
         self.size += size + len(record)
@@ -96,6 +100,7 @@ class Keyspace:
         index.adjust_deleted(key, 1)
         index.entries[key] = extended(entry, record)
         self.log.append(self.revision + 1, sub, record)
+        self.churn.add(self.revision + 1, key, -1)
         self.deletes += 1
         self.size += VERSION_OVERHEAD + len(record)
         return key, record, previous
@@ -108,6 +113,7 @@ class Keyspace:
     def compact(self, revision: int) -> None:
         """Make the revisions before `revision` unreadable. `remove` frees their versions later."""
         self.compacted = revision
+        self.churn.forget(revision)
 
     def remove(self, key: bytes, count: int) -> None:
         """Free the oldest `count` versions of a key that has several versions or a tombstone."""
@@ -131,6 +137,7 @@ class Keyspace:
         """Replace the entire contents of the keyspace."""
         self.index, self.log = index, log
         self.compacted, self.size = compacted, size
+        self.churn = Churn(revision)
         self.advance(revision - self.revision)
 
     @contextmanager

@@ -17,7 +17,7 @@ from hypothesis.stateful import (
     rule,
 )
 
-from services.etcd.mvcc import index, version_log, versions
+from services.etcd.mvcc import churn, index, version_log, versions
 from services.etcd.mvcc.errors import CompactedError, FutureRevisionError
 from services.etcd.mvcc.query import RangeQuery
 from services.etcd.mvcc.record import KeyValue, decode
@@ -30,6 +30,7 @@ from services.etcd.mvcc.tombstone import Tombstone
 def _small_limits() -> Iterator[None]:
     """Lower the block sizes so that a few keys and versions are enough to exceed them."""
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(churn, "MAX_CHANGES", 16)
         patch.setattr(index, "BLOCK_KEYS", 8)
         patch.setattr(version_log, "BLOCK_VERSIONS", 4)
         patch.setattr(versions, "MAX_TUPLE_VERSIONS", 3)
@@ -89,6 +90,34 @@ def test_counts_are_correct_while_new_keys_are_buffered(seed: int) -> None:
             query = RangeQuery(b"%03d" % start, b"\0")
             expected = len(store.range(query).records)
             assert store.range(query._replace(count_only=True)).count == expected
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_a_count_at_an_earlier_revision_never_changes(seed):
+    rng, store = Random(seed), Store()
+    present = set()
+    history = {}
+    for _ in range(200):
+        txn = store.begin()
+        for number in rng.sample(range(60), rng.choice((1, 1, 1, 1, 2, 3, 40))):
+            key = b"%02d" % number
+            if rng.random() < 0.7:
+                txn.put(key, b"")
+                present.add(key)
+            else:
+                txn.delete_range(key)
+                present.discard(key)
+        history[txn.revision] = set(present)
+        start = b"%02d" % rng.randrange(30)
+        for revision in range(max(txn.revision - 9, store.compacted, 2), txn.revision + 1):
+            page = txn.range(RangeQuery(start, b"55", limit=2, revision=revision))
+            assert page.count == sum(start <= key < b"55" for key in history[revision])
+        txn.end()
+        if rng.random() < 0.05:
+            store.load(list(store.dump()))
+        if rng.random() < 0.05 and store.revision - 3 > store.compacted:
+            store.compact(store.revision - 3)
+            store.sweep()
 
 
 def put(store: Store, key: bytes) -> None:

@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import codecs
 import json
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, NoReturn
@@ -153,6 +153,10 @@ class GatewayCall:
         """End the call with this serialised response."""
         if not self.response.done():
             self.response.set_result(response)
+
+    def reply_in_parts(self, parts: Sequence[bytes]) -> None:
+        """End the call with a response that has not been joined."""
+        self.reply(b"".join(parts))
 
     def fail(self, status: Status, message: str = "") -> None:
         """End the call with an error status."""

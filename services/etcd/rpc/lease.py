@@ -2,15 +2,24 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from typing import Protocol
+
 from services.etcd.api import rpc_pb2
 from services.etcd.api.errors import ErrorCode, EtcdError
+from services.etcd.rpc.batched import Call, guard, has_space, propose
 from services.etcd.rpc.calls import StreamCaller
 from services.etcd.rpc.require_leader import fail_on_leader_loss
 from services.etcd.rpc.service_base import LEASE_OVERHEAD, Caller, ServiceBase
-from services.etcd.state.results import wait_for_callback
 from services.etcd.state.state_machine import RequestField
 from services.etcd.state.strict_auth import require
 from services.etcd.state.wire import delimited, varint_field
+
+
+class GrantCall(Call, Protocol):
+    """A LeaseGrant call."""
+
+    request: rpc_pb2.LeaseGrantRequest
 
 
 class LeaseService:
@@ -19,19 +28,19 @@ class LeaseService:
     def __init__(self, base: ServiceBase) -> None:
         self._base = base
 
-    async def grant(self, request: rpc_pb2.LeaseGrantRequest, call: Caller) -> bytes:
-        """Create a lease. If the request has no ID, generate one before proposing."""
-        base = self._base
+    def grant(self, calls: Iterable[GrantCall]) -> None:
+        """Create leases. If a request has no ID, generate one before proposing."""
+        for call in calls:
+            guard(self._base, call, self._grant)
+
+    def _grant(self, call: GrantCall) -> None:
+        base, request = self._base, call.request
         base.admit(call)
-        await base.check_authenticated(call)
-        if base.in_reserve(LEASE_OVERHEAD, call.peer.common_name):
-            raise EtcdError(ErrorCode.NO_SPACE)
-        if not base.within_quota(LEASE_OVERHEAD):
-            await wait_for_callback(base.reject_no_space)
-        request.ID = request.ID or base.new_lease_id(call)
-        return await base.propose_and_respond(
-            call, RequestField.LEASE_GRANT, request.SerializeToString()
-        )
+        if base.machine.auth.enabled and not base.identify_nowait(call).username:
+            raise EtcdError(ErrorCode.USER_EMPTY)
+        if has_space(base, call, LEASE_OVERHEAD):
+            request.ID = request.ID or base.new_lease_id(call)
+            propose(base, call, RequestField.LEASE_GRANT, request.SerializeToString())
 
     async def revoke(self, request: rpc_pb2.LeaseRevokeRequest, call: Caller) -> bytes:
         """Revoke a lease and delete its keys."""

@@ -18,7 +18,7 @@ from services.etcd.rpc.auth import AuthService
 from services.etcd.rpc.cluster import ClusterService
 from services.etcd.rpc.election import ElectionService
 from services.etcd.rpc.health import HealthService, read_check
-from services.etcd.rpc.kv import KvService, read_txn
+from services.etcd.rpc.kv import KvService
 from services.etcd.rpc.lease import LeaseService
 from services.etcd.rpc.lock import LockService
 from services.etcd.rpc.maintenance import MaintenanceService
@@ -29,6 +29,7 @@ from services.etcd.rpc.strict_methods import restricted
 from services.etcd.rpc.watch import WatchService
 from services.etcd.state.backend import Backend
 from services.etcd.state.requests import parser
+from services.etcd.state.txn_request import read_txn
 from services.etcd.state.wire import read_put, read_range
 from services.lib.transport.methods import Kind, Method
 
@@ -121,7 +122,7 @@ def _kv(kv: KvService) -> Iterator[Rpc]:
 
 def _lease(lease: LeaseService) -> Iterator[Rpc]:
     name, v3, kv = "/etcdserverpb.Lease/Lease", "/v3/lease/", "/v3/kv/lease/"
-    yield _rpc(f"{name}Grant", lease.grant, f"{v3}grant")
+    yield _rpc(f"{name}Grant", lease.grant, f"{v3}grant", batched=True)
     yield _rpc(f"{name}Revoke", lease.revoke, f"{v3}revoke", f"{kv}revoke")
     yield _rpc(f"{name}KeepAlive", lease.keep_alive, f"{v3}keepalive")
     yield _rpc(f"{name}TimeToLive", lease.time_to_live, f"{v3}timetolive", f"{kv}timetolive")

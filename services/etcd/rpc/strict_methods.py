@@ -32,7 +32,7 @@ def restricted(
 ) -> Callable[..., Any]:
     """Wrap a method's handler, so that it serves only permitted clients while they stay so."""
     if kind is Kind.BATCH:
-        return handler  # the KV handlers identify each call
+        return handler  # these handlers admit and identify each call
     for_users = path.startswith(_FOR_USERS)
 
     async def serve(*arguments: Any) -> Any:

@@ -9,9 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from services.etcd.api import rpc_pb2
 from services.etcd.api.errors import ErrorCode, EtcdError
-from services.etcd.mvcc.chunks import in_batches
+from services.etcd.mvcc.chunks import BATCH_SIZE, in_batches
 from services.etcd.mvcc.errors import CompactedError, FutureRevisionError
 from services.etcd.mvcc.query import RangeQuery, RangeResult
 from services.etcd.mvcc.record import lease as lease_of
@@ -19,7 +18,8 @@ from services.etcd.mvcc.record import value as value_of
 from services.etcd.mvcc.record import varint
 from services.etcd.mvcc.store import Store
 from services.etcd.mvcc.txn import WriteTxn
-from services.etcd.state.wire import Put, record_fields, varint_field
+from services.etcd.state.txn_request import Delete
+from services.etcd.state.wire import Put, add_record_fields, record_fields, varint_field
 
 MORE: Final = b"\x18\x01"
 
@@ -45,18 +45,25 @@ def read(reader: Reader, query: RangeQuery) -> RangeResult:
         raise EtcdError(ErrorCode.FUTURE_REVISION) from None
 
 
-def range_body(result: RangeResult, pause: Callable[[], None]) -> bytes:
-    """Serialise a RangeResponse without its header. `pause` is the keyspace's `pause` hook."""
+def range_body(result: RangeResult, pause: Callable[[], None], header: bytes = b"") -> bytes:
+    """Serialise a RangeResponse after `header`. `pause` is the keyspace's `pause` hook."""
     if not result.count:
-        return b""
+        return header
     if result.count == len(result.records) == 1:
         record = result.records[0]
-        return b"".join((b"\x12", varint(len(record)), record, b"\x20\x01"))
-    parts = [record_fields(b"\x12", part) for part in in_batches(result.records, pause)]
-    body = parts[0] if len(parts) == 1 else b"".join(parts)
-    if result.more:
-        body += MORE
-    return b"".join((body, b"\x20", varint(result.count)))
+        return b"".join((header, b"\x12", varint(len(record)), record, b"\x20\x01"))
+    parts = [header]
+    if len(result.records) <= BATCH_SIZE:
+        add_record_fields(parts, b"\x12", result.records)
+    else:
+        parts += [record_fields(b"\x12", batch) for batch in in_batches(result.records, pause)]
+    parts.append(range_ending(result))
+    return b"".join(parts)
+
+
+def range_ending(result: RangeResult) -> bytes:
+    """Serialise the fields of a RangeResponse that follow its records."""
+    return (MORE if result.more else b"") + varint_field(4, result.count)
 
 
 def check_lease(store: Store, put: Put) -> None:
@@ -85,8 +92,8 @@ def apply_put(txn: WriteTxn, store: Store, put: Put) -> bytes:
     return record_fields(b"\x12", [previous]) if put.prev_kv and previous is not None else b""
 
 
-def apply_delete(txn: WriteTxn, request: rpc_pb2.DeleteRangeRequest) -> bytes:
+def apply_delete(txn: WriteTxn, request: Delete) -> bytes:
     """Apply a DeleteRange request."""
-    deleted = txn.delete_range(request.key, request.range_end)
+    deleted = txn.delete_range(request.key, request.end)
     body = varint_field(2, len(deleted))
     return body + record_fields(b"\x1a", deleted) if request.prev_kv else body

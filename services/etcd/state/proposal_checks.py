@@ -18,12 +18,10 @@ from services.etcd.auth.model import WRITE, AuthInfo
 from services.etcd.auth.ranges import interval
 from services.etcd.state.reserved import V2_PREFIX, V2_PREFIX_END
 from services.etcd.state.state_machine import RequestField, StateMachine
+from services.etcd.state.txn_request import Delete, Operation, Txn, read_txn
+from services.etcd.state.wire import Put, read_put
 
-_OPERATIONS = {
-    RequestField.PUT: "request_put",
-    RequestField.DELETE_RANGE: "request_delete_range",
-    RequestField.TXN: "request_txn",
-}
+_WRITES = (RequestField.PUT, RequestField.DELETE_RANGE, RequestField.TXN)
 
 
 def check_proposal(
@@ -31,7 +29,7 @@ def check_proposal(
 ) -> None:
     """Raise EtcdError if the user may not propose this request."""
     user = machine.auth.user(info.username)
-    if user is None or user.is_root or field_number not in _OPERATIONS:
+    if user is None or user.is_root or field_number not in _WRITES:
         return
     writable = machine.auth.keys(user.roles, WRITE)
     protects_metadata = writable.overlaps(V2_PREFIX, V2_PREFIX_END) and not writable.covers(
@@ -41,10 +39,10 @@ def check_proposal(
     if not protects_metadata and not is_txn:
         return
     operations = _operations(field_number, payload)
-    if protects_metadata and any(_changes_metadata(machine, each) for each in operations):
+    if protects_metadata and any(_changes_metadata(machine, op) for op in operations):
         raise EtcdError(ErrorCode.PERMISSION_DENIED)
     if is_txn:
-        for lease in {operation.request_put.lease for operation in operations}:
+        for lease in _leases(operations):
             machine.check_lease_keys(info, lease)
 
 
@@ -52,28 +50,35 @@ def leases_used(field_number: int, payload: bytes) -> set[int]:
     """Return the leases that a request revokes or attaches keys to."""
     if field_number == RequestField.LEASE_REVOKE:
         return {rpc_pb2.LeaseRevokeRequest.FromString(payload).ID}
-    if field_number not in _OPERATIONS:
+    if field_number not in _WRITES:
         return set()
-    return {each.request_put.lease for each in _operations(field_number, payload)} - {0}
+    return _leases(_operations(field_number, payload))
 
 
-def _operations(field_number: int, payload: bytes) -> list[rpc_pb2.RequestOp]:
-    request = rpc_pb2.RequestOp()
-    getattr(request, _OPERATIONS[field_number]).ParseFromString(payload)
-    return list(_flattened(request))
+def _leases(operations: list[Operation]) -> set[int]:
+    return {op.lease for op in operations if isinstance(op, Put) and op.lease}
 
 
-def _flattened(operation: rpc_pb2.RequestOp) -> Iterator[rpc_pb2.RequestOp]:
-    yield operation
-    if operation.HasField("request_txn"):
-        for inner in (*operation.request_txn.success, *operation.request_txn.failure):
-            yield from _flattened(inner)
+def _operations(field_number: int, payload: bytes) -> list[Operation]:
+    if field_number == RequestField.PUT:
+        return [read_put(payload)]
+    if field_number == RequestField.TXN:
+        return list(_flattened(read_txn(payload)))
+    request = rpc_pb2.DeleteRangeRequest.FromString(payload)
+    return [Delete(request.key, request.range_end)]
 
 
-def _changes_metadata(machine: StateMachine, operation: rpc_pb2.RequestOp) -> bool:
-    if not operation.HasField("request_delete_range"):
-        return operation.request_put.key.startswith(V2_PREFIX)
-    deletion = operation.request_delete_range
-    begin, end = interval(deletion.key, deletion.range_end)
+def _flattened(txn: Txn) -> Iterator[Operation]:
+    for operation in txn.operations:
+        if isinstance(operation, Txn):
+            yield from _flattened(operation)
+        else:
+            yield operation
+
+
+def _changes_metadata(machine: StateMachine, operation: Operation) -> bool:
+    if not isinstance(operation, Delete):
+        return isinstance(operation, Put) and operation.key.startswith(V2_PREFIX)
+    begin, end = interval(operation.key, operation.end)
     begin, end = max(begin, V2_PREFIX), V2_PREFIX_END if end is None else min(end, V2_PREFIX_END)
     return begin < end and machine.store.keyspace.index.first(begin, end) is not None

@@ -44,37 +44,21 @@ def parser(
     `text` decodes string fields that are not valid UTF-8. If `deep` is false, nested messages are
     not checked for wrong wire types.
     """
-    read = reader(kind, text, deep)
-
-    def parse(raw: bytes) -> _M:
-        return read(raw)[0]
-
-    return parse
-
-
-def reader(
-    kind: type[_M], text: Callable[[bytes], str] = decode_replacing, deep: bool = True
-) -> Callable[[bytes], tuple[_M, bytes]]:
-    """Like `parser`, but the parser also returns the message's canonical bytes.
-
-    Every protobuf runtime parses those bytes identically, so they are safe to forward.
-    """
     from_string = kind.FromString
     descriptor = cast(Descriptor, kind.DESCRIPTOR)
     flat = all(field.message_type is None for field in descriptor.fields)
     needs_reparse = _any_unknown if flat or not deep else _any_unknown_inside
 
-    def read(raw: bytes) -> tuple[_M, bytes]:
+    def parse(raw: bytes) -> _M:
         try:
             message = from_string(raw)
             if not needs_reparse(message, raw):
-                return message, raw
+                return message
         except DecodeError:
             pass
-        canonical = _canonical(descriptor, raw, text)
-        return from_string(canonical), canonical
+        return from_string(_canonical(descriptor, raw, text))
 
-    return read
+    return parse
 
 
 def _any_unknown(message: Message, raw: bytes) -> bool:

@@ -30,6 +30,7 @@ from services.etcd.mvcc.errors import (
     MvccError,
 )
 from services.etcd.mvcc.hashing import run_to_completion
+from services.etcd.mvcc.query import RangeResult
 from services.etcd.mvcc.store import Store
 from services.etcd.mvcc.watch_hub import WatchHub
 from services.etcd.raft.model import ConfState
@@ -48,6 +49,7 @@ from services.etcd.state.membership import ClusterState, Member
 from services.etcd.state.observer import Observer, null_observer
 from services.etcd.state.results import Result
 from services.etcd.state.transactions import Plan, check_permission, max_growth
+from services.etcd.state.txn_request import Delete, Txn, read_txn
 from services.etcd.state.wire import (
     Entry,
     Put,
@@ -208,10 +210,14 @@ class StateMachine:
 
         Raises EtcdError if the request is rejected.
         """
+        result = self.select(info, request)
+        return result.revision, range_body(result, self.store.keyspace.pause)
+
+    def select(self, info: AuthInfo, request: Range) -> RangeResult:
+        """Like `range`, but return the records without serialising a response."""
         if self.auth.enabled:
             self.auth.check_read(info, request.query.key, request.query.end)
-        result = read(self.store, request.query)
-        return result.revision, range_body(result, self.store.keyspace.pause)
+        return read(self.store, request.query)
 
     def _range(self, info: AuthInfo, payload: bytes) -> bytes:
         self._reject_if_corrupt()
@@ -225,11 +231,11 @@ class StateMachine:
                 self.auth.check_read(info, request.key, request.range_end)
         self._reject_if_corrupt()
         txn = self.store.begin()
-        body = apply_delete(txn, request)
+        body = apply_delete(txn, Delete(request.key, request.range_end, request.prev_kv))
         txn.end()
         return body
 
-    def read_txn(self, info: AuthInfo, request: rpc_pb2.TxnRequest) -> tuple[int, bytes]:
+    def read_txn(self, info: AuthInfo, request: Txn) -> tuple[int, bytes]:
         """Serve a read-only transaction from the current state. The result is as for `range`."""
         if self.auth.enabled:
             check_permission(self.auth, info, request)
@@ -238,7 +244,7 @@ class StateMachine:
         return self.store.revision, plan.read(self.store)
 
     def _txn(self, info: AuthInfo, payload: bytes) -> bytes:
-        request = rpc_pb2.TxnRequest.FromString(payload)
+        request = read_txn(payload)
         if self.auth.enabled:
             check_permission(self.auth, info, request)
         self._reject_if_corrupt()

@@ -6,11 +6,8 @@ possible failure is checked before the first operation runs, because writes cann
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from functools import lru_cache
 from typing import Final, TypeAlias
 
-from services.etcd.api import rpc_pb2
 from services.etcd.api.errors import ErrorCode, EtcdError
 from services.etcd.auth.model import AuthInfo
 from services.etcd.auth.store import AuthStore
@@ -27,106 +24,102 @@ from services.etcd.state.keys import (
     range_body,
     read,
 )
+from services.etcd.state.txn_request import (
+    CREATE,
+    LEASE,
+    MOD,
+    VALUE,
+    VERSION,
+    Comparison,
+    Delete,
+    Operation,
+    Txn,
+)
 from services.etcd.state.wire import (
     Put,
     Range,
     delimited,
     inner_header,
-    put_from_proto,
-    range_from_proto,
 )
 
 _SUCCEEDED: Final = b"\x10\x01"
 
-# Looking an enum value up in a message class is slow.
-_VERSION: Final = rpc_pb2.Compare.VERSION
-_CREATE: Final = rpc_pb2.Compare.CREATE
-_MOD: Final = rpc_pb2.Compare.MOD
-_VALUE: Final = rpc_pb2.Compare.VALUE
-_LEASE: Final = rpc_pb2.Compare.LEASE
-_EQUAL: Final = rpc_pb2.Compare.EQUAL
-_GREATER: Final = rpc_pb2.Compare.GREATER
-_LESS: Final = rpc_pb2.Compare.LESS
-_NOT_EQUAL: Final = rpc_pb2.Compare.NOT_EQUAL
+# The values of `Compare.CompareResult`.
+_EQUAL: Final = 0
+_GREATER: Final = 1
+_LESS: Final = 2
+_NOT_EQUAL: Final = 3
 
 
-def is_read_only(request: rpc_pb2.TxnRequest) -> bool:
+def is_read_only(request: Txn) -> bool:
     """Return whether all operations are ranges, so that the transaction can bypass the log."""
-    return all(op.HasField("request_range") for op in _all_ops(request))
+    return all(isinstance(op, Range) for op in request.operations)
 
 
-def is_serializable(request: rpc_pb2.TxnRequest) -> bool:
-    """Return whether all ranges of a read-only transaction allow a serializable (local) read."""
-    return all(op.request_range.serializable for op in _all_ops(request))
+def is_serializable(request: Txn) -> bool:
+    """Return whether all operations are ranges that allow a serializable (local) read."""
+    return all(isinstance(op, Range) and op.serializable for op in request.operations)
 
 
-def _all_ops(request: rpc_pb2.TxnRequest) -> Iterator[rpc_pb2.RequestOp]:
-    yield from request.success
-    yield from request.failure
-
-
-def max_growth(request: rpc_pb2.TxnRequest, overhead: int) -> int:
+def max_growth(request: Txn, overhead: int) -> int:
     """Return the most bytes that either branch can add to the store, with `overhead` per put."""
-
-    def branch_growth(ops: Iterator[rpc_pb2.RequestOp]) -> int:
-        total = 0
-        for op in ops:
-            if op.HasField("request_put"):
-                total += overhead + len(op.request_put.key) + len(op.request_put.value)
-            elif op.HasField("request_txn"):
-                total += max_growth(op.request_txn, overhead)
-        return total
-
-    return max(branch_growth(iter(request.success)), branch_growth(iter(request.failure)))
+    return max(_growth(request.success, overhead), _growth(request.failure, overhead))
 
 
-def check_permission(auth: AuthStore, info: AuthInfo, request: rpc_pb2.TxnRequest) -> None:
+def _growth(branch: list[Operation], overhead: int) -> int:
+    total = 0
+    for op in branch:
+        if isinstance(op, Put):
+            total += overhead + len(op.key) + len(op.value)
+        elif isinstance(op, Txn):
+            total += max_growth(op, overhead)
+    return total
+
+
+def check_permission(auth: AuthStore, info: AuthInfo, request: Txn) -> None:
     """Raise EtcdError unless the user may perform every operation in both branches."""
-    for compare in request.compare:
-        auth.check_read(info, compare.key, compare.range_end)
-    for op in _all_ops(request):
-        kind = op.WhichOneof("request")
-        if kind == "request_range":
-            auth.check_read(info, op.request_range.key, op.request_range.range_end)
-        elif kind == "request_put":
-            auth.check_write(info, op.request_put.key)
-            if op.request_put.prev_kv:
-                auth.check_read(info, op.request_put.key)
-        elif kind == "request_delete_range":
-            deletion = op.request_delete_range
-            if deletion.prev_kv:
-                auth.check_read(info, deletion.key, deletion.range_end)
-            auth.check_write(info, deletion.key, deletion.range_end)
-        elif kind == "request_txn":
-            check_permission(auth, info, op.request_txn)
+    for comparison in request.comparisons:
+        auth.check_read(info, comparison.key, comparison.end)
+    for op in request.operations:
+        if isinstance(op, Range):
+            auth.check_read(info, op.query.key, op.query.end)
+        elif isinstance(op, Put):
+            auth.check_write(info, op.key)
+            if op.prev_kv:
+                auth.check_read(info, op.key)
+        elif isinstance(op, Delete):
+            if op.prev_kv:
+                auth.check_read(info, op.key, op.end)
+            auth.check_write(info, op.key, op.end)
+        elif isinstance(op, Txn):
+            check_permission(auth, info, op)
 
 
 # ---- comparisons
 
 
-def holds(store: Store, compare: rpc_pb2.Compare) -> bool:
+def holds(store: Store, comparison: Comparison) -> bool:
     """Return whether a comparison holds for every key in its range.
 
     For a key that does not exist, the revisions, version and lease are 0, and every comparison of
     the value fails.
     """
-    key, end = compare.key, compare.range_end
-    if not end:
-        return _holds_for(store.get(key), compare)
-    records = store.range(RangeQuery(key, end)).records
+    if not comparison.end:
+        return _holds_for(store.get(comparison.key), comparison)
+    records = store.range(RangeQuery(comparison.key, comparison.end)).records
     if not records:
-        return _holds_for(None, compare)
-    return all(_holds_for(record, compare) for record in records)
+        return _holds_for(None, comparison)
+    return all(_holds_for(record, comparison) for record in records)
 
 
-def _holds_for(record: bytes | None, compare: rpc_pb2.Compare) -> bool:
-    target, result = compare.target, compare.result
-    if target != _VALUE:
-        difference = _difference(record, target, compare)
+def _holds_for(record: bytes | None, comparison: Comparison) -> bool:
+    if comparison.target != VALUE:
+        difference = _number(record, comparison.target) - comparison.number
     elif record is None:
         return False
     else:
-        difference = _sign(value(record), compare.value)
+        difference = _sign(value(record), comparison.value)
+    result = comparison.result
     if result == _EQUAL:
         return difference == 0
     if result == _GREATER:
@@ -138,17 +131,17 @@ def _holds_for(record: bytes | None, compare: rpc_pb2.Compare) -> bool:
     return True
 
 
-def _difference(record: bytes | None, target: int, compare: rpc_pb2.Compare) -> int:
-    """Return an integer field of the record minus the operand. An unknown target is equal."""
-    if target == _VERSION:
-        return (0 if record is None else version(record)) - compare.version
-    if target == _MOD:
-        return (0 if record is None else mod_revision(record)) - compare.mod_revision
-    if target == _CREATE:
-        return (0 if record is None else create_revision(record)) - compare.create_revision
-    if target == _LEASE:
-        return (0 if record is None else lease(record)) - compare.lease
-    return 0
+def _number(record: bytes | None, target: int) -> int:
+    """Return an integer field of a record. An unknown target gives 0, and so does its operand."""
+    if record is None:
+        return 0
+    if target == VERSION:
+        return version(record)
+    if target == MOD:
+        return mod_revision(record)
+    if target == CREATE:
+        return create_revision(record)
+    return lease(record) if target == LEASE else 0
 
 
 def _sign(left: bytes, right: bytes) -> int:
@@ -163,11 +156,10 @@ class Plan:
 
     __slots__ = ("steps", "succeeded")
 
-    def __init__(self, store: Store, request: rpc_pb2.TxnRequest) -> None:
-        # Slicing a repeated field is faster than iterating it, which ends with an exception.
-        self.succeeded = all(holds(store, compare) for compare in request.compare[:])
-        ops = request.success if self.succeeded else request.failure
-        self.steps: list[_Step] = [_step(store, op) for op in ops[:]]
+    def __init__(self, store: Store, request: Txn) -> None:
+        self.succeeded = all(holds(store, comparison) for comparison in request.comparisons)
+        branch = request.success if self.succeeded else request.failure
+        self.steps: list[_Step] = [_step(store, op) for op in branch]
 
     def check(self, store: Store) -> None:
         """Raise EtcdError if any operation would fail. Puts are checked before ranges."""
@@ -204,19 +196,13 @@ class Plan:
         return start + b"".join([delimited(3, response) for response in responses])
 
 
-_Step: TypeAlias = Put | Range | Plan | rpc_pb2.DeleteRangeRequest
-"""An operation of a transaction. Each is read from its protobuf message only once."""
+_Step: TypeAlias = Put | Range | Delete | Plan
 
 
-def _step(store: Store, op: rpc_pb2.RequestOp) -> _Step:
-    kind = op.WhichOneof("request")
-    if kind == "request_put":
-        return put_from_proto(op.request_put)
-    if kind == "request_range":
-        return range_from_proto(op.request_range)
-    if kind == "request_txn":
-        return Plan(store, op.request_txn)
-    return op.request_delete_range
+def _step(store: Store, op: Operation) -> _Step:
+    if op is None:
+        return Delete()  # deletes nothing, because no key is empty
+    return Plan(store, op) if isinstance(op, Txn) else op
 
 
 def _check_range(store: Store, revision: int) -> None:
@@ -236,16 +222,10 @@ def _range_in(reader: Reader, store: Store, request: Range) -> bytes:
     return delimited(1, inner_header(result.revision) + range_body(result, store.keyspace.pause))
 
 
-@lru_cache(maxsize=1)
-def _put_response(revision: int) -> bytes:
-    """Serialise the ResponseOp of a put without `prev_kv`. It is equal within a transaction."""
-    return delimited(2, inner_header(revision))
-
-
 def _apply_step(txn: WriteTxn, store: Store, step: _Step) -> bytes:
     if isinstance(step, Put):
         body = apply_put(txn, store, step)
-        return delimited(2, inner_header(txn.main) + body) if body else _put_response(txn.main)
+        return delimited(2, inner_header(txn.main) + body)
     if isinstance(step, Range):
         return _range_in(txn, store, step)
     if isinstance(step, Plan):

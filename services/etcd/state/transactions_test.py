@@ -1,8 +1,9 @@
 import pytest
 
-from services.etcd.api.rpc_pb2 import Compare
+from services.etcd.api.rpc_pb2 import Compare, TxnRequest
 from services.etcd.mvcc.store import Store
 from services.etcd.state.transactions import holds
+from services.etcd.state.txn_request import read_txn
 
 
 @pytest.mark.parametrize(
@@ -34,4 +35,5 @@ def test_a_key_is_compared_with_the_operand(target, field, below_equal_above, re
         Compare(key=b"k", target=target, result=result, **{field: operand})
         for operand in below_equal_above
     ]
-    assert [holds(store, compare) for compare in compares] == expected
+    request = read_txn(TxnRequest(compare=compares).SerializeToString())
+    assert [holds(store, comparison) for comparison in request.comparisons] == expected

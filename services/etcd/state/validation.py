@@ -5,12 +5,10 @@ All functions raise EtcdError for an invalid request.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
-from services.etcd.api import rpc_pb2
 from services.etcd.api.errors import ErrorCode, EtcdError
 from services.etcd.auth.ranges import Interval, KeySet
-from services.etcd.state.wire import Put, put_from_proto
+from services.etcd.state.txn_request import Delete, Operation, Txn
+from services.etcd.state.wire import Put, Range
 
 
 def check_put(put: Put) -> None:
@@ -29,34 +27,33 @@ def check_key(key: bytes) -> None:
         raise EtcdError(ErrorCode.EMPTY_KEY)
 
 
-def check_txn(request: rpc_pb2.TxnRequest, max_ops: int) -> None:
+def check_txn(request: Txn, max_ops: int) -> None:
     """Check the operation count, each operation, and that no key is written twice."""
     _check_ops(request, max_ops)
     for ops in (request.success, request.failure):
-        if len(ops) > 1 or (ops and ops[0].HasField("request_txn")):
+        if len(ops) > 1 or (ops and isinstance(ops[0], Txn)):
             _Writes(ops)
 
 
-def _check_ops(request: rpc_pb2.TxnRequest, max_ops: int) -> None:
-    used = max(len(request.compare), len(request.success), len(request.failure))
+def _check_ops(request: Txn, max_ops: int) -> None:
+    used = max(len(request.comparisons), len(request.success), len(request.failure))
     if used > max_ops:
         raise EtcdError(ErrorCode.TOO_MANY_OPS)
-    for compare in request.compare:
-        check_key(compare.key)
-    for op in (*request.success, *request.failure):
+    for comparison in request.comparisons:
+        check_key(comparison.key)
+    for op in request.operations:
         _check_op(op, max_ops - used)
 
 
-def _check_op(op: rpc_pb2.RequestOp, max_ops: int) -> None:
-    kind = op.WhichOneof("request")
-    if kind == "request_range":
-        check_key(op.request_range.key)
-    elif kind == "request_put":
-        check_put(put_from_proto(op.request_put))
-    elif kind == "request_delete_range":
-        check_key(op.request_delete_range.key)
-    elif kind == "request_txn":
-        _check_ops(op.request_txn, max_ops)
+def _check_op(op: Operation, max_ops: int) -> None:
+    if isinstance(op, Range):
+        check_key(op.query.key)
+    elif isinstance(op, Put):
+        check_put(op)
+    elif isinstance(op, Delete):
+        check_key(op.key)
+    elif isinstance(op, Txn):
+        _check_ops(op, max_ops)
     else:
         raise EtcdError(ErrorCode.KEY_NOT_FOUND)
 
@@ -69,26 +66,24 @@ class _Writes:
     overlap.
     """
 
-    def __init__(self, ops: Iterable[rpc_pb2.RequestOp]) -> None:
+    def __init__(self, ops: list[Operation]) -> None:
         self.puts: set[bytes] = set()
         self._deleted: list[Interval] = []
-        ops = list(ops)
         for op in ops:
-            if op.HasField("request_delete_range"):
+            if isinstance(op, Delete):
                 # An open-ended range (its end is a zero byte) counts as empty here, because
                 # upstream allows a put inside such a range.
-                deletion = op.request_delete_range
-                end = deletion.range_end or deletion.key + b"\0"
-                self._deleted.append((deletion.key, end))
+                end = op.end or op.key + b"\0"
+                self._deleted.append((op.key, end))
         for op in ops:
-            if op.HasField("request_txn"):
-                self._add_branches(op.request_txn)
+            if isinstance(op, Txn):
+                self._add_branches(op)
         deleted = KeySet(self._deleted)
         for op in ops:
-            if op.HasField("request_put"):
-                self._add_put(op.request_put.key, deleted)
+            if isinstance(op, Put):
+                self._add_put(op.key, deleted)
 
-    def _add_branches(self, request: rpc_pb2.TxnRequest) -> None:
+    def _add_branches(self, request: Txn) -> None:
         branches = _Writes(request.success), _Writes(request.failure)
         deleted = KeySet(self._deleted)
         for key in branches[0].puts | branches[1].puts:
@@ -97,6 +92,6 @@ class _Writes:
             self._deleted += branch._deleted
 
     def _add_put(self, key: bytes, deleted: KeySet) -> None:
-        if key in self.puts or deleted.covers(key):
+        if key in self.puts or (self._deleted and deleted.covers(key)):
             raise EtcdError(ErrorCode.DUPLICATE_KEY)
         self.puts.add(key)

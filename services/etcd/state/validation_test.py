@@ -4,6 +4,7 @@ import pytest
 
 from services.etcd.api import rpc_pb2 as p
 from services.etcd.api.errors import ErrorCode, EtcdError
+from services.etcd.state.txn_request import read_txn
 from services.etcd.state.validation import check_key, check_put, check_txn
 from services.etcd.state.wire import put_from_proto
 
@@ -25,7 +26,7 @@ def within(success: tuple[p.RequestOp, ...], failure: tuple[p.RequestOp, ...] = 
 def error_code(*ops: p.RequestOp, failure: bool = False) -> ErrorCode | None:
     request = p.TxnRequest(failure=ops) if failure else p.TxnRequest(success=ops)
     try:
-        check_txn(request, MAX)
+        check_txn(read_txn(request.SerializeToString()), MAX)
     except EtcdError as error:
         return error.error_code
     return None
@@ -73,10 +74,12 @@ def test_transactions(
 
 def test_compares() -> None:
     with pytest.raises(EtcdError) as caught:
-        check_txn(p.TxnRequest(compare=[p.Compare()]), MAX)
+        check_txn(read_txn(p.TxnRequest(compare=[p.Compare()]).SerializeToString()), MAX)
     assert caught.value.error_code is ErrorCode.EMPTY_KEY
     with pytest.raises(EtcdError) as caught:
-        check_txn(p.TxnRequest(compare=[p.Compare(key=b"k")] * 5), MAX)
+        check_txn(
+            read_txn(p.TxnRequest(compare=[p.Compare(key=b"k")] * 5).SerializeToString()), MAX
+        )
     assert caught.value.error_code is ErrorCode.TOO_MANY_OPS
 
 

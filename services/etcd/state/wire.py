@@ -14,7 +14,7 @@ from services.etcd.api import internal_pb2, rpc_pb2
 from services.etcd.auth.model import ANONYMOUS, AuthInfo
 from services.etcd.mvcc.query import RangeQuery
 from services.etcd.mvcc.record import SMALL_VARINTS, read_varint, varint
-from services.etcd.state.requests import parser, reader
+from services.etcd.state.requests import parser
 
 _HEADER_TAG: Final = b"\xa2\x06"
 """Field 100 of InternalRaftRequest."""
@@ -260,7 +260,7 @@ def _read_put_fallback(raw: bytes) -> Put:
 
 
 def put_from_proto(request: rpc_pb2.PutRequest, raw: bytes = b"") -> Put:
-    """Convert a parsed PutRequest, such as one inside a transaction, to a `Put`."""
+    """Convert a parsed PutRequest to a `Put`."""
     return Put(
         raw,
         request.key,
@@ -315,11 +315,6 @@ def range_from_proto(request: rpc_pb2.RangeRequest) -> Range:
     return Range(query, request.serializable)
 
 
-# ---- transactions
-
-parse_txn = reader(rpc_pb2.TxnRequest)
-"""Parses a TxnRequest, and returns it with its canonical bytes for the log. Raises DecodeError."""
-
 # ---- responses
 
 
@@ -353,12 +348,19 @@ class Headers:
 
 def inner_header(revision: int) -> bytes:
     """Encode the header of a response inside a transaction. It contains only the revision."""
-    return delimited(1, varint_field(3, revision))
+    return delimited(1, b"\x18" + varint(revision))
 
 
 def record_fields(tag: bytes, records: list[bytes]) -> bytes:
     """Encode records as a repeated field whose one-byte tag is `tag`."""
     parts: list[bytes] = []
-    for record in records:
-        parts += (tag, varint(len(record)), record)
+    add_record_fields(parts, tag, records)
     return b"".join(parts)
+
+
+def add_record_fields(parts: list[bytes], tag: bytes, records: list[bytes]) -> None:
+    """Like `record_fields`, but append the pieces to `parts` without copying any record."""
+    for record in records:
+        parts.append(tag)
+        parts.append(varint(len(record)))
+        parts.append(record)

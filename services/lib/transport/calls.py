@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from services.lib.transport import grpc
@@ -237,12 +237,7 @@ class UnaryCall(Call):
             return
         route = self.route
         payload = route.method.serialise(response)
-        route.stats.ok += 1
-        if self.started_at:
-            self._record_latency()
-        if self.deadline is not None:
-            self._clear_deadline()
-        self.active = False
+        self._succeed()
         sender = self.context.sender
         if route.has_default_headers:
             sender.send_unary(self, payload)
@@ -250,6 +245,27 @@ class UnaryCall(Call):
         sender.send_headers(self, route.response_headers)
         sender.send_data(self, route.frame(payload))
         sender.send_headers(self, OK_TRAILERS, end=True)
+
+    def reply_in_parts(self, parts: Sequence[bytes]) -> None:
+        """Like `reply`, for a large response that is serialised. The parts are not copied."""
+        if not self.active:
+            return
+        self._succeed()
+        sender = self.context.sender
+        sender.send_headers(self, self.route.response_headers)
+        if self.route.gzip:
+            sender.send_data(self, self.route.frame(b"".join(parts)))
+        else:
+            sender.send_message(self, parts)
+        sender.send_headers(self, OK_TRAILERS, end=True)
+
+    def _succeed(self) -> None:
+        self.route.stats.ok += 1
+        if self.started_at:
+            self._record_latency()
+        if self.deadline is not None:
+            self._clear_deadline()
+        self.active = False
 
     def received(self, payload: bytes, ended: bool) -> None:
         if (

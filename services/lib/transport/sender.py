@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import struct
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from services.lib.transport import frames
 from services.lib.transport.errors import ErrorCode, Http2ConnectionError
@@ -164,6 +164,16 @@ class Sender:
             self._emit_data(flow, payload, size, end)
         elif not self.overflowed:
             self._queue(flow, payload, size, end)
+
+    def send_message(self, stream: Stream, parts: Sequence[bytes]) -> None:
+        """Send the parts as one uncompressed gRPC message. Only a small message is copied."""
+        length = sum(len(part) for part in parts)
+        prefix = b"\0" + length.to_bytes(4, "big")
+        if length <= _MAX_SEND_FRAME:
+            self.send_data(stream, b"".join((prefix, *parts)))
+            return
+        for part in (prefix, *parts):
+            self.send_data(stream, part)
 
     def reset(self, stream: Stream, code: ErrorCode) -> None:
         """Send RST_STREAM and discard the stream's queued output."""
@@ -349,7 +359,7 @@ class Sender:
 
     def _send_unary_slow_path(self, stream: Stream, payload: bytes) -> None:
         self.send_headers(stream, RESPONSE_HEADERS)
-        self.send_data(stream, b"\0" + len(payload).to_bytes(4, "big") + payload)
+        self.send_message(stream, (payload,))
         self.send_headers(stream, OK_TRAILERS, end=True)
         encoder = self._encoder
         if encoder.version != self._reply_version and encoder.is_stable(
