@@ -126,6 +126,12 @@ def image(cold: bool, boots: int, skip_builds: bool, baseline: Path | None, as_j
 @click.option("--million/--no-million", default=None, help="Also measure with a million keys.")
 @click.option("--loss/--no-loss", default=None, help="Also measure recovery from leader loss.")
 @click.option(
+    "--kubernetes/--no-kubernetes",
+    default=None,
+    help="Measure transactions, paged lists, leases and a workload like that of Kubernetes. "
+    "By default, --quick and --streams leave them out.",
+)
+@click.option(
     "--proxy/--no-proxy",
     default=None,
     help="Also measure watchers behind grpc-proxy.  [default: unless --streams or --beside]",
@@ -147,6 +153,7 @@ def etcd(
     million: bool | None,
     loss: bool | None,
     proxy: bool | None,
+    kubernetes: bool | None,
     beside: Path | None,
     as_json: bool,
 ) -> None:
@@ -185,6 +192,7 @@ def etcd(
         million_keys=not quick if million is None else million,
         leader_loss=not quick if loss is None else loss,
         proxy=not (streams or beside) if proxy is None else proxy,
+        kubernetes=not (streams or quick) if kubernetes is None else kubernetes,
     )
     rows = run(suite, subject, cache_dir() / "bench" / "etcd", log)
     _finish(rows, as_json)

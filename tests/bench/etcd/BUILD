@@ -5,7 +5,7 @@ python_tests(
     batch_compatibility_tag="unit",
     overrides={
         # The tests run the server as a subprocess, so Pants cannot infer the dependency.
-        ("fanout_test.py", "load_test.py"): {
+        ("fanout_test.py", "load_test.py", "real_clients_test.py"): {
             "dependencies": ["services/etcd/server"],
             "extra_env_vars": ["HOME", "XDG_CACHE_HOME"],
         },

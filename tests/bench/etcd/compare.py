@@ -10,7 +10,7 @@ import asyncio
 import shutil
 import signal
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -128,7 +128,7 @@ def throughput(
             stack.enter_context(LocalCluster(p, work / p.name, members, flags, certificate))
             for p in programs
         ]
-        leaders = [_leader(cluster) for cluster in clusters]
+        leaders = [healthy_leader(cluster) for cluster in clusters]
         rows: list[Row] = []
         for case in settings.cases:
             if settings.tls and (case.kind == WATCH or case.is_v2):
@@ -140,7 +140,7 @@ def throughput(
                 continue
             progress(f"{counted(members, 'node')}: {case.label}")
             results = _rounds(case, clusters, leaders, settings, work)
-            rows.append(_row(case, members, settings, results))
+            rows.append(throughput_row(case, members, settings, results))
         return rows
 
 
@@ -148,6 +148,12 @@ def _tls_flags(settings: Settings) -> list[str]:
     if settings.tls is None:
         return []
     return [f"--cert-file={settings.tls[0]}", f"--key-file={settings.tls[1]}"]
+
+
+def alternating(rounds: int) -> Iterator[int]:
+    """Yield the indexes of the two servers for each round. They take turns to go first."""
+    for number in range(rounds):
+        yield from (1, 0) if number % 2 else (0, 1)
 
 
 def _rounds(
@@ -158,11 +164,9 @@ def _rounds(
     work: Path,
 ) -> list[list[Sample]]:
     results: list[list[Sample]] = [[] for _ in clusters]
-    for round_index in range(settings.rounds):
-        order = range(len(clusters)) if round_index % 2 == 0 else reversed(range(len(clusters)))
-        for at in order:
-            pids = [member.pid for member in clusters[at].members]
-            results[at].append(_measure(case, leaders[at], settings, pids, work))
+    for at in alternating(settings.rounds):
+        pids = [member.pid for member in clusters[at].members]
+        results[at].append(_measure(case, leaders[at], settings, pids, work))
     return results
 
 
@@ -173,7 +177,10 @@ def _measure(case: Case, leader: Member, settings: Settings, pids: list[int], wo
     return measure(settings.h2load, url, case.kind, case.streams, settings.seconds, pids, work)
 
 
-def _row(case: Case, members: int, settings: Settings, results: list[list[Sample]]) -> Row:
+def throughput_row(
+    case: Case, members: int, settings: Settings, results: list[list[Sample]]
+) -> Row:
+    """Compare the medians of our samples and the baseline's."""
     ours, baseline = (median(s.per_second for s in samples) for samples in results)
     factor = (case.single_node_factor if members == 1 else None) or case.factor
     limit = target = None
@@ -188,7 +195,7 @@ def _row(case: Case, members: int, settings: Settings, results: list[list[Sample
     return Row(f"{size}: {case.name}", cost, "%", limit, note, 2, target=target, display=display)
 
 
-def _leader(cluster: LocalCluster) -> Member:
+def healthy_leader(cluster: LocalCluster) -> Member:
     """Wait until the cluster is healthy, and return its leader."""
     cluster.wait_healthy()
     return asyncio.run(_find_leader(cluster))
@@ -249,7 +256,7 @@ def leader_loss(
         with LocalCluster(program, work / program.name, 3) as cluster:
             times: list[float] = []
             for _ in range(rounds):
-                leader = _leader(cluster)
+                leader = healthy_leader(cluster)
                 rest = [m for m in cluster.members if m is not leader]
                 leader.signal(signal.SIGKILL)
                 started = time.monotonic()

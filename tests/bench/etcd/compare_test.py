@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.bench.etcd.compare import CASES, Settings, _row
+from tests.bench.etcd.compare import CASES, Settings, throughput_row
 from tests.bench.etcd.load import V2_READ, V2_WRITE
 from tests.harness.measurements import table
 
@@ -13,7 +13,7 @@ def row(kind, streams, members, *, beside=False):
     (case,) = (each for each in CASES if (each.kind, each.streams) == (kind, streams))
     rates = ([1290], [800, 1000, 1100])
     samples = [[SimpleNamespace(per_second=rate, cpu_us=1) for rate in each] for each in rates]
-    return _row(case, members, Settings((), limit_from_baseline=beside), samples)
+    return throughput_row(case, members, Settings((), limit_from_baseline=beside), samples)
 
 
 @pytest.mark.parametrize(

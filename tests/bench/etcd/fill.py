@@ -14,8 +14,16 @@ _CLIENTS = 4
 _TIMEOUT = 60.0
 
 
-async def fill(endpoint: str, keys: int, value_size: int = 256, name: bytes = b"fill/%08d") -> None:
+async def fill(
+    endpoint: str,
+    keys: int,
+    value_size: int = 256,
+    name: bytes = b"fill/%08d",
+    clients: int = _CLIENTS,
+) -> None:
     """Write `keys` keys called `name % index`, with values of `value_size` bytes.
+
+    With one client, each key gets the same revision on every run.
 
     Raises:
         AioRpcError: a transaction failed.
@@ -23,9 +31,7 @@ async def fill(endpoint: str, keys: int, value_size: int = 256, name: bytes = b"
     async with channel(endpoint) as grpc_channel:
         stub = Stub(grpc_channel)
         starts = iter(range(0, keys, _PER_TXN))
-        await asyncio.gather(
-            *(_work(stub, starts, keys, value_size, name) for _ in range(_CLIENTS))
-        )
+        await asyncio.gather(*(_work(stub, starts, keys, value_size, name) for _ in range(clients)))
 
 
 async def _work(stub: Stub, starts: Iterator[int], keys: int, value_size: int, name: bytes) -> None:

@@ -32,6 +32,7 @@ _V2_PATH = "/v2/keys/bench/v2-00000001"
 _V2_FORM = b"value=" + b"v" * 256
 
 _FINISHED = re.compile(r"finished in [\d.]+\w+, ([\d.]+) req/s")
+_HANDLED_OK = re.compile(r'^grpc_server_handled_total\{.*grpc_code="OK".*\} (\S+)$', re.MULTILINE)
 _DONE = re.compile(r"(\d+) succeeded, (\d+) failed, (\d+) errored")
 
 
@@ -105,23 +106,56 @@ def measure(
     return Sample(sum(rate for rate, _ in results), used / calls * 1e6)
 
 
+def repeat_call(
+    h2load: Sequence[str],
+    url: str,
+    call: tuple[str, bytes],
+    streams: int,
+    seconds: int,
+    pids: Sequence[int],
+    directory: Path,
+) -> Sample:
+    """Like `measure`, for any gRPC path and message.
+
+    h2load does not read a call's status, so the server's own count of successes must confirm it.
+    """
+    arguments = _grpc_arguments(url, call, streams, directory / "call.bin")
+    successes = _successes(url)
+    before = sum(map(cpu_seconds, pids))
+    rate, calls = _run_h2load(h2load, arguments, seconds)
+    used = sum(map(cpu_seconds, pids)) - before
+    successes = _successes(url) - successes
+    if successes < calls:
+        raise LoadError(f"only {successes} of {calls} calls of {call[0]} succeeded at {url}")
+    return Sample(rate, used / calls * 1e6)
+
+
+def _successes(url: str) -> int:
+    with urllib.request.urlopen(f"{url}/metrics", timeout=60) as response:
+        return sum(int(float(count)) for count in _HANDLED_OK.findall(response.read().decode()))
+
+
 def _h2load(
     h2load: Sequence[str], url: str, kind: str, streams: int, seconds: int, directory: Path
 ) -> tuple[float, int]:
-    """Run h2load once, and return the request rate and the number of successful requests."""
     body = directory / f"{kind.replace(' ', '-')}.bin"
-    request = _v2_arguments if kind in (V2_READ, V2_WRITE) else _grpc_arguments
-    arguments = request(url, kind, streams, body)
+    if kind in (V2_READ, V2_WRITE):
+        return _run_h2load(h2load, _v2_arguments(url, kind, streams, body), seconds)
+    return _run_h2load(h2load, _grpc_arguments(url, REQUESTS[kind], streams, body), seconds)
+
+
+def _run_h2load(h2load: Sequence[str], arguments: Sequence[str], seconds: int) -> tuple[float, int]:
+    """Run h2load once, and return the request rate and the number of successful requests."""
     text = run([*h2load, f"--duration={seconds}", *arguments], timeout=seconds + 120).text
     rate, done = _FINISHED.search(text), _DONE.search(text)
     if rate is None or done is None or int(done[1]) == 0 or int(done[2]) + int(done[3]):
-        raise LoadError(f"{kind} with {streams} streams failed against {url}", text[-300:])
+        raise LoadError(f"requests to {arguments[-1]} failed", text[-300:])
     return float(rate[1]), int(done[1])
 
 
-def _grpc_arguments(url: str, kind: str, streams: int, body: Path) -> list[str]:
+def _grpc_arguments(url: str, call: tuple[str, bytes], streams: int, body: Path) -> list[str]:
     """Write a gRPC request's body, and return h2load's arguments for it."""
-    path, message = REQUESTS[kind]
+    path, message = call
     body.write_bytes(b"\0" + len(message).to_bytes(4, "big") + message)
     connections, each = SHAPES.get(streams, (max(1, streams // 8), min(streams, 8)))
     return [

@@ -11,6 +11,8 @@ from tests.bench.etcd import proxy
 from tests.bench.etcd.certificate import write_certificate
 from tests.bench.etcd.compare import CASES, Settings, leader_loss, million_keys, throughput
 from tests.bench.etcd.image import from_image
+from tests.bench.etcd.kubernetes import Workload
+from tests.bench.etcd.real_clients import RealClients
 from tests.faults.processes import Program, from_checkout, from_work_tree, upstream
 from tests.harness.measurements import Row
 from tests.harness.programs import package_tree
@@ -32,6 +34,7 @@ class Suite:
     million_keys: bool = True
     leader_loss: bool = True
     proxy: bool = True
+    kubernetes: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +80,12 @@ def run(
         limit_from_baseline=isinstance(subject, Checkout),
     )
     rows: list[Row] = []
+    if suite.kubernetes:
+        real_clients = RealClients(programs, settings, work / "real-clients", progress)
+        workload = Workload()
+        rows += [real_clients.mixed(size, workload) for size in suite.sizes]
+        rows += real_clients.single_requests(workload.objects)
+        rows += real_clients.writes_during_lists()
     for size in suite.sizes:
         rows += throughput(programs, size, settings, work / "throughput", progress)
     if suite.tls:
