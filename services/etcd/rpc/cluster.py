@@ -37,9 +37,14 @@ class ClusterService:
     async def member_update(self, request: rpc_pb2.MemberUpdateRequest, call: Caller) -> bytes:
         """Change a member's peer URLs, and return the new member list."""
         await self._admit(call)
-        if not request.peerURLs and self._base.machine.cluster.get(request.ID) is None:
-            raise EtcdError(ErrorCode.MEMBER_NOT_FOUND)  # as upstream, which checks no URLs
-        await self._base.backend.membership.update(request.ID, _peer_urls(request.peerURLs))
+        try:
+            urls = _peer_urls(request.peerURLs)
+        except EtcdError:
+            if self._base.machine.cluster.get(request.ID) is None:
+                # This is the answer of upstream, which checks no URLs.
+                raise EtcdError(ErrorCode.MEMBER_NOT_FOUND) from None
+            raise
+        await self._base.backend.membership.update(request.ID, urls)
         return self._response(rpc_pb2.MemberUpdateResponse(members=self._members()))
 
     async def member_promote(self, request: rpc_pb2.MemberPromoteRequest, call: Caller) -> bytes:
