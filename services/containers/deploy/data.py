@@ -17,6 +17,7 @@ from services.containers.deploy.description import Description, Instance
 from services.containers.deploy.placement import Group
 from services.containers.deploy.record import Record
 from services.containers.deploy.survey import SurveyedHost
+from services.containers.host.storage import is_system_path
 from services.containers.model.container import Container, Volume
 from services.containers.model.names import repository_of, volume_name, volume_owner
 
@@ -200,8 +201,14 @@ class Data:
                     if is_foreign and mount.shares_writes(Volume(*other[2:5])):
                         fact = f"{other.container} on {machine.host} also writes to {mount.source}"
                         is_alike = repository_of(other.image) == repository_of(image)
-                        if other.is_declared and is_alike and not allow_shared:
+                        is_same_use = (other.source, other.path) == (mount.source, mount.path)
+                        is_copy = self.wanted.one_host and is_same_use
+                        is_data = other.is_declared or (
+                            is_copy and not is_system_path(mount.source)
+                        )
+                        if is_data and is_alike and not allow_shared:
                             hint = "to replace its deployment, pass --name; or use another volume"
+                            hint += "; if both can safely write there, pass --allow-shared"
                             raise Conflict(f"cannot start {instance.id}: {fact}", hint)
                         yield fact
 

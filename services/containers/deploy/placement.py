@@ -154,7 +154,11 @@ def assign_ports(
             if not external:
                 continue
             owner = owners[instance.on].get(external, instance.id)
-            is_free = owner == instance.id or (instance.on, owner) in leaving
+            is_free = (
+                owner == instance.id
+                or (instance.on, owner) in leaving
+                or _gives_up(wanted, owner, external)
+            )
             # Only the host can tell whether a port is free at one of its addresses.
             if not (is_free or address or sites[instance.on].is_cluster):
                 user = f"the container {owner}" if owner else "another program"
@@ -191,6 +195,15 @@ def assign_ports(
         return replace(instance, ports=tuple(ports))
 
     return replace(wanted, instances=tuple(map(with_ports, wanted.instances)))
+
+
+def _gives_up(wanted: Description, owner: str, external: int) -> bool:
+    """Return whether a port's owner is a project's service that no longer asks for it."""
+    for instance in wanted.instances if wanted.one_host else ():
+        if instance.id == owner and instance.component not in wanted.inactive:
+            ports = wanted.components[instance.component].mapped_ports
+            return all(port.external != external for port in ports)
+    return False
 
 
 def _port_hint(wanted: Description, component: str, port: int) -> str:

@@ -220,13 +220,15 @@ def steps(
                 step = replace(
                     step, action=Action.KEEP, container=step.before.container, reasons=()
                 )
-            elif _must_restart(step, own.restarts_with, found):
-                step = replace(step, action=Action.RESTART)
             found.append(step)
     has_new_version = any(step.is_new_version for step in found)
     for index, step in enumerate(found):
         if step.is_job and runs_jobs and (has_new_version or not _has_run(step, record)):
             found[index] = replace(step, action=Action.RUN)
+        elif step.component not in wanted.inactive and _must_restart(
+            step, wanted.components[step.component].restarts_with, found[:index]
+        ):
+            found[index] = replace(step, action=Action.RESTART)
     staying = {(step.machine.id, step.name) for step in found if not step.is_job}
     return found + [
         Step(Action.DELETE, machines[on], machines[on].containers[name].container)
@@ -255,7 +257,8 @@ def _must_restart(step: Step, restarts_with: Collection[str], earlier: Sequence[
     if step.action is not Action.KEEP or not (step.before and step.before.running):
         return False
     return any(
-        step.component in restarts_with and step.action in (Action.UPDATE, Action.RESTART)
+        step.component in restarts_with
+        and step.action in (Action.UPDATE, Action.RESTART, Action.RUN)
         for step in earlier
     )
 
@@ -350,6 +353,8 @@ def _compared(step: Step, holder: SurveyedHost | None, network: Network) -> Step
     step = _with_additions(step, holder, network)
     new = step.container
     old = replace(old, ports=tuple(port._replace(backend=0) for port in old.ports))
+    if old.has_finished:  # It does not start at boot, so a new order is no reason to run it.
+        old = replace(old, after=new.after)
     reasons = [label for key, label in _SETTINGS.items() if getattr(old, key) != getattr(new, key)]
     if old.image != new.image or old.image_id != new.image_id:
         names = (old.image, new.image)

@@ -1,6 +1,7 @@
 """Deployments of Compose projects: their directories, their order and their limits."""
 
 import json
+from dataclasses import replace
 
 import pytest
 import yaml
@@ -201,3 +202,60 @@ def test_a_compose_file_leads_to_its_containers(deploy, tmp_path, monkeypatch):
         project_results.locators("compose.yaml")
     project_results.update(deploy(services, hosts="two", remove=True), "compose.yaml")
     assert project_results.locators("compose.yaml") == project_results.locators(second)
+
+
+def test_a_job_does_not_write_beside_the_version_that_it_upgrades(hosts, deploy):
+    def services(image):
+        own = {"image": image, "volumes": ["rows:/data"]}
+        job = {"job": {"condition": "service_completed_successfully", "restart": True}}
+        return {"job": own, "db": own | {"depends_on": job}, "web": {"depends_on": job}}
+
+    deploy(services("db:1"))
+    deploy(services("db:2"))
+    assert hosts.changes[0] == "one PUT /container/shop-db-1/stopped"
+    assert hosts.changes[-1] == "one POST /container/shop-web-1/restart"
+    with pytest.raises(ApiError, check=lambda error: "was rolled back" in error.message):
+        deploy(services("bad:1"))
+    assert hosts.one.containers["shop-db-1"].running
+
+
+def test_a_second_change_over_needs_a_current_copy_of_dockers_volume(hosts, deploy):
+    services = {"db": {"volumes": ["rows:/data"]}}
+    deploy(services)
+    deploy(services, remove=True)
+    hosts.one.docker_volumes = ["shop_rows"]
+    hosts.one.volumes["shop_rows"] = "1,"
+    hosts.one.directories["/var/lib/docker/volumes/shop_rows/_data"] = "1,2,"
+    with pytest.raises(Conflict, match="is older"):
+        deploy(services)
+    hosts.one.volumes["shop_rows"] = "1,2,"
+    deploy(services)
+
+
+def test_a_renamed_project_starts_no_second_server(deploy):
+    services = {"db": {"volumes": ["/srv/rows:/undeclared"]}}
+    deploy(services)
+    with pytest.raises(Conflict, match="shop-db-1 on one also writes"):
+        deploy(services, name="store")
+
+
+@pytest.mark.parametrize(("old", "new"), ["ab", "ba"])
+def test_a_port_passes_to_another_service_and_back(hosts, deploy, old, new):
+    def services(owner):
+        return {name: {"ports": ["80:80"] if name == owner else []} for name in "ab"}
+
+    deploy(services(old))
+    with pytest.raises(ApiError, check=lambda error: "was rolled back" in error.message):
+        deploy(services(new) | {"c": {"image": "bad:1", "depends_on": ["a", "b"]}})
+    assert hosts.one.containers[f"shop-{old}-1"].container.ports
+    deploy(services(new))
+    assert hosts.one.containers[f"shop-{new}-1"].container.ports
+
+
+def test_a_new_start_order_does_not_run_a_finished_service(hosts, deploy):
+    deploy({"db": {}, "seed": {"depends_on": ["db"]}})
+    seed = hosts.one.containers["shop-seed-1"]
+    finished = replace(seed.container, has_finished=True, started=False)
+    hosts.one.containers["shop-seed-1"] = seed._replace(container=finished, running=False)
+    deploy({"db": {"scale": 2}, "seed": {"depends_on": ["db"]}})
+    assert hosts.changes == ["one PUT /container/shop-db-2"]

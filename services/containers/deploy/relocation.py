@@ -62,6 +62,20 @@ class Relocations:
                 is_new = not step.before or mount not in step.before.container.mounts
                 if is_new and not self.order.allow_empty:
                     self._check_first_use(step, mount)
+                if is_new or not (step.before and step.before.running):
+                    yield from self._compare_with_docker(step, mount)
+
+    def _compare_with_docker(self, step: Step, mount: Volume) -> Iterator[str]:
+        """Check the copy of a volume of Docker Engine, unless the deployment has written later."""
+        if mount.source not in step.machine.docker_volumes or step.transfers:
+            return
+        original = f"{paths.DOCKER}/volumes/{mount.source}/_data"
+        if (step.machine.id, mount.source) in self.data.record.homes:
+            old = self.ask(step.machine, original)
+            new = self.ask(step.machine, mount.source)
+            if old and new and new.modified > old.modified > 0:
+                return
+        yield from self._compare(step, mount, DataPlace(step.machine.id, original))
 
     def _earlier_places(self, step: Step, mount: Volume) -> list[DataPlace]:
         """Return where the data of a mount has been, unless it is in place or gear brings it."""

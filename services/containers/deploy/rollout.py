@@ -133,8 +133,7 @@ class Rollout:
         in_the_way = [
             step
             for step in reversed(self._changed)
-            if (step in self._created or self._has_taken_data(step))
-            and not attempt(self._remove if step in self._created else self._withdraw, step)
+            if (clear := self._clearing(step)) and not attempt(clear, step)
         ]
         away = {
             (transfer.source, volume)
@@ -242,13 +241,15 @@ class Rollout:
             if not other.before or (other.machine, other.name) == (step.machine, step.name):
                 continue
             old, is_leaving = other.before.container, other.action is Action.DELETE
-            has_port = any(one.collides(two) for one in old.ports for two in step.container.ports)
-            if is_leaving and has_port and other.machine is step.machine:
+            is_outdated = other.action is Action.UPDATE and other not in self._changed
+            if (is_leaving or is_outdated) and _takes_endpoint(step, other.machine, old):
                 self._touched[other.machine, other.name] = None
                 self._out_of_use.add((other.machine, other.name))
                 self._call(other.machine, "DELETE", other.name)
             elif _shares_data(step, other.machine, old) and (
-                is_leaving or not _shares_data(step, other.machine, other.upcoming)
+                is_leaving
+                or (is_outdated and step.action is Action.RUN)
+                or not _shares_data(step, other.machine, other.upcoming)
             ):
                 self._stop(other.machine, other.name)
         for transfer in step.transfers:
@@ -352,6 +353,16 @@ class Rollout:
         machines = dict.fromkeys(step.machine for steps in steps_by_role.values() for step in steps)
         return [warning for found in each(self.client, machines, verify) for warning in found]
 
+    def _clearing(self, step: Step) -> Callable[[Step], None] | None:
+        """Return what gets a changed container out of the way of the old ones, if it is in it."""
+        if step in self._created or any(
+            _takes_endpoint(step, machine, machine.containers[name].container)
+            for machine, name in self._touched
+            if name != step.name
+        ):
+            return self._remove
+        return self._withdraw if self._has_taken_data(step) else None
+
     def _has_taken_data(self, step: Step) -> bool:
         """Return whether a changed container uses data that must go back to another one."""
         if any((step.machine, volume) in self._arrived for volume in step.upcoming.named_volumes):
@@ -425,6 +436,17 @@ class Rollout:
 
 def _is_first_start(step: Step) -> bool:
     return step.action in (Action.CREATE, Action.START, Action.MOVE)
+
+
+def _takes_endpoint(step: Step, machine: SurveyedHost, other: Container) -> bool:
+    """Return whether a step needs a port or an address that another keeps until it is deleted."""
+    has_port = any(one.collides(two) for one in other.ports for two in step.container.ports)
+    has_address = any(
+        not set(network.addresses).isdisjoint(attachment.addresses)
+        for network in step.container.settings.networks
+        if (attachment := other.attachment(network.name))
+    )
+    return machine is step.machine and (has_port or has_address)
 
 
 def _shares_data(step: Step, machine: SurveyedHost, other: Container) -> bool:

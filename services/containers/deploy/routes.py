@@ -18,6 +18,7 @@ from services.containers.deploy import record as records
 from services.containers.deploy.lease import LEASE_S
 from services.containers.host import local_images, network, paths, storage, systemd
 from services.containers.lifecycle import (
+    addressing,
     allocation,
     guards,
     holds,
@@ -117,16 +118,20 @@ def check(request: Request) -> Response:
     """
     fields = known_fields(request.json(), "the request", Containers=list, Peers=list)
     known = set(map(podman_name, store.names()))
+    peers = list(map(str, fields.get("Peers", ())))
+    containers = []
     for body in fields.get("Containers", ()):
         name = body.get("Id") if isinstance(body, dict) else None
         wanted = documents.install_request(str(name), body)
-        operations.check_host(wanted.container, wanted.create_paths)
+        operations.check_host(wanted.container, wanted.create_paths, peers)
+        containers.append(wanted.container)
         _check_network_owner(wanted.container, known)
         known.add(wanted.container.podman_name)
         if wanted.container.links:
             links.check_host()
         if "Peers" in fields:
-            _check_start(wanted, list(map(str, fields["Peers"])))
+            _check_start(wanted, peers)
+    addressing.check_capacity(containers, [record.container for record in store.records()])
     return Response()
 
 

@@ -57,7 +57,33 @@ def choose(name: str, subnet: Subnet, preferred: Sequence[str], taken: Collectio
     raise Conflict(f"the subnet {prefix} has no free address for {name}", "use a larger subnet")
 
 
-def check(container: Container, installed: Container | None, others: Sequence[Container]) -> None:
+def check_capacity(containers: Sequence[Container], installed: Sequence[Container]) -> None:
+    """Raise Conflict unless there is an address for each container that does not have one yet."""
+    placed = {(other.name, own.network) for other in installed for own in other.attachments}
+    joining = [
+        (container, network)
+        for container in containers
+        for network in container.settings.networks
+        if (container.name, network.name) not in placed and not network.addresses
+    ]
+    existing = host_network.podman_networks() if joining else {}
+    taken: dict[str, set[str]] = {}
+    for container, network in joining:
+        found = existing.get(network.name)
+        if network.name not in taken:
+            owners = _owners(network.name, container, installed) if found else {}
+            taken[network.name] = {*owners, *network.reserved}
+        for subnet in network.subnets or (found.subnets if found else ()):
+            taken[network.name].add(networks.gateway_of(subnet))
+            taken[network.name].add(choose(container.name, subnet, (), taken[network.name]))
+
+
+def check(
+    container: Container,
+    installed: Container | None,
+    others: Sequence[Container],
+    peers: Collection[str] = (),
+) -> None:
     """Refuse the subnets, addresses and IPv6 ports that cannot work on this host."""
     known = installed.ports if installed else ()
     ipv6_ports = [port for port in container.ports if ":" in port.address and port not in known]
@@ -70,7 +96,8 @@ def check(container: Container, installed: Container | None, others: Sequence[Co
     for network in wanted:
         if found := existing.get(network.name):
             _check_existing(network, found)
-            _require_free(network, _owners(network.name, container, others))
+            owners = _owners(network.name, container, others).items()
+            _require_free(network, {address: name for address, name in owners if name not in peers})
         else:
             _check_new(network, existing)
         _check_addresses(network, found.subnets if found else network.subnets)

@@ -1,8 +1,11 @@
+from collections import Counter
+
 import pytest
 
 from services.containers.api.errors import Conflict
 from services.containers.host import network
 from services.containers.lifecycle import addressing, store
+from services.containers.lifecycle.testkit_histories import HostHistory
 from services.containers.model.settings import Subnet
 
 
@@ -26,3 +29,17 @@ def test_a_container_keeps_its_address_and_host_name(host, monkeypatch):
         unit = host.loaded["ctr-my_web.service"]
         assert f"ip={address}," in unit and "--hostname=ctr-my-web\n" in unit
         assert "oifname podman1 drop" in unit
+
+
+def test_a_deployment_hands_a_fixed_address_over_and_counts_the_others(host, tmp_path):
+    def deploy(service, *flags, status=0):
+        file = tmp_path / "compose.yaml"
+        file.write_text(f"networks: {{default: {{name: edge}}}}\nservices:\n  {service}")
+        return host.gear(f"deploy --name shop {file}", *flags, status=status)
+
+    with HostHistory(host, 0, Counter()).simulated():
+        for name in "ab":
+            deploy(name + ": {image: web:1, networks: {default: {ipv4_address: 10.9.0.2}}}")
+        assert list(host.running) == ["shop-b-1"]
+        deploy("b: {image: web:1, scale: 13}", "--dry-run")
+        assert "no free address" in deploy("b: {image: web:1, scale: 14}", "--dry-run", status=1)

@@ -452,18 +452,23 @@ def _has_controllers() -> bool:
     return {"cpu", "memory"} <= set(str(read(_CONTROLLERS)).split())
 
 
-def check_host(container: Container, created: Collection[str] = ()) -> None:
+def check_host(
+    container: Container, created: Collection[str] = (), peers: Collection[str] = ()
+) -> None:
     """Check that the host has what a container names, and that its unit is gear's to write.
 
     Args:
         created: the host's directories that may be missing.
+        peers: the containers whose addresses it may take over.
     """
     for port in container.ports:
         if port.address and not network.has_address(port.address):
             raise Invalid(f"this host does not have the address {port.address}")
     guards.check_networks(container)
     installed = store.find(container.name)
-    addressing.check(container, installed.container if installed else None, _others(container.name))
+    addressing.check(
+        container, installed.container if installed else None, _others(container.name), peers
+    )
     storage.check_volume_options(container)
     for device in (mapping.partition(":")[0] for mapping in container.settings.devices):
         if not paths.real(PurePosixPath(device)).exists():

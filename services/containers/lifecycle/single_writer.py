@@ -6,6 +6,7 @@ help, because each container has its own process IDs.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
@@ -23,7 +24,7 @@ _TEMPORARY = ("gear-run-", "gear-release-")
 def admit(
     new: Container, progress: Progress, *, allow_shared: bool = False, peers: Collection[str] = ()
 ) -> Container:
-    """Return a container with the sources that it may share. Raises Conflict for another writer.
+    """Return a container with the writers that it may have. Raises Conflict for another writer.
 
     Args:
         peers: containers with which it may share data, besides those of its deployment.
@@ -37,14 +38,14 @@ def admit(
     related = {new.name, *peers, *deployments.peers_of(new.name)}
     for writer in writers.find(places):
         mount = places[writer.directory]
-        if mount.source in shared or writer.name.startswith(_TEMPORARY):
+        if _allowance(new, mount, writer) in shared or writer.name.startswith(_TEMPORARY):
             continue
         other = installed.get(writer.name)
         if other and (other.name in related or not _is_twin(new, mount, other, writer)):
             continue
         fact = _fact(other.name if other else writer.name, writer, mount)
         if allow_shared:
-            shared.add(mount.source)
+            shared.add(_allowance(new, mount, writer))
         elif _is_rival(new, mount, writer) and not (other and mount in in_use):
             raise Conflict(
                 f"cannot start {new.name}: {fact}",
@@ -64,7 +65,7 @@ def foreign_writers(container: Container) -> Iterator[str]:
         is_admitted = writer.name.startswith(_TEMPORARY) or (
             writer.name.startswith(PREFIX) and has_unit
         )
-        is_allowed = is_admitted or mount.source in container.shared_sources
+        is_allowed = is_admitted or _allowance(container, mount, writer) in container.shared_sources
         if not is_allowed and _is_rival(container, mount, writer):
             yield _fact(writer.name, writer, mount)
 
@@ -77,6 +78,18 @@ def require_no_foreign_writer(container: Container) -> None:
             "remove that; or, if both can safely write there, allow it",
             command=f"gear start --allow-shared {container.name}",
         )
+
+
+def _allowance(container: Container, mount: Volume, writer: Writer) -> str:
+    """Return what is remembered of an allowed writer.
+
+    A tool may get a new name or PID at each run, so its image or program counts. With the
+    container's own image, that would admit a second server, so the name counts.
+    """
+    image = repository_of(writer.image)
+    if image and image != repository_of(container.image):
+        return f"{mount.source}:image {image}"
+    return f"{mount.source}:{re.sub('^the process [0-9]+ ', '', writer.name)}"
 
 
 def _places(container: Container) -> dict[str, Volume]:
@@ -95,7 +108,7 @@ def _fact(name: str, writer: Writer, mount: Volume) -> str:
 def _is_twin(new: Container, mount: Volume, other: Container, writer: Writer) -> bool:
     """Return whether another of gear's containers runs the same program on its data directory."""
     is_alike = repository_of(new.image) == repository_of(other.image)
-    is_allowed = mount.source in other.shared_sources
+    is_allowed = f"{mount.source}:{new.podman_name}" in other.shared_sources
     return is_alike and writer.is_exact and mount.path in new.image_volumes and not is_allowed
 
 

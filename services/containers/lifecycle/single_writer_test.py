@@ -27,6 +27,10 @@ def test_another_writer_is_refused_until_it_is_allowed(host, mount):
     host.gear(INSTALL, VOLUME, "--allow-shared")
     host.gear("stop db")
     host.gear("start db")
+    (host.root / "proc/7").rename(host.root / "proc/8")
+    host.gear("restart db")
+    (host.root / "proc/8/comm").write_text("another\n")
+    assert "(another) also writes" in host.gear("restart db", status=1)
 
 
 @pytest.mark.parametrize(

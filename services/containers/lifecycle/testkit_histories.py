@@ -59,7 +59,7 @@ def search(host: Any, seeds: range, steps: int) -> Counter[str]:
         shutil.rmtree(host.root)
         host.root.mkdir()
         host.reset()
-        history = _HostHistory(host, seed, counts)
+        history = HostHistory(host, seed, counts)
         with history.simulated():
             history.command("deploy", "shop")
             for _ in range(steps):
@@ -68,7 +68,7 @@ def search(host: Any, seeds: range, steps: int) -> Counter[str]:
     return counts
 
 
-class _HostHistory:
+class HostHistory:
     def __init__(self, host: Any, seed: int, counts: Counter[str]) -> None:
         self.host = host
         self.random = random.Random(seed)

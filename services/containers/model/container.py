@@ -135,7 +135,7 @@ class Container:
     has_identity: bool = False
     """Whether its host name and addresses are stable. An older gear left them to podman."""
     shared_sources: tuple[str, ...] = ()
-    """The volumes and directories in which the user has allowed other writers."""
+    """Each is `SOURCE:WRITER`, for another writer that the user has allowed in a volume."""
     has_finished: bool = False
     """Whether it is stopped because it has exited with status 0 during a deployment."""
 

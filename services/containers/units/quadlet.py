@@ -152,7 +152,6 @@ def _guarded_mounts(container: Container) -> list[Volume]:
         mount
         for mount in (container.mounts if container.has_identity else ())
         if not (mount.read_only or is_system_path(mount.source))
-        and mount.source not in container.shared_sources
     ]
 
 
@@ -164,6 +163,7 @@ def _writer_check(container: Container) -> Iterator[str]:
             *(*gear_command(), "check-writers", container.name, container.image),
             *(f"--volume={mount.source}:{mount.path}" for mount in mounts),
             *(f"--declared={path}" for path in container.image_volumes),
+            *(f"--allowed={allowance}" for allowance in container.shared_sources),
         )
         yield f"ExecStartPre={_command(words)}"
 

@@ -18,6 +18,7 @@ def check_writers_arguments(parser: ArgumentParser) -> None:
     add("image")
     add("--volume", action="append", default=[], metavar="SOURCE:PATH", help="a mount to check")
     add("--declared", action="append", default=[], metavar="PATH", help="a volume of the image")
+    add("--allowed", action="append", default=[], metavar="SOURCE:WRITER", help="a known writer")
 
 
 def check_writers(args: Namespace, client: Client) -> int:
@@ -25,7 +26,13 @@ def check_writers(args: Namespace, client: Client) -> int:
     parts = (text.partition(":") for text in args.volume)
     volumes = tuple(Volume(path, source) for source, _, path in parts)
     declared = tuple(volume.path for volume in volumes if volume.path in args.declared)
-    container = Container(args.name, args.image, volumes=volumes, image_volumes=declared)
+    container = Container(
+        args.name,
+        args.image,
+        volumes=volumes,
+        image_volumes=declared,
+        shared_sources=tuple(args.allowed),
+    )
     try:
         single_writer.require_no_foreign_writer(container)
     except Conflict as error:

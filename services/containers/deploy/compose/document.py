@@ -23,6 +23,13 @@ _MAX_CHARACTERS = 32 << 20
 """The same for the values' text, with variables replaced."""
 _MAX_ERRORS = 100
 _MAX_MERGES = 20
+_REWRITTEN = re.compile(
+    r"""True|TRUE|False|FALSE|\d{4}-\d\d?-\d\d?([Tt\ ]\d\d?:.*)?|\+[\d.]+
+    |[-+]?(0\d+(\.\d*)?|0[xob][0-9a-fA-F_]+|\d+_[\d_.]*|\d{20,}
+          |\d+\.(\d*0)?|\.\d+|\d+(\.\d*)?[eE][-+]?\d+)""",
+    re.VERBOSE,
+)
+"""Unquoted values that Compose reads as a Boolean, a date or a number, and prints differently."""
 RESET = "!reset"
 OVERRIDE = "!override"
 _FLAGS = dict.fromkeys(("true", "yes", "y", "on"), True) | dict.fromkeys(
@@ -121,9 +128,13 @@ class Value:
         return cast(ComposeFile, self.mark.name)
 
     @property
+    def is_plain(self) -> bool:
+        """Whether it is a single value without quotes."""
+        return isinstance(self.node, yaml.ScalarNode) and not self.node.style
+
+    @property
     def is_null(self) -> bool:
-        is_plain = isinstance(self.node, yaml.ScalarNode) and not self.node.style
-        return is_plain and self.node.value in ("", "~", "null", "Null", "NULL")
+        return self.is_plain and self.node.value in ("", "~", "null", "Null", "NULL")
 
     @property
     def is_mapping(self) -> bool:
@@ -260,12 +271,23 @@ class Value:
                 value.refuse("gear does not support this key", hint)
         return found
 
+    def assigned(self) -> dict[str, Value]:
+        """Return a mapping's entries, whose values reach a container as they are written."""
+        entries = self.entries()
+        for value in entries.values():
+            if value.is_plain and _REWRITTEN.fullmatch(value.node.value):
+                value.warn(
+                    "gear passes this value as it is written, while Compose rewrites it, as True to"
+                    " true and 1.10 to 1.1; put the one that you mean in quotes"
+                )
+        return entries
+
     def pairs(self) -> dict[str, str | None]:
         """Read a mapping, or a list of `NAME=VALUE`. A name without a value gives None."""
         if self.is_mapping:
             return {
                 key: None if value.is_null else value.text()
-                for key, value in self.entries().items()
+                for key, value in self.assigned().items()
             }
         split = (text.split("=", 1) for text in self.texts())
         return {name: value[0] if value else None for name, *value in split}

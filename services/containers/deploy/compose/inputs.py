@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import glob
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from services.containers.api.errors import Invalid
@@ -25,7 +26,9 @@ def load(
     """Return the top level of a project's merged files. Raises Invalid."""
     document = Document({})
     loader = ProjectLoader(document)
-    found = loader.read_variables(_variable_files(files, environment, env_files), environment)
+    found = loader.read_variables(
+        _variable_files(Path(where).name, files, environment, env_files), environment
+    )
     document.variables = found | dict(environment)
     root = document.parse(text, ComposeFile(where, document.variables, files, files))
     if root.is_null:
@@ -35,22 +38,41 @@ def load(
 
 
 def _variable_files(
-    files: LocalFiles, environment: Mapping[str, str], named: Sequence[str]
+    main: str, files: LocalFiles, environment: Mapping[str, str], named: Sequence[str]
 ) -> list[Path]:
     if names := named or list(filter(None, environment.get("COMPOSE_ENV_FILES", "").split(","))):
         return list(map(Path, names))
     if environment.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in ("1", "true"):
         return []
-    return [files.path(".env")] if files.directory and files.path(".env").is_file() else []
+    if not files.directory:
+        return []
+    paths = [files.path(".env")]
+    if _is_selected_here(files.path(main), environment) and not files.directory.samefile("."):
+        paths.append(Path(".env"))
+    return list(filter(Path.is_file, paths))
+
+
+def _is_selected_here(main: Path, environment: Mapping[str, str]) -> bool:
+    """Return whether the working directory has a `.env`, with which Compose would read a file."""
+    with suppress(Invalid, OSError):  # It may belong to something else.
+        if Path(".env").is_file():
+            found = ProjectLoader(Document({})).read_variables([Path(".env")], environment)
+            return any(map(main.samefile, _listed(found | dict(environment))[:1]))
+    return False
+
+
+def _listed(variables: Mapping[str, str]) -> list[str]:
+    separator = variables.get("COMPOSE_PATH_SEPARATOR") or ":"
+    return list(filter(None, variables.get("COMPOSE_FILE", "").split(separator)))
 
 
 def _further_files(main: Path, files: LocalFiles, document: Document) -> list[Path]:
     """A file with a default name stands for its directory, and any other for `--file`."""
-    if listed := document.variables.get("COMPOSE_FILE"):
-        separator = document.variables.get("COMPOSE_PATH_SEPARATOR") or ":"
-        first, *others = map(files.path, listed.split(separator))
-        if first.resolve() == main.resolve():
-            return others
+    if listed := _listed(document.variables):
+        for base in (files, LocalFiles(Path())):
+            first, *others = map(base.path, listed)
+            if first.resolve() == main.resolve():
+                return others
         raise Invalid(
             f"COMPOSE_FILE starts with {first}, and not with {main.name}",
             f"deploy that file, or set COMPOSE_FILE={main.name}",

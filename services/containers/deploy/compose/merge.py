@@ -67,7 +67,7 @@ def _assignments(value: Value, override: Value) -> list[Value]:
     if not value.is_mapping:
         return value.items()
     found = []
-    for key, entry in value.entries().items():
+    for key, entry in value.assigned().items():
         name = key.replace("$", "$$")
         if entry.is_list or entry.is_mapping:
             entry.refuse("it must be a single value")

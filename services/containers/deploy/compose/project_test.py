@@ -286,3 +286,23 @@ def test_differences_name_the_services_that_they_concern(read):
 
 def test_a_command_without_a_restart_policy_may_finish(read):
     assert read(service("command: seed")).description.components["a"].template.may_finish
+
+
+def test_the_working_directory_may_select_files_below_it(read, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "prod.yaml").write_text("services: {a: {image: 'a:$TAG'}}")
+    for first, image in (("My Shop/compose.yaml", "a:2"), ("other.yaml", "a")):
+        (tmp_path / ".env").write_text(f"TAG=2\nCOMPOSE_FILE={first}:prod.yaml")
+        assert read(service()).description.components["a"].template.image == image
+
+
+@pytest.mark.parametrize("mode", ["'440'", "0440", "0o440", "288", "'${ABSENT:-440}'"])
+def test_only_a_plain_number_is_a_decimal_mode(read, mode):
+    text = service(f"secrets: [{{source: s, mode: {mode}}}]") + "secrets: {s: {content: x}}"
+    assert read(text).description.components["a"].template.settings.secrets[0].mode == 0o440
+
+
+def test_a_value_that_compose_would_rewrite_is_named(read):
+    for value in ("True", "1.10", "022", "1_000", "2024-01-01", "1e3"):
+        assert "rewrites it" in read(service(f"environment: {{A: {value}}}")).warnings[0]
+    assert not read(service("environment: {A: true, B: '022', C: 0, D: 1.5, E: 0.0.0.0}")).warnings

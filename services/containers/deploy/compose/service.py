@@ -163,7 +163,7 @@ def dependencies(fields: _Fields) -> Iterator[Dependency]:
         name, _, alias = item.text().partition(":")
         if alias not in ("", name):
             item.refuse("gear does not support a link's alias", "use the aliases of a network")
-        yield Dependency(name, item)
+        yield Dependency(name, item, restarts=True)
     if not (value := fields.get("depends_on")):
         return
     if not value.is_mapping:

@@ -94,9 +94,12 @@ class Storage:
             **{key.title(): fields[key].integer() for key in ("uid", "gid") if key in fields},
         }
         if mode := fields.get("mode"):
-            if not re.fullmatch(r"0o?[0-7]{1,4}|[1-9][0-9]{0,2}", text := mode.text()):
+            text = mode.text()
+            # YAML reads a plain 444 as decimal, while Compose reads any string as octal.
+            is_decimal = mode.is_plain and re.fullmatch(r"[1-9][0-9]{0,2}", mode.node.value)
+            if not (is_decimal or re.fullmatch(r"(0o?)?[0-7]{1,4}", text)):
                 raise mode.error(f"{text!r} is not a file mode", "write one like 0440")
-            secret["Mode"] = int(text, 8 if text.startswith("0") else 10)
+            secret["Mode"] = int(text, 10 if is_decimal else 8)
         path = settings.secret_path(secret["Name"])
         self.secrets = [
             secret for secret in self.secrets if settings.secret_path(secret["Name"]) != path
