@@ -176,5 +176,5 @@ def test_deltas_are_removed_with_their_target_release(repository: Repository) ->
     collect_garbage(repository, NOW + 15 * DAY)
     names = {path.name[65:] for path in repository.store.targets.rglob("*.difference")}
     assert names == {"from-2.0.0.difference", "from-1.0.0.difference"}
-    assert all("manifest" in path.name for path in repository.store.targets.glob("alpha/2.0.0/*"))
+    assert all(path.suffix == ".json" for path in repository.store.targets.glob("alpha/2.0.0/*"))
     assert deltas_of(repository, "alpha", VERSIONS[2]).keys() == {"2.0.0", "1.0.0"}

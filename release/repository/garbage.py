@@ -12,7 +12,7 @@ These files are live:
 - every root, since clients walk the whole chain of roots;
 - the target files of every role that is still delegated to.
 
-A withdrawn release keeps what an audit reads.
+A withdrawn release keeps what `audit` and `sources` read.
 
 Rebuilder statements and test results are never removed. In a bucket, neither is metadata whose
 version is still ahead, because caches rely on a number never getting another content.

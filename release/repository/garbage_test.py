@@ -39,6 +39,7 @@ from release.testkit import (
 )
 from services.lib import trust
 
+KEPT = ("manifest.json", "manifest.json.sigstore.json", "provenance.sigstore.json")
 WITHDRAWN = NOW + DAY
 
 
@@ -90,7 +91,7 @@ def test_unreferenced_files_are_removed_after_the_grace_period(repository: Repos
     assert gone.freed == sum(sizes.get(path, 0) for path in gone.removed), "beta has hard links"
     left = files(repository)
     for_audits = {path.name[65:] for path in repository.store.targets.glob("alpha/324.0.0/*")}
-    assert for_audits == {"manifest.json", "manifest.json.sigstore.json"}
+    assert for_audits == set(KEPT)
     assert any(path.startswith("targets/beta/324.0.0/") for path in left)
     assert is_good(repository, later)
     assert collect_garbage(repository, later).removed == ()
@@ -100,7 +101,7 @@ def test_space_is_freed_with_the_last_hard_link(repository: Repository) -> None:
     withdraw(repository, ONE, "neither here", WITHDRAWN, ("beta",))
     collect_garbage(repository, WITHDRAWN)
     sizes = sizes_of(repository, "targets/beta/324.0.0/")
-    sizes = {path: size for path, size in sizes.items() if ".manifest.json" not in path}
+    sizes = {path: size for path, size in sizes.items() if not path.endswith(KEPT)}
     old = sizes_of(repository, "metadata/")
     gone = collect_garbage(repository, WITHDRAWN + GRACE_PERIOD)
     assert sizes.keys() <= set(gone.removed)

@@ -28,7 +28,8 @@ from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import release_role, target_path
 
 _DESCRIPTION = re.compile(
-    r".+(\.manifest\.json(\.sigstore\.json)?|\.cdx\.json|-packages\.json|-kernel-inputs.*\.xz)"
+    r".+(\.manifest\.json(\.sigstore\.json)?|\.cdx\.json|-packages\.json|-kernel-inputs.*\.xz"
+    r"|\.provenance\.sigstore\.json|-kernel\.(config|json))"
 )
 
 
@@ -45,6 +46,24 @@ class WithdrawnRelease:
         path = target_path(self.channel, self.manifest.version, artifact.name)
         return _read(self.session, path, artifact.sha256, artifact.size)
 
+    def read_bundle(self, name: str) -> bytes:
+        """Return a Sigstore bundle, whose signature the caller must check. Raises like `read`."""
+        role = _role(self.session, release_role(self.channel, self.manifest.version))
+        path = target_path(self.channel, self.manifest.version, name)
+        if (file := role.signed.targets.get(path)) is None:
+            raise _removed(path)
+        return _read(self.session, path, file.hashes["sha256"], file.length)
+
+
+def channels_of(state: State | None, version: Version) -> list[str]:
+    """Return the channels that have withdrawn a version."""
+    channels = filter(None, map(state.channel, state.channel_names())) if state else ()
+    return [
+        channel.name
+        for channel in channels
+        if any(gone.version == version for gone in channel.withdrawn)
+    ]
+
 
 def folders(state: State) -> frozenset[str]:
     """Return the folders of all withdrawn releases, relative to the repository."""
@@ -57,7 +76,7 @@ def folders(state: State) -> frozenset[str]:
 
 
 def is_kept(path: str, withdrawn: frozenset[str]) -> bool:
-    """Return whether a file is in one of the `folders`, and an audit needs it."""
+    """Return whether a file is in one of the `folders`, and `audit` or `sources` needs it."""
     folder, _, name = path.rpartition("/")
     return folder in withdrawn and _DESCRIPTION.fullmatch(name) is not None
 
@@ -118,5 +137,5 @@ def _read(session: Session, path: str, sha256: str, limit: int) -> bytes:
 def _removed(what: str) -> RepositoryError:
     return RepositoryError(
         f"the release was withdrawn, and this repository no longer has {what}",
-        "audit a directory with its files, or check out its tag and audit the work tree",
+        "use a backup that has it; for an audit, you can also check out the release's tag",
     )

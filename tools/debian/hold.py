@@ -83,8 +83,8 @@ def kept_back(
 ) -> dict[str, str]:
     """Return the packages that cannot move while some sources or binaries keep their versions.
 
-    These are the packages that `names` select, and those whose update would require theirs. Each
-    maps to the name that keeps it back.
+    These are the packages that `names` select, and those whose update would update or remove one.
+    Each maps to the name that keeps it back.
     """
     kept = {package: name for name in names for package in selected(name, locked, newest) or ()}
     if not kept:
@@ -93,18 +93,24 @@ def kept_back(
     for package, fields in locked.items():
         if package not in kept and (newest(package) or fields)["version"] != fields["version"]:
             outdated.setdefault(_family(origins.source(fields).name), set()).add(package)
+    updated = (
+        fields if name in kept else newest(name) or fields for name, fields in locked.items()
+    )
+    orphans = kept.keys() - {name for fields in updated for name in _dependencies(fields)}
     for packages in outdated.values():
-        if blockers := kept.keys() & with_required(packages, locked, newest):
+        dropped = orphans & {
+            name for package in packages for name in _dependencies(locked[package])
+        }
+        if blockers := dropped | (kept.keys() & with_required(packages, locked, newest)):
             kept |= dict.fromkeys(packages, kept[min(blockers)])
     # An old version may need a library that Debian has since removed.
     queue = list(kept)
     while queue:
         package = queue.pop()
-        for options in _relations(locked[package], "pre-depends", "depends"):
-            for needed in (option[1] for option in options):
-                if needed in locked and needed not in kept and not newest(needed):
-                    kept[needed] = kept[package]
-                    queue.append(needed)
+        for needed in _dependencies(locked[package]):
+            if needed in locked and needed not in kept and not newest(needed):
+                kept[needed] = kept[package]
+                queue.append(needed)
     return kept
 
 
@@ -124,6 +130,12 @@ def indices_holding(
     return [
         replace(index, packages="\n\n".join(blocks))
         for index, blocks in zip(indices, kept, strict=True)
+    ]
+
+
+def _dependencies(fields: Stanza) -> list[str]:
+    return [
+        option[1] for options in _relations(fields, "pre-depends", "depends") for option in options
     ]
 
 

@@ -147,12 +147,15 @@ def audit(
             if problem := subject.baseline.incompleteness(each, report, time):
                 _refuse(problem, "check that the feeds are complete", force=force)
             if ids:
-                report = replace(report, findings=tuple(f for f in report.findings if f.id in ids))
+                report = replace(
+                    report, findings=tuple(f for f in report.findings if ids.intersection(f.ids))
+                )
             audits.append(output.Audit(subject.title, subject.channels, report))
     reports = [each.report for each in audits]
     decisions = [each for each in config.decisions if each.id in (ids or (each.id,))]
     notes = list(assess.idle_decisions(decisions, reports, time.date()))
-    for name in sorted(ids - {each.id for report in reports for each in report.findings}):
+    mentioned = {name for report in reports for found in report.findings for name in found.ids}
+    for name in sorted(ids - mentioned):
         notes.append(assess.why_no_finding(name, feeds))
     result = output.Result(audits, feeds.info, threshold, time, notes, all_holds)
     if as_json:

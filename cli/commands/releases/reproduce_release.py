@@ -165,6 +165,11 @@ def _read_statement(path: Path, published: PublishedRelease) -> bytes:
     rebuild_report = parse_report(parse_statement(content.payload, str(path)), str(path))
     if rebuild_report.release != published.manifest.digest:
         raise BundleError(f"{path} is not about release {published.manifest.version}")
+    if rebuild_report.is_ahead_of(now()):
+        raise BundleError(
+            f"{path} is dated in the future, so its author could not correct it",
+            "check this host's clock, and have the rebuilder check theirs",
+        )
     if bundle.hint is not None:
         self_verified(bundle, str(path))
     if different := rebuild_report.different:

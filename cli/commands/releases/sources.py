@@ -15,16 +15,17 @@ from cli.options.release_options import (
     open_repository,
     repository_option,
 )
+from cli.options.repository_reader import history_session
 from cli.paths import CallerPath
 from cli.progress.builds import log
 from cli.progress.download_bar import download_bar
-from release.assurance.rebuilds.published import PublishedRelease, find
-from release.repository import Repository, add_supplements, supplements
+from release.assurance.rebuilds.published import PublishedRelease, find, find_withdrawn
+from release.repository import Repository, add_supplements, supplements, withdrawn
 from release.signing.sigstore.trusted import release_signers
 from release.source_tree.git import WorkTree
 from release.workflows.sources import archive, bundle
 from release.workflows.sources.collect import Network
-from services.lib.release.version import parse_version
+from services.lib.release.version import Version, parse_version
 from services.lib.text.controls import printable
 from services.lib.text.plural import counted
 from services.lib.trust.layout import SOURCES
@@ -66,7 +67,7 @@ def sources(
     if publish == (output is not None):
         raise click.UsageError("give either DIR or --publish")
     wanted, repo = parse_version(version), open_repository(repository, keys, brand)
-    release = find(repo, wanted, release_signers(repo.keys))
+    release = _find(repo, wanted, brand)
     tree, store = WorkTree(repo_root()), store_dir()
     if publish:
         for channel in bundle.channels_with(repo, wanted):
@@ -110,6 +111,17 @@ def sources(
     size = sum({row["sha256"]: row["size"] for row in rows}.values()) / 1e6
     state = f"WITHOUT the sources of {incomplete}" if result.gaps else "complete"
     log(f"{counted(len(rows), 'file')}, {size:,.0f} MB, in {result.directory}: {state}")
+
+
+def _find(repository: Repository, version: Version, brand: str) -> PublishedRelease:
+    """Those who got a release before its withdrawal have a right to its sources too."""
+    signers = release_signers(repository.keys)
+    is_offered = bundle.channels_with(repository, version)
+    if is_offered or not withdrawn.channels_of(repository.state(), version):
+        return find(repository, version, signers)
+    root = repository.keys.complete_roots()[-1].to_bytes()
+    with history_session(str(repository.store.directory), brand, root) as session:
+        return find_withdrawn(session, version, signers)
 
 
 def _sign(repository: Repository, release: PublishedRelease, directory: Path) -> None:

@@ -11,9 +11,10 @@ import pytest
 
 from cli.testkit import call, ok, small_tree, stub_slow_operations
 from release.assurance.audit.testkit import with_wheel
+from release.repository import collect_garbage, withdraw
 from release.repository.bucket.testkit_memory import public_url
 from release.workflows.bump.testkit import copy_world, make_world
-from release.workflows.cut.testkit import NOW
+from release.workflows.cut.testkit import FIRST, NOW
 from tests.harness.programs import programs
 from tools.debian import commands, fetch, lock, testkit
 
@@ -176,3 +177,12 @@ def test_the_sources_of_wheels_are_verified_and_outlive_the_index(world, tmp_pat
         served.clear()
         ok("sources", VERSION, out)
     assert (out / VERSION / "python/tuf_6.0/tuf-6.0.tar.gz").read_bytes() == b"source"
+
+
+def test_a_withdrawn_release_still_has_its_sources(world, tmp_path):
+    ok("cut", "alpha")
+    repository = world.tree.request().repository
+    withdraw(repository, FIRST, "It is bad.", NOW)
+    for days in (0, 15):
+        collect_garbage(repository, NOW + datetime.timedelta(days=days))
+    assert ok("sources", VERSION, tmp_path / "out").stderr.endswith(": complete\n")

@@ -77,12 +77,6 @@ class AuditBaseline:
             return ""
         version, published = self.advised[report.flavor]
         shipped = {LINUX, *(source.name for source in (*contents.sources, *contents.wheels))}
-        if not any(feed.name == "python" for feed in report.feeds):
-            wheels = {wheel.name for wheel in contents.wheels}
-            if any(entry.package in wheels for entry in published.vulnerabilities):
-                return (
-                    f"{version} has advisories about Python packages, but there is no Python feed"
-                )
         shared = tuple(entry for entry in published.vulnerabilities if entry.package in shipped)
         (draft,) = statements.drafts([report], now)
         return shrinkage(draft, replace(published, vulnerabilities=shared), version)

@@ -23,7 +23,7 @@ from tuf.api.metadata import TargetFile
 
 from release.assurance.advisories import atom, csaf, names, openvex
 from release.assurance.advisories.statements import Draft, with_first_times
-from release.assurance.audit.model import LINUX
+from release.assurance.audit.model import LINUX, PYPI
 from release.repository import RefusedError, Repository, RepositoryError, State, Store, supplements
 from release.repository.edit import Edit
 from release.repository.publish import retried
@@ -181,12 +181,20 @@ def shrinkage(draft: Draft, old: Assessment | None, version: Version | None = No
 
     A release never changes, so most of its published vulnerabilities cannot vanish. The kernel is
     counted apart, because it has its own feed. `version` is that of `old`, if it differs.
+    OSV keeps even withdrawn records, so not one vulnerability of a Python package can vanish.
     """
+    published = old.vulnerabilities if old else ()
+    of_wheels = {entry.id for entry in published if entry.package.startswith(PYPI)}
+    if lost := of_wheels - draft.python_ids:
+        return (
+            f"{version or draft.version} has published vulnerabilities in Python packages, and no "
+            f"Python feed mentions {len(lost)} of them, such as {min(lost)}"
+        )
     for is_kernel, where in ((True, "its kernel"), (False, "its packages")):
         before = {
             each.id
-            for each in (old.vulnerabilities if old else ())
-            if (each.package == LINUX) is is_kernel
+            for each in published
+            if (each.package == LINUX) is is_kernel and not each.package.startswith(PYPI)
         }
         vanished = sum(not draft.assessment.mentions(name) for name in before)
         if vanished >= _MIN_VANISHED and 2 * vanished > len(before):

@@ -82,12 +82,16 @@ class Statement:
 
 @dataclass(frozen=True, slots=True)
 class Draft:
-    """What will be published about one flavor of a release."""
+    """What will be published about one flavor of a release.
+
+    `python_ids` are all IDs and aliases that the Python feed has for its wheels.
+    """
 
     version: Version
     flavor: str
     assessment: Assessment
     statements: tuple[Statement, ...]
+    python_ids: frozenset[str] = frozenset()
 
 
 def drafts(reports: Iterable[Report], now: datetime.datetime) -> list[Draft]:
@@ -101,7 +105,10 @@ def drafts(reports: Iterable[Report], now: datetime.datetime) -> list[Draft]:
     for report in reports:
         assessment = _assessment(report, now)
         statements = tuple(_statements(report, earlier))
-        found.append(Draft(parse_version(report.version), report.flavor, assessment, statements))
+        of_wheels = (finding for finding in report.findings if finding.source.startswith(PYPI))
+        python_ids = frozenset(_listed_id(name) for finding in of_wheels for name in finding.ids)
+        version = parse_version(report.version)
+        found.append(Draft(version, report.flavor, assessment, statements, python_ids))
         earlier |= assessment.by_id.keys()
     return [_with_fixes(each, found) for each in found]
 

@@ -46,7 +46,7 @@ def assess(
             current.setdefault((each.id, each.package), []).append(each)
     findings: list[Finding] = []
     for finding in _of_feeds(contents, feeds):
-        if own := current.get((finding.id, finding.source)):
+        if own := [one for name in finding.ids for one in current.get((name, finding.source), ())]:
             findings += _decided(finding, own)
         else:
             findings.append(finding)
@@ -77,10 +77,11 @@ def idle_decisions(
 ) -> Iterator[str]:
     """Yield a sentence for each decision that has changed none of the reports."""
     decided = {
-        (each.id, each.source, each.evidence)
+        (name, each.source, each.evidence)
         for report in reports
         for each in report.findings
         if each.basis is Basis.DECISION
+        for name in each.ids
     }
     for each in decisions:
         what = f"The decision about {each.id} in {each.package}"

@@ -159,6 +159,7 @@ class Finding:
         note: what else the feeds say, such as that Debian plans no advisory.
         undetermined: it is open only because nobody has examined it yet.
         accepted: it applies, but the vendor has decided to ship it. `evidence` has the reason.
+        aliases: its other IDs. A record may get its CVE ID long after it was published.
     """
 
     id: str
@@ -175,6 +176,12 @@ class Finding:
     note: str = ""
     undetermined: bool = False
     accepted: bool = False
+    aliases: tuple[str, ...] = ()
+
+    @property
+    def ids(self) -> tuple[str, ...]:
+        """Its ID and its aliases."""
+        return (self.id, *self.aliases)
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,7 +30,7 @@ _REASONS = {
     Basis.BUILD: "the kernel's build does not use their files",
     Basis.DECISION: "the vendor has decided so",
     Basis.DEBIAN: "Debian says so",
-    Basis.PYTHON: "the Python feed lists only other versions",
+    Basis.PYTHON: "the Python feed says so",
 }
 
 
@@ -269,6 +269,7 @@ def _release(audit: Audit, threshold: Threshold, everything: bool) -> dict[str, 
 def _finding(finding: Finding, threshold: Threshold) -> dict[str, Any]:
     return {
         "id": finding.id,
+        "aliases": list(finding.aliases),
         "status": finding.status,
         "basis": finding.basis,
         "severity": finding.severity,

@@ -40,6 +40,8 @@ class _AffectedPackage(NamedTuple):
     versions: str
     severity: str
     summary: str
+    aliases: Sequence[str]
+    is_withdrawn: bool
 
 
 def parse(path: Path, latest: float) -> ReducedFeed:
@@ -64,12 +66,18 @@ def findings(reduced: ReducedFeed, wheel: Source) -> Iterator[Finding]:
         urgent = min(same, key=lambda finding: list(Status).index(finding.status))
         if urgent.status is Status.NOT_AFFECTED:  # A record may have a row for each series.
             urgent = next((one for one in same if one.status is Status.FIXED), urgent)
-        yield replace(urgent, severity=_highest([finding.severity for finding in same]))
+        aliases = tuple(sorted({name for finding in same for name in finding.aliases}))
+        yield replace(
+            urgent, aliases=aliases, severity=_highest([finding.severity for finding in same])
+        )
 
 
 def _finding(row: _AffectedPackage, wheel: Source) -> Finding:
     where = (wheel.name, wheel.version, wheel.binaries)
     found = Finding(row.id, *where, Status.OPEN, Basis.PYTHON, Severity(row.severity), row.summary)
+    found = replace(found, aliases=tuple(row.aliases))
+    if row.is_withdrawn:
+        return _not_affected(found, "The record was withdrawn.")
     try:
         verdicts = [_judge(events, Version(wheel.version)) for events in row.ranges]
     except InvalidVersion:
@@ -83,11 +91,15 @@ def _finding(row: _AffectedPackage, wheel: Source) -> Finding:
         return replace(found, undetermined=True, note="the record names no versions")
     if fixes := [verdict.fixed_version for verdict in verdicts if verdict.fixed_version]:
         return replace(found, status=Status.FIXED, fixed_version=max(fixes, key=Version))
+    return _not_affected(found, "The record lists only other versions as affected.")
+
+
+def _not_affected(finding: Finding, evidence: str) -> Finding:
     return replace(
-        found,
+        finding,
         status=Status.NOT_AFFECTED,
         justification="vulnerable_code_not_present",
-        evidence="The record lists only other versions as affected.",
+        evidence=evidence,
     )
 
 
@@ -113,8 +125,11 @@ def _read(record: Any, reducer: FeedReducer) -> None:
         raise MalformedError("it does not consist of OSV records")
     reducer.count(debian.OSV)
     reducer.saw_date(fields.timestamp(record, "modified"))
-    if record.get("withdrawn"):
-        return
+    known = [fields.identifier(record["id"])]
+    known += (fields.checked_name(name).strip() for name in fields.get(record, "aliases", list))
+    names = _preferred(known)
+    aliases = [name for name in known if name not in names]
+    is_withdrawn = bool(record.get("withdrawn"))
     summary = fields.text(record, "summary") or fields.text(record, "details")
     for affected in fields.get(record, "affected", list):
         package = fields.get(affected, "package", dict)
@@ -126,8 +141,10 @@ def _read(record: Any, reducer: FeedReducer) -> None:
             if fields.name(span, "type") in ("ECOSYSTEM", "SEMVER")
         ]
         versions = " ".join(map(str, fields.get(affected, "versions", list)))
-        for name in _names(record):
-            row = _AffectedPackage(name, ranges, versions, _severity(record), summary)
+        for name in names:
+            row = _AffectedPackage(
+                name, ranges, versions, _severity(record), summary, aliases, is_withdrawn
+            )
             reducer.add(canonicalize_name(fields.get(package, "name", str)), row)
 
 
@@ -138,11 +155,10 @@ def _events(span: Any) -> _Events:
     ]
 
 
-def _names(record: Any) -> list[str]:
-    known = [fields.identifier(record["id"]), *map(str, fields.get(record, "aliases", list))]
+def _preferred(known: list[str]) -> list[str]:
     for prefix in ("CVE-", "GHSA-"):
         if names := [name for name in known if name.startswith(prefix)]:
-            return [fields.identifier(name.strip()) for name in names]
+            return [fields.identifier(name) for name in names]
     return known[:1]
 
 

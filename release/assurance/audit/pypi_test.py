@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from release.assurance.advisories import statements
+from release.assurance.advisories.publish import shrinkage
 from release.assurance.audit import assess, contents, feeds, settings, testkit
 from release.assurance.audit.model import AuditError
 from release.assurance.audit.testkit import pypi_record
@@ -47,7 +48,7 @@ def test_records_of_one_cve_are_merged_and_can_be_decided(tmp_path):
         pypi_record(name, "urllib3", "introduced=0", fix, aliases=["CVE-2026-1000"])
         for name, fix in ((GHSA, "fixed=2.0"), ("PYSEC-2026-1", "fixed=3.0"))
     ]
-    text = 'id = "CVE-2026-1000"\npackage = "pypi/urllib3"\nstatus = "accepted"\nreason = "Soon."'
+    text = 'id = "PYSEC-2026-1"\npackage = "pypi/urllib3"\nstatus = "accepted"\nreason = "Soon."'
     decisions = settings.parse(f"[[decision]]\n{text}", tmp_path).decisions
     (finding,) = audit(tmp_path, *records, decisions=decisions).findings
     assert (finding.status, finding.fixed_version, finding.accepted) == ("fixable", "3.0", True)
@@ -65,3 +66,17 @@ def test_a_missing_or_foreign_feed_is_named(tmp_path):
     assert any("urllib3. Name one with --python-feed" in gap for gap in audit(tmp_path).gaps)
     with pytest.raises(AuditError, match="no OSV record of the ecosystem PyPI"):
         audit(tmp_path, {"id": "DEBIAN-CVE-2026-1"})
+
+
+def test_a_published_vulnerability_may_be_renamed_or_withdrawn_but_not_vanish(tmp_path):
+    def draft(*records):
+        report = audit(tmp_path, *records)
+        return statements.drafts([report], report.feeds[0].date)[0]
+
+    record = pypi_record(GHSA, "urllib3", "introduced=0")
+    published = draft(record).assessment
+    assert not shrinkage(draft(record | {"aliases": ["CVE-2026-1000"]}), published)
+    withdrawn = draft(record | {"withdrawn": "2026-01-01T00:00:00Z"})
+    assert not (shrinkage(withdrawn, published) or withdrawn.assessment.vulnerabilities)
+    for partial in (draft(), draft(pypi_record("PYSEC-2026-1", "other", "introduced=0"))):
+        assert "no Python feed mentions 1" in shrinkage(partial, published)

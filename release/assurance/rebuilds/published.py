@@ -8,7 +8,7 @@ from release.assurance.rebuilds.statement import commit_of
 from release.contents.provenance import PREDICATE
 from release.errors import ReleaseError
 from release.manifest import Manifest, parse_manifest
-from release.repository import Repository
+from release.repository import Repository, withdrawn
 from release.repository.documents import file_target, location
 from release.signing.sigstore import SUFFIX, BundleError, Statement, Verifier, parse_bundle
 from services.lib.release.version import Version
@@ -74,6 +74,16 @@ def find_in_session(session: Session, version: Version, signers: Verifier) -> Pu
     raise NotPublishedError(
         f"no channel contains {version}", "list the releases", command="./strake log"
     )
+
+
+def find_withdrawn(session: Session, version: Version, signers: Verifier) -> PublishedRelease:
+    """Like `find_in_session`, for a release that no channel offers any more."""
+    release = withdrawn.find(session, version)
+    bundle = parse_bundle(release.read_bundle(PROVENANCE), PROVENANCE)
+    statement = signers.check_statement(bundle, PROVENANCE)
+    if statement.subjects != {file.name: file.sha256 for file in release.manifest.artifacts}:
+        raise BundleError(f"the provenance of {version} is about other files")
+    return PublishedRelease(release.manifest, commit_of(statement), _brand(statement))
 
 
 def _provenance(

@@ -17,6 +17,7 @@ from release.manifest import Manifest
 from release.signing.sigstore import BundleError, Statement, parse_statement
 from services.lib.release.version import Version, VersionError, parse_version
 from services.lib.trust import statements
+from services.lib.trust.session import CLOCK_TOLERANCE
 
 PREDICATE = statements.PREDICATE
 
@@ -39,6 +40,10 @@ class Report:
     published: Mapping[str, str]
     rebuilt: Mapping[str, str]
     finished: datetime.datetime
+
+    def is_ahead_of(self, now: datetime.datetime) -> bool:
+        """Return whether its time is in the future, so that its author's clock was wrong."""
+        return self.finished.timestamp() > (now + CLOCK_TOLERANCE).timestamp()
 
     @property
     def reproduced(self) -> tuple[str, ...]:

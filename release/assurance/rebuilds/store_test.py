@@ -72,7 +72,9 @@ def test_a_copy_says_if_it_cannot_take_every_statement(monkeypatch):
     assert not stores.copy_statements(VERSION, fetch)
 
 
-@pytest.mark.parametrize(("days", "is_corrected"), [(1, True), (0, False), (-1, False)])
+@pytest.mark.parametrize(
+    ("days", "is_corrected"), [(1, True), (0, False), (-1, False), (36500, False)]
+)
 def test_only_its_authors_later_statement_ends_a_dispute(tmp_path, days, is_corrected):
     author, other = (Rebuilder(tmp_path / name) for name in ("a.pem", "b.pem"))
     store = Store(tmp_path / "repository")

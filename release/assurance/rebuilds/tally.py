@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
@@ -64,8 +65,16 @@ def tally(manifest: Manifest, bundles: Iterable[tuple[str, bytes]], rebuilders: 
             )
             continue
         reports.setdefault(signer, []).append(report)
+    now = datetime.datetime.now(datetime.UTC)
     for signer, own in reports.items():
-        report = max(own, key=lambda one: (one.finished.timestamp(), len(one.different)))
+        report = max(own, key=_precedence)
+        if report.is_ahead_of(now) and any(one.different for one in own):
+            passed_over.append(
+                f"a statement of key {signer[:12]}… is dated in the future, so it ends no dispute"
+            )
+            report = max(
+                (one for one in own if one.different or not one.is_ahead_of(now)), key=_precedence
+            )
         for artifact in report.reproduced:
             signers.setdefault(artifact, set()).add(signer)
         for artifact in report.different:
@@ -83,6 +92,10 @@ def read(data: bytes, where: str, rebuilders: Verifier) -> tuple[str, Report]:
     bundle = parse_bundle(data, where)
     verified = rebuilders.check_statement(bundle, where)
     return bundle.hint or "identity", parse_report(verified, where)
+
+
+def _precedence(report: Report) -> tuple[float, int]:
+    return report.finished.timestamp(), len(report.different)
 
 
 def _frozen(sets: Mapping[str, set[str]]) -> dict[str, frozenset[str]]:

@@ -270,3 +270,8 @@ def test_a_brand_adds_a_package_and_keeps_its_other_versions(world, monkeypatch)
         "htop": "1",
         "qemu": "2",
     }
+
+
+def test_a_held_library_is_not_replaced(world):
+    hold(world, "libold")
+    assert not moved(world.bump(dry_run=True)) & {"libold", "curl"}

@@ -25,7 +25,7 @@ from release.assurance.rebuilds.published import PublishedRelease
 from release.contents.artifacts import BRANDS
 from release.errors import ReleaseError
 from release.publishing.frame import render
-from release.repository import Repository, Store
+from release.repository import Repository, Store, withdrawn
 from release.repository.bucket import BucketPath, contents
 from release.repository.bucket.client import TRANSFERS, in_parallel
 from release.repository.bucket.contents import DigestError
@@ -114,7 +114,8 @@ def write(
         brand = load_brand(clone.root / BRANDS / release.brand)
         name = f"{brand.id}_{manifest.version}"
         archive, private_keys = own.source_tree(clone, release.brand, name)
-        channel = channels_with(repository, manifest.version)[0]
+        offering = channels_with(repository, manifest.version)
+        channel = (offering or withdrawn.channels_of(repository.state(), manifest.version))[0]
         made = {
             f"{name}.tar.gz": archive,
             "kernel/config": own.kernel_config(repository, channel, manifest),
