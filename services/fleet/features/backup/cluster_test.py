@@ -1,5 +1,6 @@
 """Backups of a real etcd, through the member's API."""
 
+import hashlib
 import json
 import time
 from contextlib import ExitStack
@@ -8,12 +9,13 @@ from dataclasses import replace
 import pytest
 
 from services.fleet.api.routes import RequestError
-from services.fleet.features.backup import archive, job, restored_registry, scheduler
+from services.fleet.features.backup import age, archive, job, restored_registry, scheduler
 from services.fleet.features.backup import status as stored
 from services.fleet.features.backup.routes import Backups
 from services.fleet.features.ca import admission, records, token
 from services.fleet.features.ca.joining import JoinError
 from services.fleet.features.ca.testkit import MEMBER_ID, SecureCluster
+from services.fleet.features.setup.testkit import member_seed
 from services.fleet.registry import Change
 from services.fleet.registry.store import PREFIX
 
@@ -73,6 +75,21 @@ def test_a_schedule_keeps_the_newest_and_survives_a_bad_successor(backed_up, tmp
     assert (found["schedule"]["destination"], found["problem"]) == (str(tmp_path), None)
 
 
+def test_a_schedule_spares_foreign_and_misdated_backups(backed_up, tmp_path):
+    own, foreign, sealed, misdated = (
+        tmp_path / f"prod-{year}0101T000000Z.backup" for year in (2001, 2002, 2003, 2999)
+    )
+    backed_up.fleetctl("backup", "save", str(own))
+    snapshot = hashlib.sha256().digest()
+    with foreign.open("wb") as file:
+        archive.write(file, archive.Manifest(0, member_seed()), len(snapshot), [snapshot], "")
+    sealed.write_bytes(age.MAGIC)
+    misdated.touch()
+    _, out, error = backed_up.attempt("backup", "schedule", "--keep=1", str(tmp_path))
+    assert "not deleted" in out + error and not own.exists()
+    assert foreign.exists() and sealed.exists() and misdated.exists()
+
+
 def plan(cluster, directory):
     schedule = stored.Schedule(str(directory), 3600, created=time.time())
     cluster.run(cluster.store.commit([Change(puts=((stored.SCHEDULE, schedule.encode()),))]))
@@ -91,6 +108,7 @@ def test_backups_go_on_while_etcd_is_full(backed_up, tmp_path):
         for _ in range(2):
             backed_up.run(backed_up.scheduler.run_if_due())
         found = status(backed_up)
+        backed_up.fleetctl("backup", "schedule", "--off")
     finally:
         alarm("DEACTIVATE")
     [backup] = map(str, tmp_path.iterdir())

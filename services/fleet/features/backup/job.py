@@ -16,8 +16,8 @@ from pathlib import Path
 
 from services.fleet.client.errors import FleetError
 from services.fleet.client.options import Options
-from services.fleet.features.backup import saving
-from services.fleet.features.backup.archive import BackupError
+from services.fleet.features.backup import age, archive, saving
+from services.fleet.features.backup.archive import BackupError, Manifest
 from services.fleet.features.backup.destinations import Remote
 from services.fleet.features.backup.status import SOURCE_FAILED, Outcome, Schedule
 from services.lib.errors import StrakeError
@@ -29,13 +29,13 @@ _LEFTOVER_S = 86400
 def run(
     schedule: Schedule, cluster: str, stored: Sequence[str], endpoint: str, paths: Paths
 ) -> Outcome:
-    """`stored` are the backups at a remote destination, and `endpoint` is this member's API."""
+    """`stored` are the backups known to be ours, and `endpoint` is this member's API."""
     tls = str(paths.certificate), str(paths.key), str(paths.ca)
     options = Options(endpoint, "API", "", *tls, request_timeout=30.0)
     name = f"{cluster}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.backup"
     try:
         if schedule.destination.startswith("/"):
-            return _to_directory(schedule, options, cluster, name, paths)
+            return _to_directory(schedule, options, cluster, name, stored, paths)
         return _to_remote(schedule, options, name, stored, paths)
     except FleetError as error:
         return Outcome(error=f"{SOURCE_FAILED}: {_describe(error)}", stored=tuple(stored))
@@ -44,7 +44,12 @@ def run(
 
 
 def _to_directory(
-    schedule: Schedule, options: Options, cluster: str, name: str, paths: Paths
+    schedule: Schedule,
+    options: Options,
+    cluster: str,
+    name: str,
+    stored: Sequence[str],
+    paths: Paths,
 ) -> Outcome:
     directory = Path(schedule.destination)
     existing = next(each for each in (directory, *directory.parents) if each.exists())
@@ -54,17 +59,43 @@ def _to_directory(
     directory.mkdir(0o700, parents=True, exist_ok=True)
     manifest = saving.save(options, directory / name, schedule.passphrase)
     outcome = Outcome(name, manifest.seed.ca_fingerprint, mounted=is_mounted)
-    ours = re.compile(rf"{re.escape(cluster)}-\d{{8}}T\d{{6}}Z\.backup")
+    pattern = re.compile(rf"{re.escape(cluster)}-\d{{8}}T\d{{6}}Z\.backup")
     try:
-        names = sorted(path.name for path in directory.iterdir() if ours.fullmatch(path.name))
-        for old in surplus(names, name, schedule.keep):
+        found = sorted(path.name for path in directory.iterdir() if pattern.fullmatch(path.name))
+        ours = [
+            other
+            for other in found
+            if other < name
+            and (other in stored or not _is_foreign(directory / other, manifest, schedule))
+        ]
+        spared = [other for other in found if other not in (*ours, name)]
+        for old in surplus(ours, name, schedule.keep):
             (directory / old).unlink()
+            ours.remove(old)
         for path in directory.glob(".backup.*"):
             if path.stat().st_mtime < time.time() - _LEFTOVER_S:
                 path.unlink()
     except OSError as error:
         return replace(outcome, warning=f"cannot delete an old backup: {_describe(error)}")
-    return outcome
+    if spared:
+        warning = (
+            f"{directory} has backups that are not deleted, such as {spared[0]}: they are from"
+            " another cluster, have another passphrase, or are dated in the future"
+        )
+        outcome = replace(outcome, warning=warning)
+    return replace(outcome, stored=(*ours, name))
+
+
+def _is_foreign(path: Path, own: Manifest, schedule: Schedule) -> bool:
+    """Return whether a file may be the backup of a cluster that has never had one of our CAs."""
+    with path.open("rb") as file:
+        try:
+            other, _ = archive.read(file, path.name, lambda: schedule.passphrase)
+        except StrakeError:
+            file.seek(0)
+            return file.read(len(age.MAGIC)) == age.MAGIC
+    our_cas = {own.seed.ca_fingerprint, *own.retired}
+    return our_cas.isdisjoint((other.seed.ca_fingerprint, *other.retired))
 
 
 def _to_remote(

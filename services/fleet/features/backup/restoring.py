@@ -30,8 +30,10 @@ from services.fleet.features.setup.etcd_api import LOOPBACK, Etcd, MembershipErr
 from services.fleet.features.setup.etcd_settings import InitialCluster
 from services.fleet.features.setup.markers import Stage
 from services.fleet.features.setup.survey import Survey
+from services.fleet.registry import StoreError
 from services.fleet.registry.gateway import GatewayStore
 from services.lib import files, proc
+from services.lib.certificates import pki
 from services.lib.machine import identity
 from services.lib.machine.identity import CLIENT_PORT, PATHS, PEER_PORT, Paths, member_url
 from services.lib.systemd import systemctl
@@ -41,6 +43,8 @@ Say = Callable[[str], object]
 
 _REVISION_BUMP = 1_000_000_000
 """More than the writes since any backup, so that no client sees a revision twice."""
+_BUMP_PER_SECOND = 10_000
+"""The bump grows with the CA's age, in case the same backup was restored before."""
 _TIMEOUT_S, _POLL_S = 300, 1
 
 
@@ -96,11 +100,12 @@ def restore(
     `network` is whether to enable flanneld if the cluster has a container network.
     """
     machine_id, peer_url, new = read_machine_id(), member_url(address, PEER_PORT), work / "data"
+    ca_age = max(0, int(time.time() - pki.describe(found.authority).not_before))
     _etcdutl(
         *("snapshot", "restore", str(snapshot), "--data-dir", str(new), "--name", address),
         *("--initial-cluster", f"{address}={peer_url}", "--initial-advertise-peer-urls", peer_url),
         *("--initial-cluster-token", secrets.token_hex(8)),
-        *("--bump-revision", str(_REVISION_BUMP), "--mark-compacted"),
+        *("--bump-revision", str(_REVISION_BUMP + ca_age * _BUMP_PER_SECOND), "--mark-compacted"),
     )
     with _replacing_state(say):
         own = member.prepare(
@@ -197,9 +202,18 @@ async def _prepare_registry(
     tls = str(PATHS.ca), str(PATHS.root_certificate), str(PATHS.key)
     config = GatewayConfig((member_url(LOOPBACK, CLIENT_PORT),), 60.0, *tls)
     with closing(GatewayClient(config)) as etcd:
-        return await restored_registry.prepare(
-            GatewayStore(etcd, prefix), machine_id, address, grace
-        )
+        try:
+            return await restored_registry.prepare(
+                GatewayStore(etcd, prefix), machine_id, address, grace
+            )
+        except StoreError as error:
+            if "space exceeded" not in error.message:
+                raise
+            raise BackupError(
+                "the restored data fills etcd's quota, so fleet cannot start",
+                "raise ETCD_QUOTA_BACKEND_BYTES with `sudo systemctl edit etcd`, stop etcd, and"
+                " repeat this command with --force",
+            ) from error
 
 
 def _start_fleet(network: bool) -> None:

@@ -128,7 +128,7 @@ class Scheduler:
             return outcome
 
     async def remove_schedule(self) -> None:
-        async with self._locked():
+        async with self._turn(await self.own_etcd()):
             await self._put(None)
 
     async def _due(self) -> Report | None:

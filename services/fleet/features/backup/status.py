@@ -84,7 +84,7 @@ class Outcome(Record):
 
 @dataclass(frozen=True, slots=True)
 class Stored(Record):
-    """The scheduled backups at a remote destination, oldest first. No others are ever deleted."""
+    """The scheduled backups at a destination, oldest first. At a URL, no others are deleted."""
 
     destination: str = ""
     names: tuple[str, ...] = ()
