@@ -102,3 +102,9 @@ def _read(path: Path) -> str:
         return path.read_text(errors="replace")
     except FileNotFoundError:
         return ""
+
+
+def is_elsewhere(host: str) -> bool:
+    """Return whether a host is another machine. A name that does not resolve proves nothing."""
+    addresses = resolve(host)
+    return bool(addresses) and not any(map(is_own, addresses))

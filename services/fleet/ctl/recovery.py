@@ -125,8 +125,8 @@ def rejoin(flags: Arguments) -> int:
     given, own_address = local.hosts(*flags.args), local.hosts(flags.address)
     with local.reporting("join again"):
         local.require_root("a member that the cluster has lost")
-        if (own := identity.load()) and clones.original_runs(own):
-            raise clones.ClonedMemberError(clones.original_of(own))
+        if (own := identity.load()) and (original := clones.find_original(own)):
+            raise clones.ClonedMemberError(original)
         address, found = _place(known := _own_seed(), own_address, given)
         seen = restoring.look_around(found, given or known.members, address)
         if seen.quorum is None:

@@ -9,7 +9,7 @@ from services.fleet.features.ca import records
 from services.fleet.features.ca.testkit import MEMBER_ID, SecureCluster
 from services.fleet.features.health import conflicts
 from services.fleet.features.health.conflicts import ConflictSearch
-from services.fleet.features.setup import clones, etcd_api, member
+from services.fleet.features.setup import clones, etcd_api
 from services.fleet.features.setup.etcd_api import LOOPBACK, CertificateError, Etcd
 from services.fleet.registry import Change, MemoryStore
 from services.fleet.registry.store import PREFIX
@@ -66,9 +66,8 @@ def test_an_evicted_member_is_recognized_by_its_ca(old, monkeypatch):
 
 
 def test_a_clone_finds_its_original_and_is_named(old, monkeypatch):
-    monkeypatch.setattr(member, "has_lost_address", lambda own: True)
     monkeypatch.setattr(clones.interfaces, "is_own", lambda host: False)
-    assert clones.original_runs(old.identity)
+    assert clones.find_original(old.identity) == LOOPBACK
     etcd = Etcd(LOOPBACK, old.paths)
     etcd.put_for(PREFIX + records.CLONES + NEW, LOOPBACK.encode(), 600)
     assert etcd.machine_can_read(PREFIX + records.CLONES + NEW)

@@ -230,7 +230,9 @@ class Setup:
             raise
 
     def _move(self, own: Identity, subnet: str, machine_id: str) -> Identity:
-        moved, etcd = member.move(own, subnet, machine_id, time.time(), system.configure_etcd)
+        moved, etcd = member.move(
+            own, subnet, machine_id, time.time(), system.configure_etcd, system.etcd_member_id()
+        )
         log.info("this member's address changed from %s to %s", own.address, moved.address)
         system.restart(system.FLEET)
         with suppress(MembershipError):  # The old registration also expires by itself.

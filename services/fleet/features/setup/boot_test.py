@@ -141,7 +141,7 @@ def elsewhere(setup, cluster, tmp_path, monkeypatch):
     setup.join()
     cluster.found(*MEMBERS)
     cluster.local = "192.0.2.5"
-    monkeypatch.setattr(boot.clones, "read_machine_id", lambda: MACHINE)
+    monkeypatch.setattr(system, "etcd_member_id", lambda: 1)
     on_machine(monkeypatch, cluster.local)
     monkeypatch.setattr(boot, "ADDRESS_GRACE_S", 0)
     monkeypatch.setattr(system, "configure_etcd", lambda variables: None)
@@ -171,6 +171,31 @@ def test_a_clone_that_cannot_reach_its_original_asks_the_others(elsewhere, clust
     with pytest.raises(StopIteration):
         elsewhere.join()
     assert not cluster.changes and markers.CLONE.get(elsewhere.paths) == MEMBERS[0]
+
+
+def test_a_replaced_member_leaves_its_rebooting_replacement_alone(elsewhere, cluster):
+    cluster.entries[0] = replace(cluster.entries[0], id=77)
+    cluster.up.remove(MEMBERS[0])
+    with pytest.raises(StopIteration):
+        elsewhere.join()
+    assert not cluster.changes and "member rejoin" in elsewhere.paths.problem.read_text()
+
+
+def test_a_clone_finds_an_original_that_has_moved(elsewhere, cluster):
+    cluster.entries[0] = replace(cluster.entries[0], address="192.0.2.6")
+    cluster.up.add("192.0.2.6")
+    with pytest.raises(StopIteration):
+        elsewhere.join()
+    assert not cluster.changes and markers.CLONE.get(elsewhere.paths) == "192.0.2.6"
+
+
+def test_a_clone_finds_an_original_with_a_host_name(elsewhere, cluster, monkeypatch):
+    named = replace(identity.load(elsewhere.paths), address="one.test")
+    cluster.certificates["one.test"] = elsewhere.paths.peer_certificate.read_text()
+    monkeypatch.setattr(boot.clones.interfaces, "resolve", lambda host: [])
+    assert not boot.clones.is_clone(named, elsewhere.sleep)
+    monkeypatch.setattr(boot.clones.interfaces, "resolve", lambda host: [MEMBERS[0]])
+    assert boot.clones.is_clone(named, elsewhere.sleep)
 
 
 def test_a_member_moves_once_the_others_have_lost_its_old_address(elsewhere, cluster):

@@ -1,7 +1,7 @@
 """Tells a member that has moved from a copy of a member that is still running.
 
-Both find their address gone. But the copy finds a machine with its own private key at that address,
-or, if it cannot reach that address, hears from the other members that they still do.
+Both find their address gone. But the copy finds a member with its own private key, or hears from
+the other members that they still reach one with its etcd member ID.
 It stays out for good, or it would take the original's place during the original's next reboot.
 """
 
@@ -12,8 +12,9 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 from services.fleet import interfaces
+from services.fleet.addresses import is_ip
 from services.fleet.features.ca import records
-from services.fleet.features.setup import markers, member, system
+from services.fleet.features.setup import markers, member, survey, system
 from services.fleet.features.setup.etcd_api import Etcd, MembershipError
 from services.lib.certificates import pki
 from services.lib.machine.identity import API_PORT, PEER_PORT, Identity
@@ -35,28 +36,30 @@ class ClonedMemberError(MembershipError):
         )
 
 
-def original_of(own: Identity) -> str:
-    """Return the address at which this member's original would run."""
-    return markers.CLONE.get(own.paths) or own.address
-
-
-def original_runs(own: Identity, sleep: Callable[[float], None] = time.sleep) -> bool:
-    """Return whether another machine runs as this member."""
-    if not (own.is_member and (markers.CLONE.get(own.paths) or member.has_lost_address(own))):
-        return False
-    if twin_among(own, [original_of(own)]):
-        return True
-    if not _others_reach_original(own):
-        return False
+def find_original(own: Identity, sleep: Callable[[float], None] = time.sleep) -> str:
+    """Return the address at which another machine runs as this member, or ""."""
+    if not own.is_member:
+        return ""
+    if twin := twin_among(own, [markers.CLONE.get(own.paths) or own.address]):
+        return twin
+    others = (host for host in own.members if host != own.address)
+    quorum = survey.take(filter(interfaces.is_elsewhere, others), own.paths).quorum
+    if quorum is None:
+        return ""
+    witness, listed = quorum
+    if twin := twin_among(own, (entry.address for entry in listed)):
+        return twin
+    if not _reached_by(witness):
+        return ""
     sleep(_STALE_CONNECTION_S)
-    return _others_reach_original(own)
+    return _reached_by(witness)
 
 
 def twin_among(own: Identity, hosts: Iterable[str]) -> str:
     """Return the one of `hosts` that is another machine with this member's key, or ""."""
     key = pki.public_key(own.paths.key.read_text())
     for host in hosts:
-        if interfaces.is_own(host):
+        if not interfaces.is_elsewhere(host):
             continue
         for port in (PEER_PORT, API_PORT):
             with suppress(MembershipError, pki.PkiError):
@@ -65,28 +68,34 @@ def twin_among(own: Identity, hosts: Iterable[str]) -> str:
     return ""
 
 
-def _others_reach_original(own: Identity) -> bool:
-    """Ask by etcd's member ID, because a replacement may have got the original's address."""
-    original = original_of(own)
-    key = system.registry_prefix() + records.MACHINES + read_machine_id()
-    for host in own.members:
-        if host in (original, own.address):
-            continue
-        witness = Etcd(host, own.paths)
-        with suppress(MembershipError, ValueError):
-            listed = {entry.id for entry in witness.members() if entry.address == original}
-            if enrolled := witness.get(key):
-                listed &= {int(records.Enrollment.decode(enrolled[0]).etcd_id)}
-            if listed & witness.connected_peers():
-                return not interfaces.is_own(original)  # The address may have come back.
-    return False
+def _reached_by(witness: Etcd) -> str:
+    """Return the other machine's address at which a member reaches this one's ID, or "".
+
+    A host name does not count, because for the witness it may lead to this machine.
+    """
+    with suppress(MembershipError, ValueError):
+        member_id = system.etcd_member_id() or _enrolled_id(witness)
+        if member_id in witness.connected_peers():
+            for entry in witness.members():
+                if entry.id == member_id and is_ip(entry.address):
+                    return entry.address if interfaces.is_elsewhere(entry.address) else ""
+    return ""
+
+
+def _enrolled_id(witness: Etcd) -> int:
+    found = witness.get(system.registry_prefix() + records.MACHINES + read_machine_id())
+    return int(records.Enrollment.decode(found[0]).etcd_id) if found else 0
 
 
 def is_clone(own: Identity, sleep: Callable[[float], None]) -> bool:
     """Return whether this machine has ever found its original running, and record that."""
-    if not markers.CLONE.get(own.paths) and original_runs(own, sleep):
-        markers.CLONE.set(own.paths, own.address)
-    return bool(markers.CLONE.get(own.paths))
+    if markers.CLONE.get(own.paths):
+        return True
+    if not (own.is_member and interfaces.is_elsewhere(own.address)):
+        return False
+    if original := find_original(own, sleep):
+        markers.CLONE.set(own.paths, original)
+    return bool(original)
 
 
 def stay_out(own: Identity, subnet: str) -> ClonedMemberError:
@@ -94,7 +103,7 @@ def stay_out(own: Identity, subnet: str) -> ClonedMemberError:
 
     Raises StrakeError or OSError.
     """
-    original = original_of(own)
+    original = markers.CLONE.get(own.paths)
     system.stop(system.FLANNEL, system.FLEET, system.ETCD)
     key = f"{system.registry_prefix()}{records.CLONES}{member.own_address(subnet, own.members)}"
     for host in own.members:

@@ -144,6 +144,7 @@ def move(
     machine_id: str,
     now: float,
     configure: ConfigureEtcd,
+    member_id: int = 0,
 ) -> tuple[Identity, Etcd]:
     """Give a member the address that it has now. Also return the etcd that has recorded it.
 
@@ -153,7 +154,7 @@ def move(
     address = interfaces.choose(subnet, others, fallback=identity.address)
     moved = replace(identity, address=address, members=(*others, address))
     certificates.issue_own(moved, machine_id, now)
-    etcd = membership.move(identity.address, address, others, identity.paths)
+    etcd = membership.move(member_id, identity.address, address, others, identity.paths)
     initial = etcd_settings.InitialCluster(moved.members, existing=True)
     configure(etcd_settings.environment(moved, initial))
     moved.save()

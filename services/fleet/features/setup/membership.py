@@ -54,6 +54,8 @@ def enter(address: str, hosts: Sequence[str], token: str, paths: Paths) -> Initi
     if seen.quorum:
         etcd, members = seen.quorum
         own = _at(address, members)
+        if own and own.has_started:
+            _check_is_gone(etcd, own)
         if own and (own.has_started or (own.is_founder and not may_found)):
             # It has lost its votes and its log, so it must come back under a new ID. So must a
             # survivor of an earlier cluster with the same IDs, which the members have heard from.
@@ -114,10 +116,11 @@ def confirm(address: str, hosts: Sequence[str], prefix: str, paths: Paths) -> tu
     return _voters(Etcd(LOOPBACK, paths).members())
 
 
-def move(old: str, new: str, others: Sequence[str], paths: Paths) -> Etcd:
+def move(member_id: int, old: str, new: str, others: Sequence[str], paths: Paths) -> Etcd:
     """Tell the cluster that a member has a new address, and return the etcd that was told.
 
-    Raises MembershipError.
+    Its entry is found by `member_id`, because a replacement may have the old address. Only if the
+    ID is unknown, and so 0, the address decides. Raises MembershipError.
     """
     seen = survey.take((*others, LOOPBACK), paths)
     if not seen.quorum:
@@ -127,17 +130,28 @@ def move(old: str, new: str, others: Sequence[str], paths: Paths) -> Etcd:
             " `sudo fleetctl member rejoin ADDRESS` with its address on the others",
         )
     etcd, members = seen.quorum
-    if (own := _at(old, members) or _at(new, members)) is None:
+    if member_id:
+        own = next((member for member in members if member.id == member_id), None)
+    else:
+        own = _at(old, members) or _at(new, members)
+    if own is None:
         raise Removed(
-            f"the cluster has no member at {old} any more", command="sudo fleetctl member rejoin"
+            f"the cluster no longer has the member that this machine was at {old}",
+            command="sudo fleetctl member rejoin",
         )
-    if own.address == old and own.id in etcd.connected_peers():
-        raise MembershipError(
-            f"a member still runs at this machine's earlier address {old}",
-            "if it has replaced this machine, run `sudo fleetctl member rejoin`",
-        )
+    if own.address != new:
+        _check_is_gone(etcd, own)
     etcd.update(own, new)
     return etcd
+
+
+def _check_is_gone(witness: Etcd, member: Member) -> None:
+    """Refuse to take the place of a member that is running."""
+    if member.id in witness.connected_peers():
+        raise MembershipError(
+            f"a member still runs at {member.address}, where {witness.host} reaches it",
+            "if this machine is a copy of it, give this one a factory reset",
+        )
 
 
 def _at(address: str, members: Sequence[Member]) -> Member | None:

@@ -56,6 +56,13 @@ def test_only_a_founder_takes_the_unused_id_of_a_founder(cluster):
     assert enter(THREE, "").existing and unused.id not in {m.id for m in cluster.entries}
 
 
+def test_a_running_member_is_not_replaced(cluster):
+    cluster.found(*MEMBERS)
+    with pytest.raises(MembershipError, match="still runs"):
+        enter(THREE)
+    assert not cluster.changes
+
+
 def test_a_machine_that_cannot_reach_a_peer_port_is_not_added(cluster):
     cluster.found(*MEMBERS)
     cluster.blocked = {TWO}

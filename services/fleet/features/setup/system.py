@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shlex
 import shutil
@@ -147,6 +148,16 @@ def etcd_data() -> Path | None:
     """Return the data directory of etcd.service if it holds a member. Raises ProgramError."""
     directory = etcd_directories()[0]
     return directory if (directory / "member" / "identity").exists() else None
+
+
+def etcd_member_id() -> int:
+    """Return the member ID in the data of etcd.service, or 0 if it cannot be read."""
+    if not (directory := etcd_data()):
+        return 0
+    try:
+        return int(json.loads(Path(directory, "member/identity").read_text())["member"], 16)
+    except (OSError, ValueError, LookupError):
+        return 0
 
 
 def set_aside_etcd_data() -> Path | None:

@@ -71,6 +71,10 @@ class Watch:
             await asyncio.sleep(_ADDRESS_POLL_S)
             if not interfaces.is_own(address):
                 await _start_joining()
+        while True:  # A host name follows its machine, but not a clone.
+            await asyncio.sleep(_PLACE_POLL_S)
+            if await asyncio.to_thread(interfaces.is_elsewhere, address):
+                await _start_joining()
 
     async def _check_place(self) -> None:
         while True:
