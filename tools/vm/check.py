@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from services.lib.proc import ProgramTimeout
 from tools.vm import probe
 from tools.vm.errors import VmEnded, VmError, VmTimeout
 from tools.vm.image import Image
@@ -202,7 +203,10 @@ def _check_ssh(
     if not machine.spec.network:
         return report
     machine.wait_ssh(limits.ssh)
-    done = machine.ssh("true", check=False, timeout=limits.ssh)
+    try:
+        done = machine.ssh("true", check=False, timeout=limits.ssh)
+    except ProgramTimeout as error:
+        raise VmTimeout(f"core could not log in over ssh within {limits.ssh:.0f} s") from error
     if done.returncode != 0:
         stderr = done.stderr.decode("utf-8", "replace").strip()
         raise VmError(f"core cannot log in over ssh: {stderr or done.returncode}")

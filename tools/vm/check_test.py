@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from services.lib.proc import ProgramTimeout
 from tools.vm.check import BootReport, Limits, examine, resets
 from tools.vm.errors import VmTimeout
 from tools.vm.probe_test import REPORT
@@ -33,7 +34,7 @@ class FakeMachine:
     spec: VmSpec = VmSpec("t", DirectBoot(Path("/k"), ""))
     qemu_version: str = "10.0"
     log: Path = Path("/log")
-    ssh_status: int = 0
+    ssh_status: int | None = 0
     answers: bool = True
     obeys: bool = True
 
@@ -43,6 +44,8 @@ class FakeMachine:
         return 12.0
 
     def ssh(self, _command: str, **_options: Any) -> Any:
+        if self.ssh_status is None:
+            raise ProgramTimeout("ssh timed out")
         return SimpleNamespace(returncode=self.ssh_status, stderr=b"Permission denied")
 
     def now(self) -> float:
@@ -116,6 +119,7 @@ def test_failed_units_are_named(check: Examiner) -> None:
         pytest.param("login:", {"probe": "STRAKE-END"}, "incomplete", id="half-a-report"),
         pytest.param("login:", {"answers": False}, "did not answer", id="no-ssh"),
         pytest.param("login:", {"ssh_status": 255}, "Permission denied", id="ssh-refuses"),
+        pytest.param("login:", {"ssh_status": None}, "over ssh within", id="ssh-hangs"),
         pytest.param("login:", {"obeys": False}, "did not power off", id="does-not-stop"),
     ],
 )
