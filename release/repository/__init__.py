@@ -7,6 +7,7 @@ metadata.
 The parts, from top to bottom:
 
     recovery                         gets a lost or outdated repository back
+    salvage                          completes damaged metadata from copies
     mirror, shell_directory          copies it to a web server or a backup; reaches those
     integrity                        tells a damaged file from a good one
     resign                           replaces the signatures of a revoked key

@@ -64,6 +64,7 @@ class Edit:
     An edit starts from the published metadata and from the ceremony's newest root and targets.
     `state` reflects all changes made so far. If the new targets metadata replaces a channel's keys,
     that channel is re-signed. With `trust_clock`, what was signed in the future is due for renewal.
+    With `is_emergency`, the ceremony may lack the published targets metadata, which then stays.
 
     Raises:
         DamagedError: the published metadata was not signed with our keys.
@@ -82,6 +83,7 @@ class Edit:
         now: datetime.datetime,
         *,
         trust_clock: bool = False,
+        is_emergency: bool = False,
     ) -> None:
         store.refuse_moved()
         self._trust_clock = trust_clock
@@ -102,7 +104,9 @@ class Edit:
             self._snapshot_fields[IDENTITY] = secrets.token_hex(8)
         elif self.state.timestamp.signed.is_expired(now) or (trust_clock and has_outages):
             self._snapshot_fields[OUTAGES] = [list(span) for span in self._decided.outages]
-        self._adopt_targets()
+        is_behind = keys.complete_targets().signed.version < self.state.targets.signed.version
+        if not (is_emergency and is_behind):
+            self._adopt_targets()
         if not trust_clock:
             self._check_clock()
         if published is None:

@@ -25,3 +25,12 @@ class DiskFullError(RepositoryError):
 
 class DamagedError(RepositoryError):
     """Metadata or files in the repository do not match their signatures or digests."""
+
+
+class DamagedMetadataError(DamagedError):
+    """The file `metadata/<name>` is not the one that the timestamp leads to."""
+
+    def __init__(self, name: str, message: str) -> None:
+        command = "./strake repository restore --served COPY --backup BACKUP"
+        super().__init__(message, "restore it from a mirror or a backup", command=command)
+        self.name = name

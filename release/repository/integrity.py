@@ -10,7 +10,12 @@ from tuf.api.metadata import Metadata, Root
 
 from release.repository.bucket import contents
 from release.repository.bucket.headers import digest_in
-from release.repository.statements import StatementFolder, is_statement_path
+from release.repository.statements import (
+    StatementFolder,
+    is_index_path,
+    is_statement_path,
+    is_valid_index,
+)
 
 _DIGEST = re.compile(r"[0-9a-f]{64}")
 _NUMBERED = re.compile(r"metadata/\d+\.[^/]+\.json")
@@ -30,6 +35,8 @@ def is_intact(directory: Path, name: str) -> bool:
         return contents.sha256_of(path) == digest
     if is_statement_path(name):
         return StatementFolder.file_name(path.read_bytes()) == path.name
+    if is_index_path(name):
+        return is_valid_index(path.read_bytes())
     if _NUMBERED.fullmatch(name):
         try:
             document: Metadata[Root] = Metadata.from_bytes(path.read_bytes())

@@ -31,6 +31,8 @@ ANCESTORS = "x-strake-ancestors"
 """The snapshot's field with short digests of the snapshots before it, whose files do not last."""
 COPY = ".copy"
 """The file that marks a mirror or a backup, in which nobody may publish."""
+RESTORING = ".restoring"
+"""Marks an unfinished restore. It holds the version of the newest root that machines may know."""
 
 _MAX_ANCESTORS = 200
 _RELEASE_ROLE = re.compile(r"(\w+)-(\d+\.[0-2]\.\d+)")
@@ -106,8 +108,19 @@ def later_sightings(store: Store, state: State, sightings: Iterable[Sighting]) -
     ]
 
 
+def require_restored(store: Store) -> None:
+    """Raise RefusedError during a restore, when the state may offer what was withdrawn since."""
+    if (marker := store.directory / RESTORING).is_file():
+        raise RefusedError(
+            f"the restore of {store.directory} is not finished",
+            f"if the repository was never out of date, remove {marker}; otherwise, finish it",
+            command="./strake repository restore",
+        )
+
+
 def require_current(store: Store, state: State, sightings: Iterable[Sighting]) -> None:
     """Raise RefusedError if machines may have seen a later state, and would refuse a change."""
+    require_restored(store)
     if not store.is_bucket and (store.directory / COPY).exists():
         problem = f"{store.directory} is a copy of a repository"
     elif later := later_sightings(store, state, sightings):

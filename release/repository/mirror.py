@@ -120,12 +120,13 @@ def copy_repository(
     missing = {name: wanted[name] for name in sorted(wanted.keys() - set(current))}
     damaged = live - wanted.keys()
     for name, size in list(missing.items()):
-        can_skip = merge or name in present
+        can_skip = merge or name in present or (name.startswith(_IMMUTABLE) and name not in live)
         is_cut_short = (
             name.startswith("sources/") and ".tar" in name and size < present.get(name, 0)
         )
         if can_skip and (is_cut_short or not is_intact(source.directory, name)):
-            damaged.add(name)
+            if name in live or not name.startswith("targets/"):
+                damaged.add(name)
             del missing[name]
         elif is_root(name.removeprefix("metadata/")) and not is_intact(source.directory, name):
             raise DamagedError(
@@ -162,8 +163,11 @@ def require_successor(
         timestamp = destination.read(TIMESTAMP_PATH)
         try:
             problem = next(_objections(source, state, destination, timestamp, needs_proof), "")
-        except (ValueError, LookupError, TypeError, AttributeError):
-            problem = "has damaged metadata"
+        except (ValueError, LookupError, TypeError, AttributeError) as error:
+            raise RefusedError(
+                f"{destination} has damaged metadata, so it may be newer than {source.directory}",
+                "if you know that it is not, move it away, and run the command again",
+            ) from error
     elif COPY not in present and any(
         name.startswith(("targets/", "metadata/")) for name in present
     ):
@@ -208,7 +212,10 @@ def _objections(
     """The destination's metadata is not verified, because it can only cause a refusal."""
     theirs = json.loads(timestamp)["signed"]
     name = f"{theirs['meta']['snapshot.json']['version']}.snapshot.json"
-    data = destination.read(f"metadata/{name}")
+    digest = theirs["meta"]["snapshot.json"].get("hashes", {}).get("sha256")
+    data = source.read(name) or b""  # The destination's file may be damaged.
+    if hashlib.sha256(data).hexdigest() != digest:
+        data = destination.read(f"metadata/{name}")
     snapshot, ours = json.loads(data)["signed"], state.snapshot.signed
     same_root = destination.read("metadata/1.root.json") == source.read("1.root.json")
     if not same_root or snapshot.get(IDENTITY) != ours.unrecognized_fields.get(IDENTITY):
@@ -289,7 +296,7 @@ def _add_verified(archive: tarfile.TarFile, name: str, path: Path, size: int) ->
         if named_digest(path) not in (None, contents.sha256_of(local)):
             raise DamagedError(
                 f"{path} does not match its digest",
-                "replace it with the file of that name from another copy",
+                "replace it with the file of that name from another copy, or withdraw its release",
             )
         with local.open("rb") as file:
             archive.addfile(_member(name, size), file)

@@ -129,7 +129,7 @@ def files_to_copy(source: Store, state: State, dispensable: Iterable[str] = ()) 
             return False
         return name != _TIMESTAMP and not is_ahead(state, name)
 
-    found = {name: size for name, size in source.sizes(source.directory).items() if is_wanted(name)}
+    found = {name: size for name, size in source.all_sizes().items() if is_wanted(name)}
     if missing := sorted(set(live_files(state)) - found.keys() - {_TIMESTAMP, *dispensable}):
         raise DamagedError(
             f"{source.directory / missing[0]} is missing", "restore it", command="./strake verify"

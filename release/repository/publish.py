@@ -129,11 +129,23 @@ class Repository:
         return load_state(self.store, [root.signed for root in self.keys.complete_roots()])
 
     def edit(
-        self, transaction: Transaction, now: datetime.datetime, *, trust_clock: bool = False
+        self,
+        transaction: Transaction,
+        now: datetime.datetime,
+        *,
+        trust_clock: bool = False,
+        is_emergency: bool = False,
     ) -> Edit:
         """Start a change. Raises RefusedError in an old copy, and see `Edit`."""
         sightings = list(self.publisher.sightings())  # Read first, since others may publish.
-        edit = Edit(self.store, self.keys, transaction, now, trust_clock=trust_clock)
+        edit = Edit(
+            self.store,
+            self.keys,
+            transaction,
+            now,
+            trust_clock=trust_clock,
+            is_emergency=is_emergency,
+        )
         require_current(self.store, edit.state, sightings)
         self._pending_notes = []
         return edit
@@ -447,13 +459,17 @@ def promote(
 
 @retried
 def submit(
-    repository: Repository, request: Callable[[State], ChangeRequest], now: datetime.datetime
+    repository: Repository,
+    request: Callable[[State], ChangeRequest],
+    now: datetime.datetime,
+    *,
+    is_emergency: bool = False,
 ) -> ApprovedChange:
     """Publish a change that moves no files. In a dry run, only decide it. Raises ReleaseError."""
     if repository.dry_run and (state := repository.state()):
         return repository.preview(state, request(state), now)
     with repository.store.transaction() as transaction:
-        edit = repository.edit(transaction, now)
+        edit = repository.edit(transaction, now, is_emergency=is_emergency)
         repository.approved = repository.change(edit, request(edit.state), now)
         repository.publish(edit)
     return repository.approved
@@ -477,10 +493,14 @@ def roll_out(
     """
 
     def request(state: State) -> SetRollout:
-        facts = ReleaseFacts() if rollout == 0 else examine(state)
+        listing = state.channel(channel)
+        offer = listing.offer(version) if listing else None
+        is_lower = offer is not None and rollout is not None and rollout < offer.rollout
+        facts = ReleaseFacts() if rollout == 0 or is_lower else examine(state)
         return SetRollout(channel, version, Policy(barrier, rollout), facts, overrides)
 
-    return submit(repository, request, now).state.channel(channel).require(version)
+    approved = submit(repository, request, now, is_emergency=rollout == 0)
+    return approved.state.channel(channel).require(version)
 
 
 def withdraw(
@@ -500,7 +520,7 @@ def withdraw(
         RepositoryError: none of the channels contains the version, or the reason is empty.
     """
     request = WithdrawRelease(version, why, tuple(channels), allow_stranding)
-    return submit(repository, lambda _: request, now).channels
+    return submit(repository, lambda _: request, now, is_emergency=True).channels
 
 
 @retried

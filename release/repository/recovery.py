@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import datetime
 import tempfile
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -21,8 +21,8 @@ from release.repository.bucket import contents
 from release.repository.bucket.contents import Progress
 from release.repository.edit import Edit
 from release.repository.garbage import live_files
-from release.repository.integrity import is_intact
-from release.repository.lineage import COPY, Sighting, later_sightings
+from release.repository.integrity import is_intact, named_digest
+from release.repository.lineage import COPY, RESTORING, Sighting, later_sightings
 from release.repository.mirror import (
     PACKAGE_ARCHIVE,
     TIMESTAMP_PATH,
@@ -31,28 +31,33 @@ from release.repository.mirror import (
 )
 from release.repository.old_collectors import stop_old_collectors
 from release.repository.publish import Repository
+from release.repository.salvage import SalvagedStore
 from release.repository.shell_directory import ShellDirectory
 from release.repository.state import is_root, published_roots
-from release.repository.statements import is_statement_path
+from release.repository.statements import INDEX, is_statement_path
 from release.rules.model import PublishedState
 from release.rules.requests import LOST, PauseChannels, RenewChannels, WithdrawRelease
 from release.rules.routes import named_versions
 from services.lib.release.version import parse_version
 from services.lib.trust.layout import CHANNELS, release_role
 
-_RESTORING = ".restoring"
-"""Holds the version of the newest root at the start of a restore. Machines may have seen it."""
 _ONLINE = ("snapshot", "timestamp")
 _UNLISTED = (PACKAGE_ARCHIVE, "sources/", "qualifications/", "reproductions/", settings.FILE)
 _VERSIONS_SKIPPED = 1_000_000
 
 
 def take_copy(
-    repository: Repository, origin: ShellDirectory, progress: Progress, *, is_served: bool
+    repository: Repository,
+    origin: ShellDirectory,
+    copies: Sequence[ShellDirectory],
+    progress: Progress,
+    *,
+    is_served: bool,
 ) -> list[str]:
     """Bring a directory up to a copy, or take only what it lacks if the copy is older.
 
-    Return the statements that only one of the two had. Their folders must list them again.
+    Damaged metadata of either side is taken from `copies`. Return the statements that their
+    folders must list again: those that only one side had, and those without a good index.
 
     Raises:
         RepositoryError: the copy is damaged or not ours, or each has changes that the other lacks.
@@ -66,20 +71,36 @@ def take_copy(
     with tempfile.TemporaryDirectory(dir=store.directory.parent, prefix=".restore-") as scratch:
         if origin.host:
             origin.download(Path(scratch), progress)
-        other = Repository(Path(scratch if origin.host else origin.path), repository.keys)
-        if (theirs := other.state()) is None:
+        roots = [root.signed for root in repository.keys.complete_roots()]
+        other = SalvagedStore(Path(scratch if origin.host else origin.path), [here, *copies])
+        if (theirs := other.load(roots)) is None:
             raise RepositoryError(f"no repository in {origin}", "check the path")
-        ours = repository.state()
+        own = SalvagedStore(store.directory, copies)
+        ours = own.load(roots)
         own_retention = settings.load(store).keep_releases
-        names = other.store.sizes(other.store.directory).keys()
-        unshared = names ^ store.sizes(store.directory).keys() if store.directory.is_dir() else ()
+        names = other.all_sizes().keys()
+        unshared = names ^ store.all_sizes().keys() if store.directory.is_dir() else ()
         if ours is None or ours.timestamp.signed.version < theirs.timestamp.signed.version:
-            copy_repository(other.store, theirs, here, whole=True, merge=True, progress=progress)
+            copy_repository(other, theirs, here, whole=True, merge=True, progress=progress)
+            replacements = other.replacements
         else:
-            require_successor(store, ours, origin, [TIMESTAMP_PATH], needs_proof=is_served)
-        _repair(repository, other.store.directory, names)
+            require_successor(own, ours, origin, [TIMESTAMP_PATH], needs_proof=is_served)
+            replacements = own.replacements
+        for name, data in replacements.items():
+            store.replace(store.metadata / name, data)
+        _repair(repository, other.directory, names)
     _set_retention(repository, own_retention)
-    return sorted(filter(is_statement_path, unshared))
+    return sorted(
+        name
+        for name in filter(is_statement_path, {*names, *unshared})
+        if name in unshared or not is_intact(store.directory, str(Path(name).with_name(INDEX)))
+    )
+
+
+def lost_packages(repository: Repository, names: Iterable[str]) -> list[str]:
+    """Return the archived packages among the copies' files that the repository lacks intact."""
+    packages = (n for n in names if n.startswith(PACKAGE_ARCHIVE) and named_digest(Path(n)))
+    return sorted(name for name in packages if not is_intact(repository.store.directory, name))
 
 
 def damaged_files(repository: Repository) -> list[str]:
@@ -148,7 +169,7 @@ def _resume(repository: Repository) -> None:
     """Allow publishing in a repository that has all that machines have seen."""
     if state := repository.state():
         stop_old_collectors(repository.store, state)
-    for name in (COPY, _RESTORING):
+    for name in (COPY, RESTORING):
         (repository.store.directory / name).unlink(missing_ok=True)
 
 
@@ -208,7 +229,7 @@ def _assume_promotions(repository: Repository, edit: Edit) -> None:
 
 def _require_new_online_keys(repository: Repository) -> None:
     store, roots = repository.store, [root.signed for root in repository.keys.complete_roots()]
-    marker = store.directory / _RESTORING
+    marker = store.directory / RESTORING
     if not marker.is_file():
         store.replace(marker, str(len(roots)).encode())
     seen = roots[: max(int(marker.read_bytes()), published_roots(store))]

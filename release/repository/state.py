@@ -12,7 +12,7 @@ from tuf.api.exceptions import RepositoryError as TufError
 from tuf.api.metadata import Metadata, MetaFile, Root, Snapshot, Targets, Timestamp
 from tuf.api.serialization.json import JSONSerializer
 
-from release.repository.errors import DamagedError
+from release.repository.errors import DamagedError, DamagedMetadataError
 from release.repository.store import Store
 from release.repository.transaction import TIMESTAMP
 from release.rules.fields import read_channel, read_outages
@@ -222,20 +222,20 @@ def _load(
     name = f"{meta.version}.{role}.json"
     data = store.read(name)
     if data is None:
-        raise DamagedError(f"{store.metadata / name} is missing", "restore it from a mirror")
+        raise DamagedMetadataError(name, f"{store.metadata / name} is missing")
     try:
         meta.verify_length_and_hashes(data)
         document = _parse(data, kind, name)
-    except TufError as error:
-        raise DamagedError(f"{store.metadata / name}: {error}", "restore it") from error
+    except (TufError, DamagedError) as error:
+        raise DamagedMetadataError(name, f"{store.metadata / name}: {error}") from error
     if document.signed.version != meta.version:
-        raise DamagedError(f"{store.metadata / name} has the wrong version", "restore it")
+        raise DamagedMetadataError(name, f"{store.metadata / name} has the wrong version")
     if delegators and not any(
         delegator.get_verification_result(verify_as or role, payload, document.signatures)
         for payload in _payloads(data, document)
         for delegator in delegators
     ):
-        raise DamagedError(f"{store.metadata / name} was not signed with our keys", "restore it")
+        raise DamagedMetadataError(name, f"{store.metadata / name} was not signed with our keys")
     return document
 
 

@@ -104,6 +104,17 @@ def is_statement_path(path: str) -> bool:
     return bool(_FOLDER.fullmatch(folder) and _NAME.fullmatch(name))
 
 
+def is_index_path(path: str) -> bool:
+    """Return whether a path in a repository is that of the list of a release's statements."""
+    folder, _, name = path.rpartition("/")
+    return name == INDEX and bool(_FOLDER.fullmatch(folder))
+
+
+def is_valid_index(index: bytes) -> bool:
+    """Return whether an index lists any statement, as each one does when it is written."""
+    return bool(_names(index))
+
+
 def read_directory(directory: Path) -> Iterator[tuple[str, bytes]]:
     """Yield the file name and content of each statement in a directory, which may be missing."""
     for path in sorted(directory.iterdir()) if directory.is_dir() else ():

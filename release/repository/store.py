@@ -61,6 +61,7 @@ _FULL = frozenset({errno.ENOSPC, errno.EDQUOT})
 
 _EARLY = ("lost+found", "qualifications")
 """What may be there before the first release. A failed first cut leaves its test results."""
+_DATA_FOLDERS = ("metadata", "targets", ".packages", "sources", "qualifications", "reproductions")
 _READ_BY_PAGES = ("targets", "releases", "changes", "qualifications")
 
 
@@ -209,6 +210,25 @@ class Store:
                 if prefix + name not in without:
                     path = Path(top, name)
                     found[prefix + name] = path.stat().st_size if path.exists() else 0
+        return found
+
+    def all_sizes(self) -> dict[str, int]:
+        """Return the size of every file, also in data folders that are links to another disk.
+
+        Any other link to a folder is the owner's, and is not followed.
+        """
+        found = self.sizes(self.directory)
+        if self.is_bucket:
+            return found
+        seen = {self.directory.resolve()}
+        pending = [self.directory / name for name in _DATA_FOLDERS]
+        while pending:
+            folder = pending.pop()
+            if folder.is_dir() and (real := folder.resolve()) not in seen:
+                if folder.is_symlink():
+                    seen.add(real)
+                    found |= self.sizes(folder)
+                pending += (Path(entry) for entry in os.scandir(folder) if entry.is_dir())
         return found
 
     def indexed(self) -> AbstractContextManager[None]:

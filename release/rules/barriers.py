@@ -30,6 +30,11 @@ def with_offered_barriers(channel: ChannelState) -> ChannelState:
 
 def with_barrier(channel: ChannelState, version: Version, wanted: Version | None) -> ChannelState:
     """Give a release and all later ones their barriers. `wanted` adds one. Raises RefusedError."""
+    if wanted == version and channel.versions[0] < version:
+        raise RefusedError(
+            f"{version} cannot be its own barrier, because older machines would have no path to it",
+            f"to make machines pass through it, give the next release --barrier {version}",
+        )
     if wanted:
         known = barrier_for(channel, version)
         if known and wanted < known:

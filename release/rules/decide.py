@@ -308,16 +308,16 @@ class _Draft:
     ) -> ChannelState:
         """Keep machines from the releases with objections that a request does not name."""
         subject = request.offer.version if isinstance(request, AddRelease) else None
+        is_limit = False
         if isinstance(request, SetRollout | WithdrawRelease):
             subject = request.version
             before = old.listing.offer(subject)
             after = new.listing.offer(subject)
-            if before and (after is None or after.rollout < before.rollout):
-                new, notes = objections.with_safe_fallback(self.state, new, subject, facts_of)
-                self.notes += notes
-                if new.barriers == old.barriers:
-                    return new
-        objections.require_sound_detours(self.state, new, subject, facts_of)
+            is_limit = before is not None and (after is None or after.rollout < before.rollout)
+        new, notes = objections.with_safe_fallback(self.state, new, subject, facts_of)
+        self.notes += notes
+        if not is_limit or new.barriers != old.barriers:
+            objections.require_sound_detours(self.state, new, subject, facts_of)
         return new
 
     def warn_of_later_channels(self, old: ChannelState, new: ChannelState) -> None:

@@ -7,10 +7,12 @@ metadata has expired.
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from fractions import Fraction
 
 from release.rules.model import ChannelState, OfferHistory, Span
+from services.lib.release.version import Version
 from services.lib.trust.layout import Offer
 
 
@@ -21,6 +23,24 @@ def live_offers(channel: ChannelState) -> Iterator[Offer]:
             yield offer
         if offer.rollout == 100:
             return
+
+
+def machine_shares(offers: Iterable[Offer]) -> dict[Version, Fraction]:
+    """Return the percentage of machines that take each release as their newest, if any do.
+
+    `offers` are newest first. Each cohort draws its machines from those that are still left.
+    """
+    shares = {}
+    remaining = Fraction(100)
+    drawn: dict[Version, int] = {}
+    for offer in offers:
+        cohort = offer.cohort or offer.version
+        taken = drawn.get(cohort, 0)
+        if remaining and offer.rollout > taken:
+            drawn[cohort] = offer.rollout
+            shares[offer.version] = remaining * (offer.rollout - taken) / (100 - taken)
+            remaining -= shares[offer.version]
+    return shares
 
 
 def installed_offers(channel: ChannelState) -> list[Offer]:

@@ -14,7 +14,7 @@ from release.errors import RefusedError
 from release.rules import admission, barriers
 from release.rules.admission import DAMAGED, WITHDRAWAL
 from release.rules.checks import standing_failures, upgraded_from
-from release.rules.exposure import installed_offers, live_offers
+from release.rules.exposure import installed_offers, machine_shares
 from release.rules.model import ChannelState, PublishedState
 from release.rules.record import Finding, Record, Status
 from release.rules.requests import LOST, FactsLookup, Proposal, ReleaseFacts, SetRollout
@@ -29,7 +29,7 @@ def open_objections(
 ) -> list[Finding]:
     """Return the failures, damaged results, disputes and withdrawals that nobody has waived."""
     entry = channel.records.get(version, Record(()))
-    known = {mark for finding in entry.findings for mark in _marks(finding)}
+    known = {mark for finding in entry.findings if finding.waiver for mark in _marks(finding)}
     known.update(channel.history_of(version).waived)
     found = _objections(state, channel, version, facts)
     return [finding for finding in found if not known.issuperset(_marks(finding))]
@@ -92,28 +92,28 @@ def require_sound_detours(
 
 
 def with_safe_fallback(
-    state: PublishedState, new: ChannelState, stopped: Version, facts_of: FactsLookup
+    state: PublishedState, new: ChannelState, subject: Version | None, facts_of: FactsLookup
 ) -> tuple[ChannelState, list[str]]:
-    """Pause the releases with objections that machines would take in place of a stopped one.
+    """Pause the releases with objections that would get more machines, except for `subject`.
 
     An emergency must not be refused. Return the channel, and a note about each further pause.
     """
-    old = state.channel(new.name)
-    notes: list[str] = []
-    if stopped not in {offer.version for offer in installed_offers(old)}:
-        return new, notes
+    before = machine_shares(state.channel(new.name).offers)
+    after = machine_shares(new.offers)
     for offer in new.offers:
-        if offer.version >= stopped or offer not in live_offers(new):
+        if offer.version == subject or after.get(offer.version, 0) <= before.get(offer.version, 0):
             continue
         if reason := next(_reasons_against_path(state, new, offer, facts_of), ""):
             new = new.with_paused({offer.version})
             behind = barriers.offered_behind(new, offer.version)
             new = new.with_paused(behind)
-            notes.append(
+            note = (
                 f"warning: this also pauses {named_versions({offer.version, *behind})} in "
                 f"{new.name}, because machines would fall back to {reason}"
             )
-    return new, notes
+            new, further = with_safe_fallback(state, new, subject, facts_of)
+            return new, [note, *further]
+    return new, []
 
 
 def _reasons_against_path(
@@ -143,8 +143,7 @@ def _is_due(channel: ChannelState, request: SetRollout, finding: Finding) -> boo
     if history.bypassed:
         return True
     entry = {f.name: f for f in channel.records.get(request.version, Record(())).findings}
-    is_objection = finding.status is Status.FAILED or finding.name == DAMAGED
-    if is_objection or (finding.name in entry and entry[finding.name].waiver):
+    if finding.name == DAMAGED or (finding.name in entry and entry[finding.name].waiver):
         return False
     if set(history.waived).issuperset(_marks(finding)):
         return False

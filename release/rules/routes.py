@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
+from fractions import Fraction
 from itertools import groupby
 
-from release.rules.exposure import live_offers
+from release.rules.exposure import live_offers, machine_shares
 from release.rules.model import ChannelState
 from services.lib.release import variants
 from services.lib.release.variants import Variant
@@ -97,22 +98,17 @@ def _starts(channel: ChannelState, variant: Variant) -> list[Version]:
 
 
 def _routes(channel: ChannelState, variant: Variant) -> Iterator[UpdateRoute]:
-    """Each cohort draws its machines from those that no newer release has drawn."""
     starts = _starts(channel, variant)
     left = dict.fromkeys(starts, 100.0)
-    remaining = 100.0
-    drawn: dict[Version, int] = {}
-    for goal in channel.offers:
-        cohort = goal.cohort or goal.version
-        taken = drawn.get(cohort, 0)
-        if goal.rollout <= taken or not goal.of_variant(variant):
+    shares = machine_shares(offer for offer in channel.offers if offer.of_variant(variant))
+    remaining = Fraction(100)
+    for version, exact in shares.items():
+        remaining -= exact
+        if not (share := round(float(exact), 1)):
             continue
-        drawn[cohort] = goal.rollout
-        if not (share := round(remaining * (goal.rollout - taken) / (100 - taken), 1)):
-            continue
-        remaining = round(remaining - share, 1)
+        goal = channel.require(version)
         paths = _paths(channel, goal, variant)
-        left |= dict.fromkeys(paths, remaining)
+        left |= dict.fromkeys(paths, round(float(remaining), 1))
         for steps, group in groupby(paths, paths.__getitem__):
             yield UpdateRoute(tuple(group), steps, share, goal.version not in steps)
     for share, group in groupby(starts, left.__getitem__):

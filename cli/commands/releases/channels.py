@@ -235,7 +235,7 @@ def promote(
     summary = f"published {offer.version} in {destination}, {megabytes(size)}"
     report_change(repo, summary, as_json, **offer_fields(repo, destination, offer.version))
     print_admission(repo.approved.record if repo.approved else None, destination)
-    _update_feeds(repo, own, [destination])
+    _update_feeds(repo, brand, [destination])
     warn_if_unsupported(own, destination, now())
     suggest("verify it", command=f"./strake verify --channel {destination}", err=True)
 
@@ -341,7 +341,7 @@ def withdraw(
         return
     state = _state(repo)
     _warn_without_images(state, withdrawn_from)
-    _update_feeds(repo, load_brand(brand_dir(brand)), withdrawn_from)
+    _update_feeds(repo, brand, withdrawn_from)
 
 
 @click.command()
@@ -465,10 +465,10 @@ def _warn_without_images(state: State, names: Iterable[str]) -> None:
             )
 
 
-def _update_feeds(repo: Repository, brand: Brand, channels: Iterable[str]) -> None:
+def _update_feeds(repo: Repository, brand: str, channels: Iterable[str]) -> None:
     """Put a change into the channels' feeds. A failure must not look as if it had undone that."""
     try:
-        advisories.update_feeds(repo, brand, channels, now())
+        advisories.update_feeds(repo, load_brand(brand_dir(brand)), channels, now())
     except StrakeError as error:
         suggest(
             f"warning: the feeds of advisories are not up to date: {error.message}; update them",

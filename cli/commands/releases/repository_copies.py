@@ -28,6 +28,7 @@ from release.publishing.frame import GENERATOR
 from release.publishing.site import security_txt
 from release.publishing.site.publish import FRONT
 from release.repository import DamagedError, Repository, recovery
+from release.repository.lineage import require_restored
 from release.repository.mirror import PACKAGE_ARCHIVE, copy_repository
 from release.repository.resign import resign as resign_releases
 from release.repository.shell_directory import ShellDirectory
@@ -73,6 +74,7 @@ def copy(
     place = ShellDirectory.parse(destination, resolve_from_caller(Path()))
     source = open_repository(repository, keys, brand)
     source.store.refuse_moved()
+    require_restored(source.store)
     state = source.state()
     assert state is not None
     with DelayedProgressBar("copying") as bar:
@@ -135,14 +137,20 @@ def restore(
     here = resolve_from_caller(Path())
     copies = [ShellDirectory.parse(text, here) for text in (served, backup) if text is not None]
     repo = (open_or_create_repository if copies else open_repository)(repository, keys, brand)
+    names: set[str] = set()
     for origin in copies:
         log(f"read {origin}")
         with DelayedProgressBar("copying") as bar:
-            bar.set_total(sum(origin.sizes().values()))
+            sizes = origin.sizes()
+            names.update(sizes)
+            bar.set_total(sum(sizes.values()))
             is_served = bool(served) and origin is copies[0]
-            for path in recovery.take_copy(repo, origin, bar.advance, is_served=is_served):
+            for path in recovery.take_copy(repo, origin, copies, bar.advance, is_served=is_served):
                 _list_statement(repo, path)
-    _warn_without_archive(repo)
+    if lost := recovery.lost_packages(repo, names):
+        log(f"warning: the package archive, which hotfixes need, has {_describe_damage(lost)}")
+    else:
+        _warn_without_archive(repo)
     if served:
         recovery.go_on_from_served(repo, now())
     else:
@@ -151,7 +159,7 @@ def restore(
         for channel in () if no_pause else before.channels.values():
             _suggest_resuming(channel)
         log("warning: repeat the promotions, withdrawals and barriers that came after the backup")
-    if damaged := recovery.damaged_files(repo):
+    if damaged := recovery.damaged_files(repo) + lost:
         raise DamagedError(
             f"{repo.store.directory} takes changes again, but has {_describe_damage(damaged)}",
             "restore from another copy too, or withdraw the release",

@@ -592,3 +592,130 @@ def test_the_earliest_tools_publish_only_in_a_temporary_repository(vendor, tmp_p
     assert (done["version"], done["rollout"], done["barrier"]) == ("325.2.0", 10, "324.0.0")
     assert "before the gate" in done["qualification"]["checks"][0]["waiver"]
     vendor.run("verify")
+
+
+def test_a_pause_that_is_a_side_effect_exposes_no_failed_release(vendor, failing):
+    release(vendor)
+    release(vendor)
+    release(vendor, "--barrier 325.0.0 --rollout 90")
+    assert "its own barrier" in vendor.refused("rollout 327.0.0 stable 90 --barrier 327.0.0")
+    failing.add("boot")
+    vendor.refused("qualify 326.0.0 --for stable")
+    done = vendor.json("rollout 325.0.0 stable 0 --dry-run")
+    assert not any(route["steps"] for route in done["effect"]["stable"])
+    vendor.run("hotfix stable")
+    assert "also pauses" not in vendor.run("cut stable --dry-run")
+    assert "also pauses 326.0.0" in vendor.run(f"cut stable --rollout 5 {URGENT}")
+
+
+@pytest.mark.parametrize("cause", ["revoked key", "changed check"])
+def test_a_failure_stands_again_when_its_retry_is_void(vendor, failing, cause):
+    vendor.tree.write(SCRIPT, "exit 0\n")
+    add_rules(vendor, TILL)
+    failing.add("till")
+    vendor.refused("qualify 324.0.0 --for beta")
+    failing.clear()
+    vendor.run("qualify 324.0.0 --for beta --retry")
+    vendor.run("promote 324.0.0 alpha beta --rollout 10")
+    vendor.run("rollout 324.0.0 beta 20")
+    if cause == "revoked key":
+        vendor.run("keys rotate --replace qualifiers-1 --revoke qualifiers-1")
+        vendor.run("keys sign --all")
+        assert "beta breaks a rule" in vendor.run("channels")
+    else:
+        vendor.commit("Check more", SCRIPT, "exit 1\n")
+        vendor.run("rules --loosen --why more")
+    assert "till: failed" in vendor.refused("rollout 324.0.0 beta 100")
+    vendor.run(f"rollout 324.0.0 beta 50 {URGENT}")
+    vendor.run("rollout 324.0.0 beta 100")
+
+
+def test_the_machines_of_a_withdrawn_release_keep_its_fixes(vendor):
+    vendor.has_openssl("3.5-2")
+    release(vendor)
+    vendor.run("withdraw 325.0.0 --why slow")
+    vendor.has_openssl("3.5-1")
+    vendor.next_day()
+    vendor.run("cut alpha --allow-regressions")
+    promote = f"promote 326.0.0 alpha stable --rollout 10 {URGENT}"
+    assert "openssl would go back" in vendor.refused(promote)
+    vendor.run(f"{promote} --allow-regressions")
+    vendor.run("rollout 326.0.0 stable 100")
+
+
+def test_an_emergency_needs_no_healthy_checkout(vendor, tmp_path):
+    vendor.tree.git("branch", "stale")
+    vendor.run("keys rotate --replace qualifiers-1")
+    vendor.run("keys sign --all")
+    vendor.commit("Replace a key", "note")
+    vendor.run("refresh")
+    vendor.run(COPY)
+    machine_sees(vendor)
+    truncate(tmp_path / "repository", "targets/stable/*/*.manifest.json")
+    vendor.run("rollout 324.0.0 stable 5")
+    vendor.tree.git("switch", "-q", "stale")
+    vendor.run("rollout 324.0.0 stable 0")
+    assert "git pull" in vendor.refused("rollout 324.0.0 stable 5")
+    (vendor.tree.brand.directory / "brand.toml").write_text("<<<<<<< HEAD\n")
+    vendor.run("withdraw 324.0.0 --why bad")
+    vendor.tree.git("switch", "-qf", "main")
+    vendor.run(COPY)
+    assert machine_sees(vendor) == {}
+
+
+def test_a_timer_publishes_nothing_during_a_restore(vendor):
+    vendor.refused("repository restore")
+    vendor.run("keys rotate --replace online-1")
+    vendor.run("keys sign --all")
+    for words in ("refresh", COPY):
+        assert "is not finished" in vendor.refused(words)
+    vendor.run("repository restore")
+    vendor.run(COPY)
+    assert machine_sees(vendor) == {"324.0.0": 0}
+
+
+def test_no_archived_package_is_lost_silently(vendor, tmp_path):
+    own = tmp_path / "repository"
+    for name in (".packages", "targets/stable"):
+        (own / name).symlink_to((own / name).rename(tmp_path / Path(name).name))
+    (own / "mine").symlink_to(tmp_path / "bin")
+    (own / "targets/loop").symlink_to(own)
+    vendor.run(f"{COPY} --backup")
+    assert not (tmp_path / "srv/releases/mine").exists()
+    package = truncate(tmp_path / "srv/releases", ".packages/sha256/*/*")
+    shutil.rmtree(own)
+    assert str(package) in vendor.refused(f"repository restore --served {SERVER}")
+    vendor.run("verify")
+
+
+def test_damaged_metadata_is_repaired_from_any_copy(vendor, tmp_path):
+    own = tmp_path / "repository"
+    served = tmp_path / "srv/releases"
+    restore = f"repository restore --served {SERVER} --backup {tmp_path}/backup"
+    vendor.run(f"repository copy {tmp_path}/backup --backup")
+    vendor.run("qualify 324.0.0")
+    vendor.run(COPY)
+    index = truncate(own, "qualifications/*/index.json")
+    assert str(index) in vendor.refused(COPY)
+    truncate(own, "metadata/1.alpha.json")
+    (own / "metadata/2.snapshot.json").unlink()
+    vendor.run(restore)
+    truncate(served, "metadata/2.snapshot.json")
+    assert vendor.json(COPY)["sent"] == 1
+    truncate(served, "metadata/2.snapshot.json")
+    truncate(served, str(index))
+    shutil.rmtree(own)
+    assert "2.snapshot.json" in vendor.refused(f"repository restore --served {SERVER}")
+    vendor.run(restore)
+    assert len(json.loads((own / index).read_text())) == 3
+    vendor.run(COPY)
+    vendor.run(f"verify {served}")
+
+
+def test_withdrawing_a_damaged_release_frees_the_copy(vendor, tmp_path):
+    vendor.run("cut alpha")
+    truncate(tmp_path / "repository", "targets/alpha/324.0.1/*.root")
+    assert "withdraw its release" in vendor.refused(COPY)
+    vendor.run("withdraw 324.0.1 --why damaged")
+    vendor.run(COPY)
+    assert machine_sees(vendor) == {"324.0.0": 100}

@@ -70,11 +70,7 @@ class Guard:
                 f"warning: {name} has the higher version {channel.current.version}, so machines "
                 f"in its rollout will not get or keep what only {new.version} has"
             )
-        lost = (
-            Loss(f"what {name} had in the withdrawn hotfix {gone}:{listing(found)}", _hint(found))
-            for gone in _withdrawn_hotfixes(channel, new.version)
-            if (found := self._compare_withdrawn(state, name, gone, new))
-        )
+        lost = self._withdrawn_losses(state, channel, new)
         return tuple(lost) + tuple(
             Loss(f"what {name} has in {offer.version}:{listing(found)}", _hint(found))
             for offer in replaced(channel, new.version)
@@ -128,6 +124,14 @@ class Guard:
         if (old.commit, new.commit) not in self._commits:
             self._commits[old.commit, new.commit] = self._missing_commits(old, new)
         return [*self._commits[old.commit, new.commit], *packages, *again]
+
+    def _withdrawn_losses(self, state: State, channel: Channel, new: Contents) -> Iterator[Loss]:
+        """Only a hotfix blocks by being unreadable, because it branches off the main line."""
+        for gone in _withdrawn_predecessors(channel, new.version):
+            found = self._compare_withdrawn(state, channel.name, gone, new)
+            if found := [lost for lost in found if gone.branch or lost.kind is not Kind.UNKNOWN]:
+                what = f"the withdrawn {'hotfix' if gone.branch else 'release'} {gone}"
+                yield Loss(f"what {channel.name} had in {what}:{listing(found)}", _hint(found))
 
     def _compare_withdrawn(
         self, state: State, channel: str, version: Version, new: Contents
@@ -203,8 +207,8 @@ def replaced(channel: Channel, version: Version) -> Iterator[Offer]:
                 return
 
 
-def _withdrawn_hotfixes(channel: Channel, version: Version) -> Iterator[Version]:
-    """Yield the withdrawn hotfixes whose machines have `version` as their next release."""
+def _withdrawn_predecessors(channel: Channel, version: Version) -> Iterator[Version]:
+    """Yield the withdrawn releases whose machines have `version` as their next release."""
     own = channel.offer(version)
     for gone in channel.withdrawn:
         is_last = not any(
@@ -212,8 +216,8 @@ def _withdrawn_hotfixes(channel: Channel, version: Version) -> Iterator[Version]
             and (offer.rollout == 100 or offer.since > gone.when)
             for offer in channel.offers
         )
-        was_compared = own is not None and gone.when < own.since
-        if gone.version.branch and gone.version < version and is_last and not was_compared:
+        was_compared = own is not None and (gone.when < own.since or not gone.version.branch)
+        if gone.version < version and is_last and not was_compared:
             yield gone.version
 
 
