@@ -43,7 +43,7 @@ def rebuild(vendor: Vendor) -> None:
 
     It shares this host's build cache, because an empty one would compile the kernel.
     """
-    manifest, work = _manifest(vendor), vendor.directory / "rebuilder"
+    manifest, work = hotfix_manifest(vendor), vendor.directory / "rebuilder"
     shutil.rmtree(work, ignore_errors=True)
     work.mkdir()
     commit = vendor.git("rev-parse", f"{vendor.facts['tag']}^{{commit}}")
@@ -107,17 +107,27 @@ def _statement(vendor: Vendor, rebuilder: Rebuilder, directory: Path) -> Path:
     """Sign the digests that `rebuild` has noted, and return the statement's file."""
     rebuilt, now = vendor.facts["rebuilt"], datetime.datetime.now(datetime.UTC)
     report = rebuilds.report(
-        _manifest(vendor), rebuilt["commit"], "https://university.example", rebuilt["digests"], now
+        hotfix_manifest(vendor),
+        rebuilt["commit"],
+        "https://university.example",
+        rebuilt["digests"],
+        now,
     )
     path = directory / "statement.sigstore.json"
     path.write_bytes(rebuilder.signer.sign_statement(rebuilds.statement(report)))
     return path
 
 
-def _manifest(vendor: Vendor) -> Manifest:
-    path = target_path("stable", vendor.facts["hotfix"], MANIFEST)
+def hotfix_manifest(vendor: Vendor) -> Manifest:
+    """Return the manifest of the published hotfix."""
+    return parse_manifest(hotfix_file(vendor, MANIFEST), MANIFEST)
+
+
+def hotfix_file(vendor: Vendor, name: str) -> bytes:
+    """Download and verify a file of the published hotfix."""
+    path = target_path("stable", vendor.facts["hotfix"], name)
     with vendor.public_session() as session:
         target = session.find(path)
         expect(target, f"the bucket has no {path}")
         assert target is not None
-        return parse_manifest(session.read(target), path)
+        return session.read(target)

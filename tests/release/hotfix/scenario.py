@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 import shutil
 from collections.abc import Callable
@@ -9,14 +10,17 @@ from functools import partial
 from pathlib import Path
 
 from release.assurance.advisories import names
+from release.vendor.brand import secureboot
 from services.lib.release import flavors
 from services.lib.release.version import parse_version
+from services.lib.secureboot import signed
 from services.lib.trust.layout import ADVISORIES
 from tests.harness.scenario import expect, expect_equal, expect_in
 from tests.harness.scenario.context import Context
 from tests.release.hotfix import fix, machine
 from tests.release.hotfix.fix import CVE, SOURCE
 from tests.release.hotfix.vendor import BRAND, MAIN, Vendor
+from tools.image.boot.authenticode import read_certificate
 from tools.workspace import repo_root, store_dir
 
 _SHORT_LIST = ("keys", "boot", "update")
@@ -125,7 +129,8 @@ def _check_hotfix(vendor: Vendor) -> None:
     expect(old < hotfix < ahead, f"the hotfix {hotfix} is not between {old} and {ahead}")
     newest = [vendor.newest(name) for name in ("stable", "beta", "alpha")]
     expect_equal(newest, [hotfix, ahead, ahead], "the newest releases of stable, beta and alpha")
-    _expect_signed(vendor.facts["signed_by"], "secure-boot", "artifacts", "stable", "online")
+    _expect_signed(vendor.facts["signed_by"], "artifacts", "stable", "online")
+    _check_uki_signer(vendor)
     channels = json.loads(vendor.on_bucket("channels", "--json").text)
     checks = channels["channels"]["stable"]["releases"][0]["qualification"]["checks"]
     passed = {each["name"]: (each["status"], each["waiver"]) for each in checks}
@@ -133,6 +138,17 @@ def _check_hotfix(vendor: Vendor) -> None:
     lacking = {each["channel"] for each in channels["lacking"]}
     expect("beta" in lacking, f"./strake channels does not say that beta lacks the fix: {lacking}")
     vendor.log(f"{hotfix} has passed {', '.join(_SHORT_LIST)}, and is tagged {vendor.facts['tag']}")
+
+
+def _check_uki_signer(vendor: Vendor) -> None:
+    """Look at the published UKI, because a cut that was resumed asks for no new signature."""
+    brand = vendor.tree / "os/brands" / BRAND
+    expect(not (brand / secureboot.PRIVATE).exists(), "the Secure Boot key is outside the service")
+    uki = machine.hotfix_file(vendor, machine.hotfix_manifest(vendor).by_kind("uki").name)
+    expect(
+        signed.certificates(io.BytesIO(uki)) == (read_certificate(brand / secureboot.CERTIFICATE),),
+        "the hotfix's UKI is not signed with the service's key",
+    )
 
 
 def _refuse_beta(vendor: Vendor) -> None:
