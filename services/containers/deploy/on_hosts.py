@@ -243,8 +243,7 @@ class _Deployment:
         yield from plan.check_moves(steps, requested)
         if not self._order.allow_empty:
             self._data.check_successors()
-        ask = partial(contents_of, self._client)
-        yield from Relocations(self._data, steps, self._order, ask).check()
+        yield from self._relocations(steps).check()
         yield from self._data.warnings(allow_shared=self._order.allow_shared)
         for machine in dict.fromkeys(
             self._machines[instance.on] for instance in self._wanted.instances
@@ -274,6 +273,9 @@ class _Deployment:
             for component in self._record.deployed.components.values()
         ):
             yield "a rollback does not undo what release steps have done to the data"
+
+    def _relocations(self, steps: Sequence[Step]) -> Relocations:
+        return Relocations(self._data, steps, self._order, partial(contents_of, self._client))
 
     def _differences(self, steps: Sequence[Step]) -> Iterator[str]:
         """Yield the differences from Compose. An update of only the images brings no new ones."""
@@ -314,6 +316,7 @@ class _Deployment:
             steps,
             self._say,
             self._order.rollback,
+            self._relocations(steps),
         )
         # If this command is killed, the next one must know its containers and volumes.
         claims = {

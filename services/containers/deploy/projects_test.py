@@ -171,7 +171,7 @@ def test_no_history_of_a_project_loses_a_row():
 
 
 def test_the_histories_notice_when_directories_are_not_checked(monkeypatch):
-    monkeypatch.setattr(relocation.Relocations, "check", lambda self: ())
+    monkeypatch.setattr(relocation.Relocations, "_compare", lambda *_: ())
     with pytest.raises(AssertionError, match="lacks confirmed rows"):
         testkit_histories.search(range(12), 15)
 
@@ -259,3 +259,17 @@ def test_a_new_start_order_does_not_run_a_finished_service(hosts, deploy):
     hosts.one.containers["shop-seed-1"] = seed._replace(container=finished, running=False)
     deploy({"db": {"scale": 2}, "seed": {"depends_on": ["db"]}})
     assert hosts.changes == ["one PUT /container/shop-db-2"]
+
+
+def test_a_write_at_the_stop_outdates_a_copy(hosts, deploy):
+    def flush(request):
+        if request.endswith("/stopped"):
+            hosts.one.directories["/a"] = "1,2,"
+
+    deploy({"db": {"volumes": ["/a:/data"]}})
+    hosts.one.directories |= {"/a": "1,", "/b": "1,"}
+    hosts.before_request = flush
+    with pytest.raises(Conflict, match="/b on one is older"):
+        deploy({"db": {"volumes": ["/b:/data"]}})
+    database = hosts.one.containers["shop-db-1"]
+    assert database.running and database.container.mounts[0].source == "/a"

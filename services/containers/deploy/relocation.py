@@ -62,8 +62,35 @@ class Relocations:
                 is_new = not step.before or mount not in step.before.container.mounts
                 if is_new and not self.order.allow_empty:
                     self._check_first_use(step, mount)
+                    self._check_read_only(step, mount)
                 if is_new or not (step.before and step.before.running):
                     yield from self._compare_with_docker(step, mount)
+
+    def copies_for(self, step: Step) -> list[tuple[Volume, DataPlace]]:
+        """Return the copies that must still be current when their originals' writers have ended."""
+        if step.action is Action.KEEP or self.order.allow_empty or self.order.use_outdated:
+            return []
+        return [
+            (mount, place)
+            for mount in step.upcoming.mounts
+            if not (mount.read_only or is_system_path(mount.source))
+            for place in self._earlier_places(step, mount)
+        ]
+
+    def require_current(self, step: Step, mount: Volume, original: DataPlace) -> None:
+        """Compare two places again, without the warnings. Raises Conflict."""
+        list(self._compare(step, mount, original))
+
+    def _check_read_only(self, step: Step, mount: Volume) -> None:
+        """Refuse an empty directory in place of one whose files a container has read."""
+        holder = step.source or step.machine
+        if not (mount.read_only and mount.is_host_path and step.name in holder.containers):
+            return
+        for had in holder.containers[step.name].container.mounts:
+            if had.path == mount.path:
+                new = self.ask(step.machine, mount.source)
+                if new and not new.files:
+                    self.require_current(step, mount, DataPlace(holder.id, had.source))
 
     def _compare_with_docker(self, step: Step, mount: Volume) -> Iterator[str]:
         """Check the copy of a volume of Docker Engine, unless the deployment has written later."""
@@ -104,6 +131,8 @@ class Relocations:
             sources = (mount.source, self._in_last_checkout(mount.source))
             places = {DataPlace(*home) for home in self.data.record.homes if home[1] in sources}
         places.discard(here)
+        if former := holder.relinked.get(step.name, {}).get(mount.source):
+            places.add(DataPlace(holder.id, former))
         if not is_installed:  # Another instance may go on with that data.
             places -= {DataPlace(mount.machine, mount.source) for mount in mounts_of(self.steps)}
         if not mount.is_host_path:
@@ -147,8 +176,8 @@ class Relocations:
         here = f"{mount.source} on {step.host}"
         there = f"{place.source} on {host}"
         copy = "stop the containers, and copy the data with its owners and times"
-        if new and new.files < (old.files if old else 1):
-            state = "has fewer files" if new.files else "is empty"
+        if new and (new.files < (old.files if old else 1) or (old and new.is_smaller(old))):
+            state = "has fewer files or bytes" if new.files else "is empty"
             fact = f"{step.name} has its data in {there}, but {here} {state}"
             if not (self.order.allow_empty or (new.files and self.order.use_outdated)):
                 raise Conflict(fact, f"{copy}; or pass --allow-empty to start without it")

@@ -16,6 +16,7 @@ from services.containers.deploy.data import Transfer
 from services.containers.deploy.description import Description
 from services.containers.deploy.ledger import Ledger
 from services.containers.deploy.plan import Action, Step
+from services.containers.deploy.relocation import DataPlace, Relocations
 from services.containers.deploy.survey import SurveyedHost, each
 from services.containers.model.container import Container
 from services.containers.transfer.copy import copy_volume
@@ -42,6 +43,9 @@ class Rollout:
     say: Progress
     is_rollback: bool
     """If so, images are named by ID, and no release step runs."""
+    relocations: Relocations
+    _compared: set[tuple[str, DataPlace]] = field(default_factory=set, init=False)
+    """The copies that were current after the last write to their originals."""
     _created: list[Step] = field(default_factory=list, init=False)
     _touched: dict[_Place, None] = field(default_factory=dict, init=False)
     """The existing containers that may have been changed, in order."""
@@ -73,6 +77,7 @@ class Rollout:
             name = self._next(pending, needs)
             steps = pending.pop(name)
             warnings += self._attend(needs[name])
+            self._await_unchanged(steps[0].links_to)
             may_need_others = bool(self._unattended) or any(
                 name not in needs[other_name] for other_name in pending
             )
@@ -195,6 +200,17 @@ class Rollout:
                 error.advice = f"if it needs another service, add depends_on; or {error.advice}"
             raise
 
+    def _await_unchanged(self, components: Collection[str]) -> None:
+        """Wait for the health checks of a project's dependencies that this run leaves alone."""
+        if self.wanted.one_host and not self.is_rollback:
+            unchanged = [
+                step
+                for step in self.steps
+                if step.action is Action.KEEP and step.component in components
+                if step.before and step.before.running and step.before.container.has_health_check
+            ]
+            self._verify(Affected=unchanged)
+
     def _change_component(self, steps: Sequence[Step]) -> None:
         """Start new instances together. The others serve clients, and change one at a time."""
         created = [step for step in steps if step.action is Action.CREATE]
@@ -252,9 +268,25 @@ class Rollout:
                 or not _shares_data(step, other.machine, other.upcoming)
             ):
                 self._stop(other.machine, other.name)
+        self._check_copies(step)
         for transfer in step.transfers:
             if (step.machine, transfer.volume) not in self._arrived:
                 self._bring(transfer, step.machine)
+
+    def _check_copies(self, step: Step) -> None:
+        """Compare the user's copies again, because a service may write until it has stopped."""
+        for mount, original in self.relocations.copies_for(step):
+            if (mount.source, original) in self._compared:
+                continue
+            self._compared.add((mount.source, original))
+            for other in reversed(self.steps):
+                is_ending = other.action in (Action.UPDATE, Action.DELETE)
+                if is_ending and other.before and other.machine.id == original.machine:
+                    sources = {own.source for own in other.before.container.mounts}
+                    sources.update(other.machine.relinked.get(other.name, {}).values())
+                    if other.before.running and original.source in sources:
+                        self._stop(other.machine, other.name)
+            self.relocations.require_current(step, mount, original)
 
     def _bring(self, transfer: Transfer, target: SurveyedHost) -> None:
         volume, source, is_tracked = transfer

@@ -106,6 +106,7 @@ def inspect(request: Request) -> Response:
                 for joined in container.settings.networks
             ],
             "Contents": {source: storage.contents(source) for source in fields["Contents"]},
+            "Relinked": {container.name: storage.relinked(container) for container in containers},
             "DockerVolumes": storage.docker_volumes(),
         }
     )
@@ -240,6 +241,8 @@ def _pending(container: Container) -> Iterator[str]:
         yield "unfinished change"
     if has_newer_variables(container.name):
         yield "variables"
+    if storage.relinked(container):
+        yield "volumes"
 
 
 def _leases_locked() -> AbstractContextManager[int]:

@@ -81,6 +81,8 @@ class SurveyedHost:
     mounts: Sequence[Mount] = ()
     members: Sequence[NetworkMember] = ()
     docker_volumes: Sequence[str] = ()
+    relinked: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """By container, the former place of each directory whose symbolic links have changed."""
 
     def record(self, name: str) -> Record | None:
         """Return the machine's copy of a record. Raises ApiError if it cannot be read."""
@@ -144,6 +146,7 @@ class Survey:
             machine.mounts = [Mount(*fields) for fields in data.get("Mounts", ())]
             machine.members = [NetworkMember(*fields) for fields in data.get("Aliases", ())]
             machine.docker_volumes = data.get("DockerVolumes", ())
+            machine.relinked = data.get("Relinked", {})
 
         each(self._client, self.machines.values(), ask)
 

@@ -17,6 +17,7 @@ from services.lib.machine import podman
 
 _MAX_FILES = 200_000
 _SYSTEM_TREES = ("/dev", "/proc", "/run", "/sys", "/usr", "/var/run", "/lib")
+_OWNERS_TREES = ("/usr/local/", "/run/media/", "/run/mnt/", "/var/run/media/")
 _SYSTEM_PATHS = ("/", "/etc", "/etc/localtime", "/etc/timezone", "/tmp", "/var", "/var/log")
 
 
@@ -28,10 +29,20 @@ class Contents(NamedTuple):
     """The Unix time of the last write to a file, or 0 if there are too many to tell."""
     identity: str = ""
     """It is equal on hosts that share the storage."""
+    size: int = 0
+
+    def is_behind(self, original: Contents) -> bool:
+        is_older = 0 < self.modified < original.modified
+        return self.files < original.files or self.is_smaller(original) or is_older
+
+    def is_smaller(self, original: Contents) -> bool:
+        return bool(self.modified) and self.size < original.size
 
 
 def is_system_path(source: str) -> bool:
     """Return whether a mount gives access to the system, as opposed to an application's data."""
+    if source.startswith(_OWNERS_TREES):
+        return False
     return source in _SYSTEM_PATHS or any(
         f"{source}/".startswith(f"{tree}/") for tree in _SYSTEM_TREES
     )
@@ -53,6 +64,26 @@ def locate(source: str) -> Path | None:
     return path if path.is_dir() or path.is_file() else None
 
 
+def data_directories(container: Container) -> list[str]:
+    """Return the host's paths in which a container keeps data."""
+    return [
+        volume.source
+        for volume in container.volumes
+        if volume.is_host_path and not (volume.read_only or is_system_path(volume.source))
+    ]
+
+
+def resolved(source: str) -> str:
+    """Return a host's path without its symbolic links."""
+    real = os.path.realpath(paths.real(PurePosixPath(source)))
+    return f"/{os.path.relpath(real, paths.ROOT)}"
+
+
+def relinked(container: Container) -> dict[str, str]:
+    """Return the former place of each directory whose symbolic links have changed."""
+    return {source: place for source, place in container.data_places if resolved(source) != place}
+
+
 def contents(source: str) -> Contents:
     if not (path := locate(source)):
         return Contents()
@@ -63,12 +94,14 @@ def contents(source: str) -> Contents:
     if len(found) == _MAX_FILES:
         return Contents(_MAX_FILES, 0, identity)
     times = []
+    size = 0
     for file in found:
         with suppress(FileNotFoundError):
             status = file.lstat()
             if stat.S_ISREG(status.st_mode) and (status.st_size or file != path):
                 times.append(int(status.st_mtime))
-    return Contents(len(times), max(times, default=0), identity)
+                size += status.st_size
+    return Contents(len(times), max(times, default=0), identity, size)
 
 
 def docker_volumes() -> list[str]:

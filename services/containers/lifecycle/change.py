@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from services.containers import units
 from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
-from services.containers.host import network, network_support, paths, systemd
+from services.containers.host import network, network_support, paths, storage, systemd
 from services.containers.host.files import provide
 from services.containers.lifecycle import allocation, guards, health, inventory, one_off, store
 from services.containers.lifecycle.store import Record
@@ -33,6 +33,7 @@ def definition(container: Container) -> Container:
         after=(),
         has_identity=False,
         shared_sources=(),
+        data_places=(),
         has_finished=False,
     )
 
@@ -100,6 +101,7 @@ class Change:
         return (
             quadlet.text(definition(old)) != quadlet.text(definition(self.new))
             or sockets.texts(old) != sockets.texts(self.new)
+            or (old.data_places != self.new.data_places and bool(storage.relinked(old)))
             # An interrupted change may have started another version.
             or read(quadlet.path(old.name)) != quadlet.text(old, self.variables)
             or any(read(path) != wanted.get(path) for path in variable_paths)

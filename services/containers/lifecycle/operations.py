@@ -166,6 +166,7 @@ def roll_back(name: str, progress: Progress) -> Result:
             raise NotFound(f"the previous image of {name}, {previous.image}, has been removed")
         wanted = replace(previous, links=current.links, started=current.started)
         check_host(wanted)
+        guards.require_current_data(current, wanted)
         identifier = wanted.environment_id
         users = {
             container.name
@@ -191,13 +192,15 @@ def start(
         new = replace(old, started=True, has_finished=False)
         existing = inventory.all_volumes() if new.named_volumes else []
         guards.require_volumes(before, new, existing)
+        guards.require_directories(old, new)
+        guards.require_current_data(old, new)
         for warning in guards.outdated_volumes(new, existing):
             progress(f"warning: {warning}")
         if not old.started and not local_images.find_image(new.image_id):
             raise NotFound(f"the image of {name}, {new.image}, is gone", f"install {name} again")
         new = single_writer.admit(new, progress, allow_shared=allow_shared)
         if restart or not network.process_of(name):
-            new = addressing.attached(new, old, _others(name))
+            new = addressing.attached(_with_data_places(new), old, _others(name))
         variables = store.find_variables(new.environment_id) or {}
         # Containers may be started before those that they need, so their health is not awaited.
         # Only connections that were diverted must wait for it.
@@ -445,7 +448,12 @@ def _completed(
     subordinate = "".join(str(read(PurePosixPath(f"/etc/sub{kind}id"))) for kind in "ug")
     new = allocation.assign_uids(new, old, others, subordinate)
     new = allocation.assign_ports(new, old, others, network.port_probe(new))
-    return addressing.attached(new, old, others)
+    return addressing.attached(_with_data_places(new), old, others)
+
+
+def _with_data_places(container: Container) -> Container:
+    places = {source: storage.resolved(source) for source in storage.data_directories(container)}
+    return replace(container, data_places=tuple(places.items()))
 
 
 def _has_controllers() -> bool:
@@ -469,6 +477,8 @@ def check_host(
     addressing.check(
         container, installed.container if installed else None, _others(container.name), peers
     )
+    if installed:
+        guards.require_directories(installed.container, container)
     storage.check_volume_options(container)
     for device in (mapping.partition(":")[0] for mapping in container.settings.devices):
         if not paths.real(PurePosixPath(device)).exists():

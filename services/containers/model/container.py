@@ -136,6 +136,8 @@ class Container:
     """Whether its host name and addresses are stable. An older gear left them to podman."""
     shared_sources: tuple[str, ...] = ()
     """Each is `SOURCE:WRITER`, for another writer that the user has allowed in a volume."""
+    data_places: tuple[tuple[str, str], ...] = ()
+    """Each of the host's paths with data, and where its symbolic links led at the install."""
     has_finished: bool = False
     """Whether it is stopped because it has exited with status 0 during a deployment."""
 

@@ -254,6 +254,7 @@ def to_record(container: Container) -> dict[str, Any]:
         "Attachments": container.attachments,
         "HasIdentity": container.has_identity,
         "SharedSources": container.shared_sources,
+        "DataPlaces": dict(container.data_places),
     }
     installed |= {name: value for name, value in optional.items() if value}
     return {**to_request(container), "Installed": installed}
@@ -281,6 +282,7 @@ def from_record(document: Mapping[str, Any]) -> Container:
         ),
         has_identity=installed.get("HasIdentity", False),
         shared_sources=tuple(installed.get("SharedSources", ())),
+        data_places=tuple(installed.get("DataPlaces", {}).items()),
     )
 
 

@@ -13,7 +13,7 @@ from services.containers.deploy.description import Component, Description
 
 _ALWAYS = (
     "files outside of volumes are gone after each restart and reboot, addresses and host names"
-    " stay the same, and a failed deployment is undone"
+    " stay the same, a failed deployment is undone, and NET_RAW, MKNOD and AUDIT_WRITE need cap_add"
 )
 
 
@@ -64,6 +64,8 @@ def _of_resources(component: Component) -> Iterator[str]:
     if any(not port.address for port in container.ports):
         condition = "if the service listens on it" if has_ipv6 else "with enable_ipv6"
         yield f"published ports work on IPv6 only {condition}"
+    if container.settings.working_directory:
+        yield "working_dir must exist in the image, or be in a volume or a tmpfs"
     if container.dns_ports:
         yield "port 53 is open only at the IPv4 addresses that the host has when the service starts"
     if container.settings.secrets:

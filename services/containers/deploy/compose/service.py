@@ -23,6 +23,8 @@ from services.containers.model.names import check_name, podman_name
 
 _Fields = Mapping[str, Value]
 _SECRET_NAME = re.compile(r"PASS|PW|SECRET|TOKEN|KEY|AUTH|CREDENTIAL", re.IGNORECASE)
+_LOWEST_PORT = "net.ipv4.ip_unprivileged_port_start"
+"""Docker Engine lets every user of a container listen on any port, while podman does not."""
 COMPLETED = "service_completed_successfully"
 
 
@@ -238,6 +240,9 @@ def component(
         with entry.collected():
             for new, place in _translated(key, entry):
                 put(new, place)
+    sysctls = found.get("Sysctls", [])
+    if not (found.get("NetworkMode") or any(text.startswith(_LOWEST_PORT) for text in sysctls)):
+        found["Sysctls"] = [*sysctls, f"{_LOWEST_PORT}=0"]
     ports = _ports(fields, found.get("NetworkMode", ""))
     with fields.get("ports", value).collected():
         found["PublicPorts"] = documents.ports_to_json(ports.distinct())
