@@ -1,5 +1,8 @@
 """nginx, an application and PostgreSQL change over from Compose to gear, with SELinux enforcing."""
 
+from dataclasses import replace
+from functools import partial
+
 import pytest
 
 from tests.containers import shop, stock_images
@@ -70,7 +73,11 @@ def change_over(system):
     succeed(system, f"{PODMAN_SETUP}\n{BUILDER_IMAGE}")
     stock_images.load_postgres(system)
     stock_images.load_nginx(system)
-    system.run("install -D /dev/stdin /opt/bin/docker-compose", stdin=docker_compose().read_bytes())
+    system.run(
+        "install -D /dev/stdin /opt/bin/docker-compose",
+        stdin=docker_compose().read_bytes(),
+        timeout=stock_images.UPLOAD_TIMEOUT_S,
+    )
     for name, text in FILES.items():
         run(f"cat >{name}", text)
     run("install -d -o 999 -g 999 -m 700 rows; touch confirmed; docker-compose up --detach")
@@ -90,7 +97,8 @@ def change_over(system):
 
 
 def test_a_site_keeps_its_rows_through_change_over_update_rollback_and_reboot(lab_machines):
-    with Lab(lab_machines) as lab:
+    launch = partial(lab_machines.launch, memory=2048, disk_size=8192)
+    with Lab(replace(lab_machines, launch=launch)) as lab:
         system = lab.start("one")
         assert output(system, "getenforce") == "Enforcing"
         change_over(system)

@@ -12,7 +12,6 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from tests.harness.programs import package_tree
-from tests.harness.scenario import expect
 from tools.lab import System
 
 POSTGRES = "docker.io/library/postgres:17"
@@ -20,6 +19,8 @@ REDIS = "docker.io/library/redis:8"
 CADDY = "docker.io/library/caddy:2"
 NGINX = "docker.io/library/nginx:1"
 DATA = "/var/lib/postgresql/data"
+
+UPLOAD_TIMEOUT_S = 1200
 
 _POSTGRES_UID = 999
 _UNUSED = ("usr/share/doc", "usr/share/locale", "usr/share/man", "usr/lib/x86_64-linux-gnu/gconv")
@@ -122,7 +123,6 @@ def _import(
             file.size = len(text.encode())
             archive.addfile(file, io.BytesIO(text.encode()))
     options = shlex.join(f"--change={change}" for change in changes)
-    done = system.run(
-        f"podman import --quiet {options} - {name}", stdin=data.getvalue(), check=False
-    )
-    expect(not done.returncode, f"cannot import {name}: {done.stderr.decode(errors='replace')}")
+    # Without the `exit`, ssh has the same silent status for a killed podman as for a lost link.
+    command = f"podman import --quiet {options} - {name} || exit"
+    system.run(command, stdin=data.getvalue(), timeout=UPLOAD_TIMEOUT_S)
