@@ -7,6 +7,7 @@ of them names a fix that this kernel certainly has.
 from __future__ import annotations
 
 import datetime
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
@@ -45,8 +46,14 @@ def assess(
         if not each.has_expired(today) and each.covers(variants.named(contents.flavor)):
             current.setdefault((each.id, each.package), []).append(each)
     findings: list[Finding] = []
-    for finding in _of_feeds(contents, feeds):
-        if own := [one for name in finding.ids for one in current.get((name, finding.source), ())]:
+    undecided = list(_of_feeds(contents, feeds))
+    uses = Counter((name, finding.source) for finding in undecided for name in finding.aliases)
+    for finding in undecided:
+        # An alias of several vulnerabilities does not say which one the vendor has examined.
+        names = [
+            name for name in finding.ids if name == finding.id or uses[name, finding.source] == 1
+        ]
+        if own := [one for name in names for one in current.get((name, finding.source), ())]:
             findings += _decided(finding, own)
         else:
             findings.append(finding)

@@ -77,7 +77,7 @@ def _finding(row: _AffectedPackage, wheel: Source) -> Finding:
     found = Finding(row.id, *where, Status.OPEN, Basis.PYTHON, Severity(row.severity), row.summary)
     found = replace(found, aliases=tuple(row.aliases))
     if row.is_withdrawn:
-        return _not_affected(found, "The record was withdrawn.")
+        return _not_affected(replace(found, severity=Severity.UNRATED), "The record was withdrawn.")
     try:
         verdicts = [_judge(events, Version(wheel.version)) for events in row.ranges]
     except InvalidVersion:

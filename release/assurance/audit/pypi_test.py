@@ -80,3 +80,11 @@ def test_a_published_vulnerability_may_be_renamed_or_withdrawn_but_not_vanish(tm
     assert not (shrinkage(withdrawn, published) or withdrawn.assessment.vulnerabilities)
     for partial in (draft(), draft(pypi_record("PYSEC-2026-1", "other", "introduced=0"))):
         assert "no Python feed mentions 1" in shrinkage(partial, published)
+
+
+def test_neither_a_shared_alias_nor_a_withdrawn_rating_excuses_a_finding(tmp_path):
+    live = pypi_record(GHSA, "urllib3", "introduced=0", aliases=["CVE-2026-1000", "CVE-2026-2000"])
+    gone = live | {"withdrawn": "2026-01-01T00:00:00Z", "database_specific": {"severity": "LOW"}}
+    decision = settings.Decision(GHSA, "pypi/urllib3", settings.Ruling.ACCEPTED, "Soon.")
+    findings = audit(tmp_path, live, gone, decisions=[decision]).findings
+    assert [(found.accepted, found.severity) for found in findings] == [(False, "unrated")] * 2

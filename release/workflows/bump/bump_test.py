@@ -230,7 +230,7 @@ def hold(world, package, expires="2999-01-01"):
 def test_a_hold_keeps_a_package_and_what_needs_its_update_until_it_expires(world):
     hold(world, "glibcc")
     with pytest.raises(BumpError, match=r"holds\.toml: no locked package"):
-        world.bump()
+        world.bump("curl")
     hold(world, "glibc")
     for name in ("libc6", "curl"):
         with pytest.raises(BumpError, match="glibc is held until 2999-01-01"):
@@ -272,6 +272,9 @@ def test_a_brand_adds_a_package_and_keeps_its_other_versions(world, monkeypatch)
     }
 
 
-def test_a_held_library_is_not_replaced(world):
+def test_a_held_library_is_not_replaced(world, monkeypatch):
     hold(world, "libold")
     assert not moved(world.bump(dry_run=True)) & {"libold", "curl"}
+    monkeypatch.setattr("tools.debian.hold.kept_back", lambda *_: {"libold": "libold"})
+    with pytest.raises(BumpError, match="would remove libold"):
+        world.bump()

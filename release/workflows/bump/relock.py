@@ -76,6 +76,7 @@ def plan(
     built: Brand,
     frozen_base: bool = False,
     holds: Sequence[PackageHold] = (),
+    is_hotfix: bool = False,
 ) -> Plan:
     """Resolve the new locks, without writing them.
 
@@ -96,7 +97,7 @@ def plan(
     ]
     names = _with_sources(only, scopes)
     current = {entry.package: entry for entry in holds if not entry.expired}
-    if not only:  # A hotfix may be of a release that is older than a held package.
+    if not (only and is_hotfix):  # A hotfix may be of a release that is older than a held package.
         _require_known(current.values(), scopes)
     kept_back: list[str] = []
     changed: list[Relocked] = []
@@ -114,7 +115,9 @@ def plan(
         else:
             keeps = kept.__contains__
             kept_back += (str(entry) for entry in kept.values() if entry.update and scope.is_used)
-        changed += _relock(root, scope, keeps, frozen_base=frozen_base)
+        relocked = _relock(root, scope, keeps, frozen_base=frozen_base)
+        _refuse_removed(kept, relocked)
+        changed += relocked
     for each in changed:
         _refuse_downgrades(each)
     return Plan(tuple(changed), required, tuple(sorted(set(kept_back))))
@@ -163,6 +166,16 @@ def _kept_back(
                 update = "" if offered == version else offered
                 found[name] = _KeptPackage(name, version, update, holds[cause])
     return found
+
+
+def _refuse_removed(kept: Mapping[str, _KeptPackage], relocked: Sequence[Relocked]) -> None:
+    before = {package.name for lock in relocked for package in lock.before.packages}
+    after = {package.name for lock in relocked for package in lock.after.packages}
+    if removed := sorted(kept.keys() & (before - after)):
+        raise BumpError(
+            f"this would remove {removed[0]}, but {kept[removed[0]].cause}",
+            "also hold the package that needs it, or remove the hold",
+        )
 
 
 def _refuse_held(kept: Mapping[str, _KeptPackage], moving: Collection[str]) -> None:

@@ -149,6 +149,7 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
         built=load_brand(clone.root / BRANDS / request.brand),
         frozen_base=request.frozen_base,
         holds=all_holds,
+        is_hotfix=WorkTree(request.root).branch().startswith("hotfix/"),
     )
     if not plan.locks:
         unchanged = Report(holds=all_holds, kept_back=plan.kept_back)
