@@ -63,6 +63,8 @@ class Relocations:
                 if is_new and not self.order.allow_empty:
                     self._check_first_use(step, mount)
                     self._check_read_only(step, mount)
+                    self._check_return(step, mount)
+                    yield from self._hidden_files(step, mount)
                 if is_new or not (step.before and step.before.running):
                     yield from self._compare_with_docker(step, mount)
 
@@ -80,6 +82,30 @@ class Relocations:
     def require_current(self, step: Step, mount: Volume, original: DataPlace) -> None:
         """Compare two places again, without the warnings. Raises Conflict."""
         list(self._compare(step, mount, original))
+
+    def _hidden_files(self, step: Step, mount: Volume) -> Iterator[str]:
+        """Warn if a new mount covers files of a directory that the container has had."""
+        for had in step.before.container.mounts if step.before else ():
+            if had.is_host_path and mount.path.startswith(f"{had.path}/"):
+                covered = had.source + mount.path.removeprefix(had.path)
+                found = self.ask(step.machine, covered)
+                if found and found.files and covered != mount.source:
+                    yield f"{mount.source} hides the files of {covered} from {step.name}"
+
+    def _check_return(self, step: Step, mount: Volume) -> None:
+        """Refuse to make a directory again in which a removed container has kept its data."""
+        here = DataPlace(step.machine.id, mount.source)
+        if mount.is_host_path and here in self._recorded_places(step, mount):
+            found = self.ask(step.machine, mount.source)
+            if found and found.is_missing:
+                self._require_files(step, mount, mount.source)
+
+    def _require_files(self, step: Step, mount: Volume, lost: str) -> None:
+        if (found := self.ask(step.machine, mount.source)) and not found.files:
+            raise Conflict(
+                f"{lost} is gone, with the data of {step.name}",
+                f"put the data into {mount.source} on {step.host}; or pass --allow-empty",
+            )
 
     def _check_read_only(self, step: Step, mount: Volume) -> None:
         """Refuse an empty directory in place of one whose files a container has read."""
@@ -165,6 +191,8 @@ class Relocations:
         machine = self.data.machines.get(place.machine)
         old = self.ask(machine, place.source) if machine else None
         if old and not old.files:
+            if old.is_missing and not (self.order.allow_empty or mount.read_only):
+                self._require_files(step, mount, place.source)
             return
         arriving = (
             transfer.source for transfer in step.transfers if transfer.volume == mount.source
@@ -180,6 +208,13 @@ class Relocations:
             state = "has fewer files or bytes" if new.files else "is empty"
             fact = f"{step.name} has its data in {there}, but {here} {state}"
             if not (self.order.allow_empty or (new.files and self.order.use_outdated)):
+                raise Conflict(fact, f"{copy}; or pass --allow-empty to start without it")
+            yield fact
+        elif old and new and new.is_unrelated(old):
+            fact = (
+                f"{step.name} has its data in {there}, but {here} has none of its top-level names"
+            )
+            if not (self.order.allow_empty or self.order.use_outdated):
                 raise Conflict(fact, f"{copy}; or pass --allow-empty to start without it")
             yield fact
         elif not (old and new and old.modified and new.modified):

@@ -437,6 +437,12 @@ class Rollout:
 
     def _restore(self, machine: SurveyedHost, name: str) -> None:
         container, variables, running, history, _ = machine.containers[name]
+        was_replaced = any((step.machine, step.name) == (machine, name) for step in self._changed)
+        if machine.relinked.get(name) and not was_replaced:
+            # An install would accept the links' new targets. A start compares them first.
+            if container.started:
+                self._call(machine, "PUT", f"{name}/started")
+            return
         self.say(f"undo: restore {name} on {machine.host}")
         if not (running and container.started) and not self._is_deleted(machine, name):
             self._call(machine, "PUT", f"{name}/stopped")
@@ -444,7 +450,7 @@ class Rollout:
         body["Started"] = running and container.started
         if history:
             body |= {"History": history, "SkipRelease": True}
-        elif any((step.machine, step.name) == (machine, name) for step in self._changed):
+        elif was_replaced:
             self.say(
                 f"warning: gear on {machine.host} is older, so `gear rollback {name}` may now start"
                 " the version of this run"

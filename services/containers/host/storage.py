@@ -16,6 +16,7 @@ from services.containers.model.container import Container
 from services.lib.machine import podman
 
 _MAX_FILES = 200_000
+_MAX_NAMES = 1000
 _SYSTEM_TREES = ("/dev", "/proc", "/run", "/sys", "/usr", "/var/run", "/lib")
 _OWNERS_TREES = ("/usr/local/", "/run/media/", "/run/mnt/", "/var/run/media/")
 _SYSTEM_PATHS = ("/", "/etc", "/etc/localtime", "/etc/timezone", "/tmp", "/var", "/var/log")
@@ -30,10 +31,22 @@ class Contents(NamedTuple):
     identity: str = ""
     """It is equal on hosts that share the storage."""
     size: int = 0
+    names: tuple[str, ...] = ()
+    """The top-level entries that have files, unless there are too many."""
+    is_missing: bool = False
+    """Whether it is a path of the host that does not exist."""
+
+    def is_unrelated(self, original: Contents) -> bool:
+        return bool(self.names and original.names) and set(self.names).isdisjoint(original.names)
 
     def is_behind(self, original: Contents) -> bool:
         is_older = 0 < self.modified < original.modified
-        return self.files < original.files or self.is_smaller(original) or is_older
+        return (
+            self.files < original.files
+            or self.is_smaller(original)
+            or is_older
+            or self.is_unrelated(original)
+        )
 
     def is_smaller(self, original: Contents) -> bool:
         return bool(self.modified) and self.size < original.size
@@ -86,7 +99,8 @@ def relinked(container: Container) -> dict[str, str]:
 
 def contents(source: str) -> Contents:
     if not (path := locate(source)):
-        return Contents()
+        is_path = source.startswith("/")
+        return Contents(is_missing=is_path and not paths.real(PurePosixPath(source)).exists())
     below = (Path(parent, name) for parent, _, names in os.walk(path) for name in names)
     found = [path] if path.is_file() else list(islice(below, _MAX_FILES))
     top = path.stat()
@@ -101,7 +115,9 @@ def contents(source: str) -> Contents:
             if stat.S_ISREG(status.st_mode) and (status.st_size or file != path):
                 times.append(int(status.st_mtime))
                 size += status.st_size
-    return Contents(len(times), max(times, default=0), identity, size)
+    names = {file.parts[len(path.parts)] for file in found if file != path}
+    listed = tuple(sorted(map(ascii, names))) if len(names) <= _MAX_NAMES else ()
+    return Contents(len(times), max(times, default=0), identity, size, listed)
 
 
 def docker_volumes() -> list[str]:

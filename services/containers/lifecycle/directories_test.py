@@ -1,9 +1,11 @@
 """A project's directories, through the real commands."""
 
+import shutil
 from collections import Counter
 
 import pytest
 
+from services.containers.cli.__main__ import main
 from services.containers.lifecycle.testkit_histories import HostHistory
 
 
@@ -48,6 +50,9 @@ def test_a_changed_link_does_not_lead_to_a_checkouts_seed_file(host, deploy):
     link.symlink_to("b")
     assert "fewer files or bytes" in deploy("/current:/data", status=1)
     assert "no current copy" in host.gear("restart shop", status=1)
+    for tags in (host.registry, host.images):
+        tags["web:1"] = tags["docker.io/library/web:1"] = host.images["web:2"]
+    assert "no current copy" in host.gear("update shop-db-1", status=1)
     write(host, "b", "1,2")
     assert "update shop-db-1" in deploy("/current:/data")
     assert "Nothing to change" in deploy("/current:/data")
@@ -58,6 +63,57 @@ def test_one_container_does_not_roll_back_to_older_data(host, deploy):
         write(host, directory, rows)
         deploy(f"/{directory}:/data")
     assert "no current copy" in host.gear("rollback shop-db-1", status=1)
+
+
+def test_a_running_container_does_not_roll_back_to_a_copy(host, deploy):
+    write(host, "a", "1")
+    shutil.copytree(host.root / "a", host.root / "b")
+    deploy("/a:/data")
+    deploy("/b:/data")
+    assert "may still write" in host.gear("rollback shop-db-1", status=1)
+    host.gear("stop shop")
+    host.gear("rollback shop-db-1")
+
+
+def test_misplaced_data_is_noticed(host, deploy):
+    write(host, "a", "1")
+    deploy("/a:/data")
+    write(host, "b/a", "1")
+    assert "top-level names" in deploy("/b:/data", status=1)
+    shutil.rmtree(host.root / "a")
+    assert "/a is gone" in deploy("/typo:/data", status=1)
+    deploy("/a:/data", "--remove")
+    assert "/a is gone" in deploy("/a:/data", status=1)
+    deploy("/a:/data", "--allow-empty")
+
+
+def test_neither_an_undo_nor_a_unit_follows_a_link_to_an_outdated_copy(host, deploy, monkeypatch):
+    def flush(verb, *words):
+        if verb == "stop":
+            write(host, "a", "1,2")
+        return systemctl(verb, *words)
+
+    write(host, "a", "1")
+    write(host, "b", "1")
+    (link := host.root / "current").symlink_to("a")
+    deploy("/current:/data")
+    link.unlink()
+    link.symlink_to("b")
+    systemctl = host._systemctl
+    monkeypatch.setattr(host, "_systemctl", flush)
+    deploy("/current:/data", status=1)
+    assert "shop-db-1" not in host.running
+    assert "--place=/current:/a" in host.loaded["ctr-shop-db-1.service"]
+    host.gear("check-writers shop-db-1 web:1 --volume=/current:/data --place=/current:/a", status=3)
+
+
+def test_a_mount_that_hides_files_is_named(host, deploy, capsys):
+    write(host, "a/uploads", "1")
+    deploy("/a:/data")
+    file = host.root / "compose.yaml"
+    file.write_text("services: {db: {image: web:1, volumes: [/a:/data, /b:/data/uploads]}}")
+    assert main(["deploy", "--dry-run", "--name=shop", str(file)]) == 0
+    assert "hides the files of /a/uploads" in capsys.readouterr().err
 
 
 @pytest.mark.usefixtures("_quick_clock")

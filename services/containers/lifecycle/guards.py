@@ -48,10 +48,18 @@ def require_current_data(old: Container, new: Container) -> None:
         place = had.get(mount.path, mount.source)
         if mount.read_only or place == mount.source or not deployments.peers_of(new.name):
             continue
-        if storage.contents(mount.source).is_behind(storage.contents(place)):
+        original = storage.contents(place)
+        copy = storage.contents(mount.source)
+        if copy.is_behind(original):
             raise Conflict(
                 f"{new.name} has its data in {place}, and {mount.source} is no current copy",
                 "stop it and copy the data, or use `gear deploy` with --use-outdated",
+            )
+        if old.started and original.files and copy.identity != original.identity:
+            raise Conflict(
+                f"{new.name} may still write to {place}, so {mount.source} may lack data",
+                "stop it first",
+                command=f"gear stop {new.name}",
             )
 
 

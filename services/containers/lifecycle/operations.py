@@ -140,6 +140,7 @@ def update(name: str, progress: Progress, *, scheduled: bool = False) -> Result:
         avoided = (read(rejected), before.previous and before.previous.image_id)
         if image.id == before.container.image_id or (scheduled and image.id in avoided):
             return Result(before.container, False, False)
+        guards.require_current_data(before.container, before.container)
         try:
             return _install(before, before.container, image, None, progress)
         except (health.Unhealthy, one_off.Failed):
@@ -153,6 +154,7 @@ def replace_image(name: str, image: str, progress: Progress, *, watch: bool = Fa
     with _changing(progress):
         before = store.get(name)
         wanted = replace(before.container, image=image, started=True)
+        guards.require_current_data(before.container, wanted)
         return _install(before, wanted, found, None, progress, watch=watch)
 
 

@@ -164,6 +164,11 @@ def _writer_check(container: Container) -> Iterator[str]:
             *(f"--volume={mount.source}:{mount.path}" for mount in mounts),
             *(f"--declared={path}" for path in container.image_volumes),
             *(f"--allowed={allowance}" for allowance in container.shared_sources),
+            *(
+                f"--place={source}:{place}"
+                for source, place in container.data_places
+                if source != place
+            ),
         )
         yield f"ExecStartPre={_command(words)}"
 

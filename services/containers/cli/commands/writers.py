@@ -7,7 +7,7 @@ from argparse import ArgumentParser, Namespace
 
 from services.containers.api.errors import Conflict
 from services.containers.client import Client
-from services.containers.lifecycle import single_writer
+from services.containers.lifecycle import guards, single_writer
 from services.containers.model.container import Container, Volume
 from services.containers.units.quadlet import OTHER_WRITER_STATUS
 
@@ -19,6 +19,7 @@ def check_writers_arguments(parser: ArgumentParser) -> None:
     add("--volume", action="append", default=[], metavar="SOURCE:PATH", help="a mount to check")
     add("--declared", action="append", default=[], metavar="PATH", help="a volume of the image")
     add("--allowed", action="append", default=[], metavar="SOURCE:WRITER", help="a known writer")
+    add("--place", action="append", default=[], metavar="SOURCE:PATH", help="where a link has led")
 
 
 def check_writers(args: Namespace, client: Client) -> int:
@@ -26,14 +27,17 @@ def check_writers(args: Namespace, client: Client) -> int:
     parts = (text.partition(":") for text in args.volume)
     volumes = tuple(Volume(path, source) for source, _, path in parts)
     declared = tuple(volume.path for volume in volumes if volume.path in args.declared)
+    places = (text.partition(":") for text in args.place)
     container = Container(
         args.name,
         args.image,
         volumes=volumes,
         image_volumes=declared,
         shared_sources=tuple(args.allowed),
+        data_places=tuple((source, place) for source, _, place in places),
     )
     try:
+        guards.require_current_data(container, container)
         single_writer.require_no_foreign_writer(container)
     except Conflict as error:
         print(error.render(), file=sys.stderr)
