@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import json
 import os
 import sys
 from pathlib import Path
 
 from services.lib import proc
 from tests.compatibility.released import recorded
+from tests.harness.scenario import expect_equal
 from tools.workspace import repo_root
 
 _PROGRAM = Path(__file__).with_name("brand.py.in")
+_PUSH_SECRETS = ("DEPLOY_KEY", "PUSH_TOKEN")
 
 
 def check(archive: Path, work: Path) -> str:
@@ -19,3 +22,20 @@ def check(archive: Path, work: Path) -> str:
     argv = (sys.executable, "-c", _PROGRAM.read_text(), sample, work / "vendor")
     proc.run(argv, base=os.environ, env={"PYTHONPATH": str(root)}, cwd=root)
     return "its outputs are the same, and it takes a hotfix, a promotion and a cut"
+
+
+def expect_pipelines(file: Path, output: str) -> None:
+    """Check that `ci --json` still has every recorded file and job, and with the same keys.
+
+    There may be more of both. A job may have gained variables, and the secret that it pushes with.
+    """
+    old = json.loads(file.read_bytes())
+    new = json.loads(output)
+    kept = {name for name, outcome in new["files"].items() if outcome != "removed"}
+    expect_equal(old["files"].keys() - kept, set(), f"the files that {file.name} has lost")
+    jobs = {job["name"]: job for job in new["jobs"]}
+    for job in old["jobs"]:
+        now = jobs[job["name"]]
+        now["variables"] = [name for name in now["variables"] if name in job["variables"]]
+        now["secrets"] = [name for name in now["secrets"] if name not in _PUSH_SECRETS]
+        expect_equal(recorded.limited_to(now, job, ()), job, f"{job['name']} in {file.name}")
