@@ -108,3 +108,9 @@ def is_elsewhere(host: str) -> bool:
     """Return whether a host is another machine. A name that does not resolve proves nothing."""
     addresses = resolve(host)
     return bool(addresses) and not any(map(is_own, addresses))
+
+
+def has_connection(local_port: int, remote_port: int) -> bool:
+    """Return whether this machine has a TCP connection that is established or being accepted."""
+    entry = re.compile(rf":{local_port:04X} [0-9A-F]+:{remote_port:04X} 0[13] ")
+    return any(entry.search(_read(Path("/proc/net", table))) for table in ("tcp", "tcp6"))

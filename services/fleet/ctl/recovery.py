@@ -177,6 +177,7 @@ def _place(
         return address, found
     own_identity = identity.load()
     if own_identity and own_identity.is_member and not member.has_lost_address(own_identity):
+        member.check_host_name(own_identity)
         return own_identity.address, found
     try:
         return member.own_address(found.subnet, others or found.members), found

@@ -9,7 +9,14 @@ from dataclasses import replace
 import pytest
 
 from services.fleet.api.routes import RequestError
-from services.fleet.features.backup import age, archive, job, restored_registry, scheduler
+from services.fleet.features.backup import (
+    age,
+    archive,
+    job,
+    restored_registry,
+    restoring,
+    scheduler,
+)
 from services.fleet.features.backup import status as stored
 from services.fleet.features.backup.routes import Backups
 from services.fleet.features.ca import admission, records, token
@@ -65,7 +72,7 @@ def test_a_worker_gets_no_backup(backed_up, tmp_path):
 def test_a_schedule_keeps_the_newest_and_survives_a_bad_successor(backed_up, tmp_path):
     others = ["prod-20010101T000000Z.backup", "prod-20020101T000000Z.backup", "prod.backup"]
     for name in others:
-        (tmp_path / name).touch()
+        backed_up.fleetctl("backup", "save", str(tmp_path / name))
     backed_up.fleetctl("backup", "schedule", "--keep=2", str(tmp_path))
     names = sorted(path.name for path in tmp_path.iterdir())
     assert (len(names), names[0], names[2]) == (3, *others[1:])
@@ -88,6 +95,33 @@ def test_a_schedule_spares_foreign_and_misdated_backups(backed_up, tmp_path):
     _, out, error = backed_up.attempt("backup", "schedule", "--keep=1", str(tmp_path))
     assert "not deleted" in out + error and not own.exists()
     assert foreign.exists() and sealed.exists() and misdated.exists()
+
+
+def test_unreadable_backups_are_spared_and_do_not_count(backed_up, tmp_path, monkeypatch):
+    old, good, later, damaged, dangling = (
+        tmp_path / f"prod-{year}0101T000000Z.backup" for year in range(2001, 2006)
+    )
+    backed_up.fleetctl("backup", "save", str(old))
+    good.write_bytes(old.read_bytes())
+    damaged.write_bytes(old.read_bytes()[:500])
+    dangling.symlink_to("gone")
+    snapshot = hashlib.sha256().digest()
+    with monkeypatch.context() as patch, later.open("wb") as file:
+        patch.setattr(archive, "FORMAT", archive.FORMAT + 1)
+        archive.write(file, archive.Manifest(0, member_seed()), len(snapshot), [snapshot], "")
+    _, out, error = backed_up.attempt("backup", "schedule", "--keep=2", str(tmp_path))
+    assert "cannot be read" in out + error
+    assert sorted(tmp_path.iterdir())[:-1] == [good, later, damaged, dangling]
+
+
+def test_every_restore_passes_the_revisions_of_earlier_ones():
+    now, revisions = 1_800_000_000, [5]
+    for backup in (0, 0, 2, 1, 0):
+        now += 60
+        restored = revisions[backup] + restoring.revision_bump(revisions[backup], now)
+        assert restored > revisions[-1]
+        revisions.append(restored + 100_000)
+    assert restoring.revision_bump(revisions[-1], 0) > 0
 
 
 def plan(cluster, directory):

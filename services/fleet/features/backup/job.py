@@ -16,7 +16,7 @@ from pathlib import Path
 
 from services.fleet.client.errors import FleetError
 from services.fleet.client.options import Options
-from services.fleet.features.backup import age, archive, saving
+from services.fleet.features.backup import archive, saving
 from services.fleet.features.backup.archive import BackupError, Manifest
 from services.fleet.features.backup.destinations import Remote
 from services.fleet.features.backup.status import SOURCE_FAILED, Outcome, Schedule
@@ -65,8 +65,7 @@ def _to_directory(
         ours = [
             other
             for other in found
-            if other < name
-            and (other in stored or not _is_foreign(directory / other, manifest, schedule))
+            if other < name and (other in stored or _is_ours(directory / other, manifest, schedule))
         ]
         spared = [other for other in found if other not in (*ours, name)]
         for old in surplus(ours, name, schedule.keep):
@@ -80,22 +79,23 @@ def _to_directory(
     if spared:
         warning = (
             f"{directory} has backups that are not deleted, such as {spared[0]}: they are from"
-            " another cluster, have another passphrase, or are dated in the future"
+            " another cluster, have another passphrase, cannot be read, or are dated in the future"
         )
         outcome = replace(outcome, warning=warning)
     return replace(outcome, stored=(*ours, name))
 
 
-def _is_foreign(path: Path, own: Manifest, schedule: Schedule) -> bool:
-    """Return whether a file may be the backup of a cluster that has never had one of our CAs."""
-    with path.open("rb") as file:
-        try:
+def _is_ours(path: Path, own: Manifest, schedule: Schedule) -> bool:
+    """Return whether a file is an intact backup of a cluster that has had one of our CAs."""
+    try:
+        if not path.is_file():
+            return False
+        with path.open("rb") as file:
             other, _ = archive.read(file, path.name, lambda: schedule.passphrase)
-        except StrakeError:
-            file.seek(0)
-            return file.read(len(age.MAGIC)) == age.MAGIC
+    except (StrakeError, OSError):
+        return False
     our_cas = {own.seed.ca_fingerprint, *own.retired}
-    return our_cas.isdisjoint((other.seed.ca_fingerprint, *other.retired))
+    return not our_cas.isdisjoint((other.seed.ca_fingerprint, *other.retired))
 
 
 def _to_remote(

@@ -33,7 +33,6 @@ from services.fleet.features.setup.survey import Survey
 from services.fleet.registry import StoreError
 from services.fleet.registry.gateway import GatewayStore
 from services.lib import files, proc
-from services.lib.certificates import pki
 from services.lib.machine import identity
 from services.lib.machine.identity import CLIENT_PORT, PATHS, PEER_PORT, Paths, member_url
 from services.lib.systemd import systemctl
@@ -43,8 +42,10 @@ Say = Callable[[str], object]
 
 _REVISION_BUMP = 1_000_000_000
 """More than the writes since any backup, so that no client sees a revision twice."""
-_BUMP_PER_SECOND = 10_000
-"""The bump grows with the CA's age, in case the same backup was restored before."""
+_REVISIONS_PER_SECOND = 10_000
+"""More than a cluster can write."""
+_REVISION_EPOCH = 1_767_225_600
+"""The start of 2026. Moving it forward would repeat revisions."""
 _TIMEOUT_S, _POLL_S = 300, 1
 
 
@@ -92,6 +93,13 @@ def snapshot_of(data: Path, wal: Path | None, work: Path) -> Path:
     return snapshot
 
 
+def revision_bump(revision: int, now: float) -> int:
+    """Return how far to skip from a snapshot's revision, to pass those of all earlier restores."""
+    by_clock = int((now - _REVISION_EPOCH) * _REVISIONS_PER_SECOND)
+    # A snapshot is ahead of the clock only if a clock was wrong.
+    return by_clock - revision if by_clock > revision else _REVISION_BUMP
+
+
 def restore(
     snapshot: Path, work: Path, found: MemberSeed, address: str, network: bool, grace: int, say: Say
 ) -> RestoredCluster:
@@ -100,12 +108,13 @@ def restore(
     `network` is whether to enable flanneld if the cluster has a container network.
     """
     machine_id, peer_url, new = read_machine_id(), member_url(address, PEER_PORT), work / "data"
-    ca_age = max(0, int(time.time() - pki.describe(found.authority).not_before))
+    status = json.loads(_etcdutl("snapshot", "status", str(snapshot), "--write-out", "json"))
+    bump = revision_bump(status["revision"], time.time())
     _etcdutl(
         *("snapshot", "restore", str(snapshot), "--data-dir", str(new), "--name", address),
         *("--initial-cluster", f"{address}={peer_url}", "--initial-advertise-peer-urls", peer_url),
         *("--initial-cluster-token", secrets.token_hex(8)),
-        *("--bump-revision", str(_REVISION_BUMP + ca_age * _BUMP_PER_SECOND), "--mark-compacted"),
+        *("--bump-revision", str(bump), "--mark-compacted"),
     )
     with _replacing_state(say):
         own = member.prepare(
@@ -226,12 +235,13 @@ def _start_fleet(network: bool) -> None:
         system.start_skipped()
 
 
-def _etcdutl(*arguments: str) -> None:
+def _etcdutl(*arguments: str) -> bytes:
     done = proc.run(["etcdutl", *arguments], check=False)
     if done.returncode:
         lines = done.stderr.decode(errors="replace").splitlines() or ["etcdutl has failed"]
         hint = lines.pop().removeprefix("hint: ") if lines[1:] and "hint: " in lines[-1] else ""
         raise BackupError(lines[-1].removeprefix("error: "), hint)
+    return done.stdout
 
 
 def _wait(condition: Callable[[], bool], problem: str, command: str) -> None:

@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from services.fleet import interfaces
 from services.fleet.features.ca import records, seed, token
 from services.fleet.features.ca.joining import JoinError
 from services.fleet.features.ca.seed import MemberSeed, SeedError
@@ -77,7 +78,7 @@ class Setup:
             for marker in (markers.WANTED_ROLE, markers.JOINING, markers.CLONE)
         ):
             return True
-        return own.is_member and member.has_lost_address(own)
+        return own.is_member and interfaces.is_elsewhere(own.address)
 
     def _keep_trying(self, probe_server: BootstrapProbeServer) -> int:
         reported, delays = "", _delays()

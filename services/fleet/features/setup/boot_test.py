@@ -198,6 +198,32 @@ def test_a_clone_finds_an_original_with_a_host_name(elsewhere, cluster, monkeypa
     assert boot.clones.is_clone(named, elsewhere.sleep)
 
 
+def test_one_witness_keeps_a_clone_out(elsewhere, cluster, monkeypatch):
+    monkeypatch.setattr(
+        boot.Etcd, "connected_peers", lambda etcd: {3} if etcd.host == MEMBERS[1] else {1, 2}
+    )
+    with pytest.raises(boot.MembershipError, match="still runs"):
+        boot.membership.move(1, MEMBERS[0], cluster.local, MEMBERS[1:], elsewhere.paths)
+    with pytest.raises(StopIteration):
+        elsewhere.join()
+    assert not cluster.changes and markers.CLONE.get(elsewhere.paths) == MEMBERS[0]
+
+
+def test_a_name_that_leads_elsewhere_is_checked_and_not_claimed(
+    elsewhere, cluster, commands, monkeypatch
+):
+    replace(identity.load(elsewhere.paths), address="one.test").save()
+    cluster.entries[0] = replace(cluster.entries[0], id=77, address="one.test")
+    monkeypatch.setattr(boot.interfaces, "resolve", lambda host: [MEMBERS[0]])
+    monkeypatch.setattr(system, "etcd_data", lambda: None)
+    commands.clear()
+    elsewhere.boot()
+    assert f"--no-block start {system.JOIN_UNIT}" in commands
+    with pytest.raises(StopIteration):
+        elsewhere.join()
+    assert not cluster.changes and "--address" in elsewhere.paths.problem.read_text()
+
+
 def test_a_member_moves_once_the_others_have_lost_its_old_address(elsewhere, cluster):
     moving = replace(elsewhere, sleep=lambda seconds: cluster.up.remove(MEMBERS[0]))
     assert (moving.join(), cluster.changes) == (0, ["update"])

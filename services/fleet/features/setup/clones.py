@@ -14,7 +14,7 @@ from contextlib import suppress
 from services.fleet import interfaces
 from services.fleet.addresses import is_ip
 from services.fleet.features.ca import records
-from services.fleet.features.setup import markers, member, survey, system
+from services.fleet.features.setup import markers, member, membership, survey, system
 from services.fleet.features.setup.etcd_api import Etcd, MembershipError
 from services.lib.certificates import pki
 from services.lib.machine.identity import API_PORT, PEER_PORT, Identity
@@ -63,22 +63,29 @@ def twin_among(own: Identity, hosts: Iterable[str]) -> str:
             continue
         for port in (PEER_PORT, API_PORT):
             with suppress(MembershipError, pki.PkiError):
-                if pki.describe(Etcd(host, own.paths).certificate_at(port)).public_key == key:
+                etcd = Etcd(host, own.paths)
+                has_key = pki.describe(etcd.certificate_at(port)).public_key == key
+                if has_key and not etcd.is_this_machine(port):
                     return host
     return ""
 
 
 def _reached_by(witness: Etcd) -> str:
-    """Return the other machine's address at which a member reaches this one's ID, or "".
+    """Return the other machine's address at which any member reaches this one's ID, or "".
 
     A host name does not count, because for the witness it may lead to this machine.
     """
     with suppress(MembershipError, ValueError):
         member_id = system.etcd_member_id() or _enrolled_id(witness)
-        if member_id in witness.connected_peers():
-            for entry in witness.members():
-                if entry.id == member_id and is_ip(entry.address):
-                    return entry.address if interfaces.is_elsewhere(entry.address) else ""
+        members = witness.members()
+        for entry in members:
+            if (
+                entry.id == member_id
+                and is_ip(entry.address)
+                and interfaces.is_elsewhere(entry.address)
+                and membership.find_witness(witness, entry, members)
+            ):
+                return entry.address
     return ""
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from services.fleet import interfaces
 from services.lib.errors import StrakeError
 from services.lib.http.http1 import Response, encode_request, read_response
 from services.lib.http.tls import client_context
@@ -84,6 +85,14 @@ class Etcd:
         """Return a port's certificate. Only the possession of its key is verified."""
         try:
             return ssl.get_server_certificate((self.host, port), timeout=_CONNECT_TIMEOUT_S)
+        except OSError as error:
+            raise UnreachableError(f"port {port} of {self.host} does not respond") from error
+
+    def is_this_machine(self, port: int) -> bool:
+        """Return whether a connection to a port comes back here, as through a floating IP."""
+        try:
+            with socket.create_connection((self.host, port), _CONNECT_TIMEOUT_S) as probe:
+                return interfaces.has_connection(port, probe.getsockname()[1])
         except OSError as error:
             raise UnreachableError(f"port {port} of {self.host} does not respond") from error
 

@@ -56,6 +56,7 @@ def enter_again(
 ) -> Identity:
     """Like `join`, for a machine that has a member's state but no etcd data."""
     paths = identity.paths
+    check_host_name(identity)
     if has_lost_address(identity):
         others = tuple(host for host in identity.members if host != identity.address)
         identity = replace(identity, address=own_address(subnet, others), members=others)
@@ -136,6 +137,16 @@ def refresh(identity: Identity, machine_id: str, now: float) -> bool:
 def has_lost_address(identity: Identity) -> bool:
     """Return whether a member's IP address is gone. A host name follows the machine by itself."""
     return is_ip(identity.address) and not interfaces.is_own(identity.address)
+
+
+def check_host_name(identity: Identity) -> None:
+    """Refuse to claim a place under a host name that may now be a replacement's."""
+    if not is_ip(identity.address) and interfaces.is_elsewhere(identity.address):
+        raise NotYetError(
+            f"this member's name {identity.address} does not resolve to this machine",
+            "correct the name, or give this machine's address: with --address for"
+            " `fleetctl member rejoin` and `member recover`, or --members for `backup restore`",
+        )
 
 
 def move(

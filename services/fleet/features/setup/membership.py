@@ -12,6 +12,7 @@ that safe, and `membership_test` checks them:
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 from services.fleet.features.ca import records
 from services.fleet.features.setup import survey
@@ -55,7 +56,7 @@ def enter(address: str, hosts: Sequence[str], token: str, paths: Paths) -> Initi
         etcd, members = seen.quorum
         own = _at(address, members)
         if own and own.has_started:
-            _check_is_gone(etcd, own)
+            _check_is_gone(etcd, own, members)
         if own and (own.has_started or (own.is_founder and not may_found)):
             # It has lost its votes and its log, so it must come back under a new ID. So must a
             # survivor of an earlier cluster with the same IDs, which the members have heard from.
@@ -140,16 +141,28 @@ def move(member_id: int, old: str, new: str, others: Sequence[str], paths: Paths
             command="sudo fleetctl member rejoin",
         )
     if own.address != new:
-        _check_is_gone(etcd, own)
+        _check_is_gone(etcd, own, members)
     etcd.update(own, new)
     return etcd
 
 
-def _check_is_gone(witness: Etcd, member: Member) -> None:
+def find_witness(etcd: Etcd, member: Member, members: Sequence[Member]) -> str:
+    """Return a host that reaches `member`, or "". Raises MembershipError if `etcd` is silent."""
+    if member.id in etcd.connected_peers():
+        return etcd.host
+    for other in members:
+        if other.address not in (etcd.host, member.address):
+            with suppress(MembershipError):
+                if member.id in Etcd(other.address, etcd.paths).connected_peers():
+                    return other.address
+    return ""
+
+
+def _check_is_gone(etcd: Etcd, member: Member, members: Sequence[Member]) -> None:
     """Refuse to take the place of a member that is running."""
-    if member.id in witness.connected_peers():
+    if witness := find_witness(etcd, member, members):
         raise MembershipError(
-            f"a member still runs at {member.address}, where {witness.host} reaches it",
+            f"a member still runs at {member.address}, where {witness} reaches it",
             "if this machine is a copy of it, give this one a factory reset",
         )
 

@@ -122,6 +122,7 @@ class FakeMembers:
             "remove",
             "update",
             "certificate_at",
+            "is_this_machine",
             "put_for",
             "connected_peers",
         ):
@@ -182,6 +183,9 @@ class FakeMembers:
         if host not in self.certificates:
             raise UnreachableError(host)
         return self.certificates[host]
+
+    def _is_this_machine(self, host: str, _port: int) -> bool:
+        return host == self.local
 
     def _put_for(self, host: str, key: str, value: bytes, _seconds: int) -> None:
         self._members(host)
