@@ -164,12 +164,12 @@ def test_a_withdrawn_release_is_audited_after_its_images_are_gone(audit, publish
         collect_garbage(copy, NOW + days * DAY)
     assert not list(copy.store.targets.glob(f"*/{ONE}/*.root"))
     (tmp_path / "holds.toml").write_text(
-        '[[hold]]\npackage = "openssl"\nreason = "It crashes."\nexpires = 2999-01-01\n'
+        '[[hold]]\npackage = "openssl"\nversion = "1"\nreason = "Bad."\nexpires = 2999-01-01\n'
     )
     done = audit(str(ONE), "--repository", str(tmp_path / "copy"))
     assert done.exit_code == 3, done.exception
     assert f"{ONE} (withdrawn), default flavor: 1 fixable, 1 open, 1 not affected" in done.stdout
-    assert "openssl is held until 2999-01-01" in done.stdout
+    assert "openssl is held at 1 until 2999-01-01" in done.stdout
     next(copy.store.targets.glob(f"alpha/{ONE}/*.cdx.json")).write_text("{}")
     done = audit(str(ONE), "--repository", str(tmp_path / "copy"))
     assert "is not the file that was signed" in done.exception.message

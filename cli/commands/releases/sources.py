@@ -128,7 +128,10 @@ def _sign(repository: Repository, release: PublishedRelease, directory: Path) ->
     """Sign the index, which has the hashes of all files, in each channel that has the release."""
     version, index = release.manifest.version, (directory / bundle.INDEX).read_bytes()
     name = f"{release.manifest.fields['brand']}_{version}-sources.json"
-    for channel in bundle.channels_with(repository, version):
+    channels = bundle.channels_with(repository, version)
+    if not channels:
+        log(f"warning: {version} was withdrawn, so its list of sources is not signed or linked")
+    for channel in channels:
         file = supplements.File(name, index, version)
         add_supplements(repository, channel, SOURCES, [file], now())
         log(f"signed the list of sources in {channel}")

@@ -13,6 +13,9 @@ from cli.testkit import call, ok, small_tree, stub_slow_operations
 from release.assurance.audit.testkit import with_wheel
 from release.repository import collect_garbage, withdraw
 from release.repository.bucket.testkit_memory import public_url
+from release.source_tree.git import WorkTree
+from release.vendor.brand.hold_check import HoldCheck
+from release.vendor.brand.holds import HoldError
 from release.workflows.bump.testkit import copy_world, make_world
 from release.workflows.cut.testkit import FIRST, NOW
 from tests.harness.programs import programs
@@ -40,7 +43,7 @@ def world(template, tmp_path, monkeypatch):
     small_tree(tmp_path, monkeypatch)
     # The fake build's SBOM lists other packages than this lock.
     monkeypatch.setattr(sys.modules["release.workflows.cut.cut"], "_check", lambda *_: ())
-    for module in ("system.bump", "releases.sources"):
+    for module in ("system.bump", "system.packages", "releases.hotfix", "releases.sources"):
         monkeypatch.setattr(f"cli.commands.{module}.repo_root", lambda: made.tree.root)
     for module in ("cut", "sources", "reproduce_release"):
         monkeypatch.setattr(f"cli.commands.releases.{module}.now", lambda: NOW)
@@ -186,3 +189,58 @@ def test_a_withdrawn_release_still_has_its_sources(world, tmp_path):
     for days in (0, 15):
         collect_garbage(repository, NOW + datetime.timedelta(days=days))
     assert ok("sources", VERSION, tmp_path / "out").stderr.endswith(": complete\n")
+
+
+def hold_text(package):
+    return f'[[hold]]\npackage = "{package}"\nversion = "1"\nreason = "x"\nexpires = 2999-01-01\n'
+
+
+def commit_holds(world, text, brand="strake"):
+    world.tree.write(f"os/brands/{brand}/holds.toml", text)
+    world.tree.git("add", "-A")
+    world.tree.git("commit", "-qm", "Change the holds")
+
+
+def test_lock_changes_nothing_with_a_misnamed_hold(world, monkeypatch):
+    commit_holds(world, hold_text("opensl"))
+    monkeypatch.setenv("STRAKE_DEBIAN_MIRROR", str(world.new.root))
+    before = world.snapshot()
+    assert "did you mean openssl" in call("lock").exception.hint
+    assert world.snapshot() == before
+
+
+def test_an_update_does_not_get_past_a_hold(world, tmp_path):
+    world.bump()
+    check, bases = HoldCheck(tmp_path, print, tmp_path), WorkTree(world.tree.root)
+    for name in ("opensl", "golang", "libold", "kernel"):
+        (tmp_path / "holds.toml").write_text(hold_text(name))
+        with pytest.raises(HoldError, match=name):
+            check.require_base(bases, "HEAD^", "HEAD")
+    check.require_base(bases, "HEAD", "HEAD^")
+    commit_holds(world, hold_text("openssl"))
+    for command in (["bump"], ["cut", "alpha"], ["lock", "--keep-versions"]):
+        assert "has openssl 2, but openssl is held at 1" in str(call(*command).exception)
+
+
+def test_a_hotfix_needs_the_newer_holds_of_every_brand(world):
+    shutil.copytree(world.tree.brand.directory, world.tree.brand.directory.with_name("other"))
+    commit_holds(world, hold_text("openssl"), "other")
+    ok("cut", "alpha")
+    ok("hotfix", "alpha")
+    world.tree.git("switch", "main")
+    commit_holds(world, hold_text("glibc"), "other")
+    world.tree.git("switch", "-")
+    for command in (["bump"], ["cut", "alpha"], ["lock"]):
+        assert "lacks a hold of the main branch: glibc" in str(call(*command).exception)
+    world.tree.git("switch", "main")
+    ok("hotfix", "alpha")
+    assert world.bump("openssl").commit
+    commit_holds(world, "", "other")
+    assert world.bump("glibc").commit
+
+
+def test_commands_say_that_a_release_was_withdrawn(world):
+    ok("cut", "alpha")
+    ok("withdraw", VERSION, "--why", "It is bad.")
+    assert "was withdrawn" in ok("sources", VERSION, "--publish").stderr
+    assert "was withdrawn" in str(call("reproduce", VERSION, "--status").exception)

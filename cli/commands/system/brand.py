@@ -19,7 +19,7 @@ from cli.options.completers import complete_brands
 from cli.options.key_services import service_option, service_uri, uri_option
 from cli.options.release_options import brand_dir, now
 from cli.paths import assembled_product, with_product_paths
-from cli.progress.builds import spinner
+from cli.progress.builds import log, spinner
 from release.contents.artifacts import artifact_set
 from release.contents.drivers import lock as module_lock
 from release.signing.keys.service import ServiceUri
@@ -33,6 +33,7 @@ from release.vendor.brand import (
     lock_packages,
     replace_test_key,
 )
+from release.vendor.brand.hold_check import HoldCheck
 from release.vendor.brand.packages import load_brand_lock
 from release.vendor.brand.secureboot_service import KEY_NAME, use_service_key
 from release.workflows.sources.brand_lock import lock_brand_sources
@@ -171,7 +172,8 @@ def lock_brand(selected: Brand, as_json: bool = False, keep_versions: bool = Fal
         locked = modules_before.packages
         return locked if keep_versions else holds.kept(own_holds, locked, catalogue)
 
-    with spinner("resolving packages"):
+    hold_check = HoldCheck(repo_root(), log, assembled_product(), selected.directory.name)
+    with hold_check.relocking(), spinner("resolving packages"):
         modules, gaps = module_lock.update(repo_root(), store_dir(), selected, held)
         found = lock_packages(repo_root(), store_dir(), selected, lambda _: None, keep_versions)
         warnings = lock_brand_sources(repo_root(), store_dir(), selected.directory, found)

@@ -104,6 +104,7 @@ def bump(
         only=names,
         frozen_base=assembled_product() is not None,
         dry_run=dry_run,
+        product=assembled_product(),
     )
     with ExitStack() as downloading:
         note, progress = downloading.enter_context(download_bar("bump"))

@@ -6,6 +6,7 @@ import dataclasses
 import json
 import os
 import sys
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 
@@ -17,9 +18,11 @@ from cli.hints import suggest
 from cli.options.completers import brand_names
 from cli.options.release_options import brand_dir
 from cli.paths import CallerPath, assembled_product
+from cli.progress.builds import log
 from cli.progress.download_bar import download_bar
 from release.contents.drivers import lock as module_lock
 from release.vendor.brand import holds
+from release.vendor.brand.hold_check import HoldCheck
 from release.vendor.brand.packages import debian_architectures, load_brand_lock, lock_is_stale
 from tools.brand import Brand, load_brand
 from tools.debian import commands, source_lock
@@ -81,9 +84,25 @@ def lock(
 
 
 def _lock(names: tuple[str, ...], as_json: bool, keep_versions: bool) -> None:
-    packages, changes, warnings = 0, [], []
     root = repo_root()
     lists = commands.package_list_paths(root, names)
+    has_base = commands.package_list_path(root) in lists
+    with HoldCheck(root, log).relocking() if has_base else nullcontext():
+        packages, changes = _write_locks(root, lists, keep_versions)
+    if as_json:
+        texts = [text for _, text in changes]
+        click.echo(json.dumps({"packages": packages, "changes": texts}, indent=2))
+        return
+    for name, text in changes:
+        click.echo(f"{name}: {text}")
+    click.echo(f"{packages} packages are locked, {len(changes)} changed")
+
+
+def _write_locks(
+    root: Path, lists: tuple[Path, ...], keep_versions: bool
+) -> tuple[int, list[tuple[str, str]]]:
+    """Return the number of locked packages, and each change with the name of its list."""
+    packages, changes, warnings = 0, [], []
     all_holds = holds.load(map(brand_dir, brand_names(root)))
     for hold in all_holds:
         click.echo(f"note: {hold}", err=True)
@@ -111,16 +130,10 @@ def _lock(names: tuple[str, ...], as_json: bool, keep_versions: bool) -> None:
                 warnings += gaps.lines()
         packages += len(done.lock.packages)
         found = [f"{change}{'' if arch == NATIVE else f' on {arch}'}" for change in done.changes]
-        changes += found
-        if not as_json:
-            for change in found:
-                click.echo(f"{path.stem}: {change}")
+        changes += [(path.stem, change) for change in found]
     for line in dict.fromkeys(warnings):
         click.echo(f"warning: {line}", err=True)
-    if as_json:
-        click.echo(json.dumps({"packages": packages, "changes": changes}, indent=2))
-    else:
-        click.echo(f"{packages} packages are locked, {len(changes)} changed")
+    return packages, changes
 
 
 def _check(names: tuple[str, ...], as_json: bool) -> None:

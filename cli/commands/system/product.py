@@ -17,9 +17,11 @@ from cli.groups import SubcommandGroup
 from cli.hints import shell_path, suggest
 from cli.options.completers import complete_brands
 from cli.paths import ASSEMBLED_FOR_ENV, CallerPath, calling_product, resolve_from_caller
+from cli.progress.builds import log
 from release.contents.artifacts import BRANDS
 from release.source_tree.git import WorkTree
 from release.vendor.brand import holds
+from release.vendor.brand.hold_check import HoldCheck
 from release.vendor.product import (
     Base,
     BaseCache,
@@ -32,10 +34,8 @@ from release.vendor.product import (
 )
 from release.vendor.product.settings import FILE
 from release.workflows.hotfix import launcher
-from release.workflows.sources import archive
 from services.lib.release.version import parse_version
 from tools.brand import load_brand
-from tools.debian.sources import shipped_sets
 from tools.workspace import HOTFIX_TREE_ENV, cache_dir, code_root, repo_root
 
 _RUN_DIRECTLY = ("", "new", "base", "completion", "doctor", "clean")
@@ -167,18 +167,12 @@ def update(requested: str) -> None:
         click.echo(f"{found.base.version} is {state}")
         _check_against_base(root, found.name, found.base)
         return
-    if own_holds := holds.load([root]):
+    hold_check = HoldCheck(root, log, root, found.name)
+    hold_check.require_current()
+    if holds.load([root]):
         if not bases.git.has_commit(found.base.commit):
             bases.from_git(found.sources or str(root), found.base.commit)
-        before, after = (
-            [
-                package
-                for package in archive.locked_at(bases.git, commit, found.name, ())
-                if shipped_sets(package)
-            ]
-            for commit in (found.base.commit, selected.commit)
-        )
-        holds.refuse_moved(own_holds, before, after)
+        hold_check.require_base(bases.git, found.base.commit, selected.commit)
     if packaged:
         bases.store_in(selected, product)
     set_base(root, selected)

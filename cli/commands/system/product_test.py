@@ -144,7 +144,7 @@ def test_base_fails_outside_a_product(base: FakeTree) -> None:
 
 def test_base_update_obeys_a_hold(acme: Path, base: FakeTree) -> None:
     (acme / "holds.toml").write_text(
-        '[[hold]]\npackage = "bash"\nreason = "It crashes."\nexpires = 2999-01-01\n'
+        '[[hold]]\npackage = "bash"\nversion = "5.2"\nreason = "Bad."\nexpires = 2999-01-01\n'
     )
     lock = base.root / "os/packages/packages.lock"
     lock.write_text(lock.read_text().replace("5.2", "5.3"))

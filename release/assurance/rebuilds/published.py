@@ -52,6 +52,8 @@ def find(repository: Repository, version: Version, signers: Verifier) -> Publish
         listed = state.roles[release_role(name, version)].signed.targets
         statement = _provenance(repository, name, version, listed, signers)
         return PublishedRelease(manifest, commit_of(statement), _brand(statement))
+    if withdrawn.channels_of(state, version):
+        raise _withdrawn(version)
     raise NotPublishedError(
         f"no channel contains {version}", "list the releases", command="./strake channels"
     )
@@ -71,6 +73,9 @@ def find_in_session(session: Session, version: Version, signers: Verifier) -> Pu
                 manifest = parse_manifest(session.read(listed), listed.path)
                 return PublishedRelease(manifest, commit_of(statement), _brand(statement))
         raise BundleError(f"{version} was published without provenance")
+    channels = map(session.channel, session.channel_names())
+    if any(gone.version == version for channel in channels for gone in channel.withdrawn):
+        raise _withdrawn(version)
     raise NotPublishedError(
         f"no channel contains {version}", "list the releases", command="./strake log"
     )
@@ -84,6 +89,14 @@ def find_withdrawn(session: Session, version: Version, signers: Verifier) -> Pub
     if statement.subjects != {file.name: file.sha256 for file in release.manifest.artifacts}:
         raise BundleError(f"the provenance of {version} is about other files")
     return PublishedRelease(release.manifest, commit_of(statement), _brand(statement))
+
+
+def _withdrawn(version: Version) -> NotPublishedError:
+    return NotPublishedError(
+        f"{version} was withdrawn, so machines no longer install it and rebuilds do not count",
+        "choose a current release",
+        command="./strake channels",
+    )
 
 
 def _provenance(

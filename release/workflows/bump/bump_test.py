@@ -221,7 +221,8 @@ def test_a_hotfix_needs_only_what_its_brand_has_archived(world, in_bucket):
 
 
 def hold(world, package, expires="2999-01-01"):
-    text = f'[[hold]]\npackage = "{package}"\nreason = "It crashes."\nexpires = {expires}\n'
+    text = f'[[hold]]\npackage = "{package}"\nversion = "1"\nreason = "It crashes."\n'
+    text += f"expires = {expires}\n"
     world.tree.write("os/brands/strake/holds.toml", text)
     world.tree.git("add", "-A")
     world.tree.git("commit", "-qm", "Hold")
@@ -229,11 +230,11 @@ def hold(world, package, expires="2999-01-01"):
 
 def test_a_hold_keeps_a_package_and_what_needs_its_update_until_it_expires(world):
     hold(world, "glibcc")
-    with pytest.raises(BumpError, match=r"holds\.toml: no locked package"):
+    with pytest.raises(holds.HoldError, match=r"holds\.toml: no locked package"):
         world.bump("curl")
     hold(world, "glibc")
     for name in ("libc6", "curl"):
-        with pytest.raises(BumpError, match="glibc is held until 2999-01-01"):
+        with pytest.raises(BumpError, match="glibc is held at 1 until 2999-01-01"):
             world.bump(name)
     text = world.bump().report.text()
     assert [world.versions()[name] for name in ("libc6", "curl", "bash")] == ["1", "1", "2"]

@@ -76,7 +76,6 @@ def plan(
     built: Brand,
     frozen_base: bool = False,
     holds: Sequence[PackageHold] = (),
-    is_hotfix: bool = False,
 ) -> Plan:
     """Resolve the new locks, without writing them.
 
@@ -97,8 +96,6 @@ def plan(
     ]
     names = _with_sources(only, scopes)
     current = {entry.package: entry for entry in holds if not entry.expired}
-    if not (only and is_hotfix):  # A hotfix may be of a release that is older than a held package.
-        _require_known(current.values(), scopes)
     kept_back: list[str] = []
     changed: list[Relocked] = []
     required: dict[str, str] = {}
@@ -140,14 +137,6 @@ class _KeptPackage:
 
 def _all_but(names: Collection[str]) -> Callable[[str], bool]:
     return lambda name: name not in names
-
-
-def _require_known(holds: Iterable[PackageHold], scopes: Sequence[_Scope]) -> None:
-    for entry in holds:
-        try:
-            _with_sources([entry.package], scopes)
-        except BumpError as error:
-            raise BumpError(f"{entry.brand}/{HOLDS_FILE}: {error.message}", error.hint) from None
 
 
 def _kept_back(

@@ -13,6 +13,7 @@ from release.contents.artifacts import BRANDS
 from release.source_tree import settings
 from release.source_tree.git import GitError, WorkTree
 from release.vendor.brand import holds
+from release.vendor.brand.hold_check import HoldCheck
 from release.workflows.bump import relock, report, reviews
 from release.workflows.bump.errors import BumpError
 from release.workflows.bump.report import Report
@@ -42,6 +43,7 @@ class Request:
         scratch: the directory for the clone. It is replaced.
         only: the source or binary packages to update. If there are none, all are updated.
         frozen_base: whether only the brand's own packages may change, as in a product.
+        product: the repository that `root` was merged from, if any.
     """
 
     root: Path
@@ -52,6 +54,7 @@ class Request:
     only: Sequence[str] = ()
     frozen_base: bool = False
     dry_run: bool = False
+    product: Path | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,6 +141,9 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
     names = [request.brand] if request.frozen_base else everyone
     brands = [load_brand(clone.root / BRANDS / name) for name in names]
     all_holds = holds.load(brand.directory for brand in brands)
+    hold_check = HoldCheck(request.root, effects.log, request.product, request.brand)
+    hold_check.require_current()
+    hold_check.require_met()
     locked = (each for name in names for each in archive.locked_at(clone, head, name))
     archive.restore(locked, request.repository, request.store)
     catalogue = effects.catalogue(clone.root)
@@ -149,7 +155,6 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
         built=load_brand(clone.root / BRANDS / request.brand),
         frozen_base=request.frozen_base,
         holds=all_holds,
-        is_hotfix=WorkTree(request.root).branch().startswith("hotfix/"),
     )
     if not plan.locks:
         unchanged = Report(holds=all_holds, kept_back=plan.kept_back)
@@ -158,6 +163,7 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
         return unchanged
     changes = report.changes(plan, catalogue)
     gaps = [(each.is_used, relock.write(each, catalogue)) for each in plan.locks]
+    hold_check.require_met(clone.root)
     warnings = dict.fromkeys(line for is_used, each in gaps if is_used for line in each.lines())
     found = effects.complete(Report(changes, tuple(warnings), all_holds, plan.kept_back))
     effects.show(found)

@@ -27,6 +27,7 @@ from release.signing.sigstore import ArtifactSigner, sign_release
 from release.source_tree import versions
 from release.source_tree.git import WorkTree
 from release.vendor.brand.consistency import find_inconsistencies
+from release.vendor.brand.hold_check import HoldCheck
 from release.workflows.cut import architectures, downgrades, secureboot
 from release.workflows.cut.checks import BOOT, CHECKS, Candidate, CheckResult, run_checks
 from release.workflows.cut.signatures import require_trusted_signer, verify_release
@@ -140,6 +141,7 @@ def cut(request: Request, effects: SideEffects) -> Result:
         _require_clean_tree(tree)
         _require_complete_brand(request.root, request.brand)
         _check_keys(request, tree)
+        _require_holds(request, effects.log)
         version, planned = plan_cut(request)
         with request.signing() as signer:
             require_trusted_signer(request.repository.keys, signer)
@@ -176,6 +178,14 @@ def plan_cut(request: Request) -> tuple[Version, ApprovedChange]:
         )
     facts = ReleaseFacts(None, losses=losses)
     return version, _preview(request, state, unbuilt, facts, request.now)
+
+
+def _require_holds(request: Request, log: Log) -> None:
+    merged = request.guard.checkout.product if request.guard else None
+    product = merged.product.root if merged else None
+    check = HoldCheck(request.root, log, product, request.brand.directory.name)
+    check.require_current()
+    check.require_met()
 
 
 def _losses(request: Request, state: State | None, new: contents.Contents) -> tuple[Loss, ...]:

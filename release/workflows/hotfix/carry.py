@@ -17,6 +17,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from release.assurance.audit import settings as audit_settings
+from release.contents.artifacts import BRANDS
 from release.repository import RepositoryError, State
 from release.signing.keys import KeyDirectory, Keyring, load_keyring
 from release.signing.keys import keyring as keyrings
@@ -111,9 +112,12 @@ def carry(
             settings.rewrite(tree.root / trust / keyrings.FILE, readable.render())
     audit = checkout.brand_path / audit_settings.FILE
     programs += [audit, *(Path(os.path.normpath(checkout.brand_path / name)) for name in checks)]
-    held = checkout.brand_path / holds.FILE
-    programs.append(held)
-    for path in (audit, held):
+    brands = [checkout.brand_path]
+    if not checkout.product:
+        brands = [BRANDS / file.parent.name for file in (tree.root / BRANDS).glob("*/brand.toml")]
+    held = [brand / holds.FILE for brand in brands]
+    programs += held
+    for path in (audit, *held):
         if not tree.has_path(source, path) and tree.has_path("HEAD", path):
             (tree.root / path).write_text("")
     if not tools.has_rules:
@@ -121,11 +125,11 @@ def carry(
     programs = [path for path in programs if tree.has_path(source, path)]
     for path in programs:
         tree.take(source, path)
-    for hold in () if tools.has_rules else holds.load([tree.root / checkout.brand_path]):
+    for hold in () if tools.has_rules else holds.load(tree.root / brand for brand in brands):
         if not hold.expired:
             log(f"warning: this branch's bump knows no holds, so check its report: {hold}")
     paths = map(Path, tree.uncommitted())
-    carried = (brand_file, audit, held, launcher.LAUNCHER, *programs)
+    carried = (brand_file, audit, *held, launcher.LAUNCHER, *programs)
     changed = [p for p in paths if p in carried or _is_carried(tree, p, trust)]
     if changed:
         tree.commit(CARRY_SUBJECT, *changed)
