@@ -191,9 +191,14 @@ def _checked_ids(wanted: Sequence[str]) -> frozenset[str]:
             raise click.BadParameter(
                 f"{name!r} is not an ID such as CVE-2026-12345", param_hint="--cve"
             )
-    return frozenset(
-        f"GHSA{name[4:].lower()}" if name.startswith("GHSA-") else name for name in ids
-    )
+    return frozenset(map(_as_in_feeds, ids))
+
+
+def _as_in_feeds(name: str) -> str:
+    """Machines show a GitHub ID in uppercase, and without its last hyphen."""
+    if parts := re.fullmatch(r"GHSA-(\w{4})-(\w{4})-?(\w{4})", name):
+        return f"GHSA-{'-'.join(parts.groups()).lower()}"
+    return name
 
 
 def _subjects(

@@ -173,3 +173,7 @@ def test_a_withdrawn_release_is_audited_after_its_images_are_gone(audit, publish
     next(copy.store.targets.glob(f"alpha/{ONE}/*.cdx.json")).write_text("{}")
     done = audit(str(ONE), "--repository", str(tmp_path / "copy"))
     assert "is not the file that was signed" in done.exception.message
+
+
+def test_a_github_id_is_understood_as_machines_show_it(audit):
+    assert "GHSA-2222-cccc-x9x9" in audit("beta", "--cve", "GHSA-2222-CCCCX9X9").output

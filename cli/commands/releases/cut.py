@@ -51,7 +51,7 @@ from release.source_tree import versions
 from release.source_tree.git import GitError
 from release.vendor.brand.packages import debian_architectures
 from release.workflows import cut as cuts
-from release.workflows.cut.cut import plan_cut
+from release.workflows.cut.cut import hold_check, plan_cut
 from release.workflows.cut.older_tree import cut_older_tree, with_gate_waived
 from release.workflows.cut.push import push_commit, require_pushable
 from release.workflows.hotfix import contents
@@ -190,8 +190,9 @@ def cut(
             qualify=staged_qualifier(repo, checks, request.overrides.waiver),
         )
         if push:
+            check = hold_check(request).require_allowed_by
             effects = replace(
-                effects, push=lambda commit: push_commit(checkout.own, checkout.find(commit))
+                effects, push=lambda commit: push_commit(checkout.own, checkout.find(commit), check)
             )
         if is_older_tree:
             options = ["--trust-config", str(trust_config)] if trust_config else []

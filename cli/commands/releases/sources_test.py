@@ -3,6 +3,7 @@
 import datetime
 import hashlib
 import json
+import re
 import shutil
 import sys
 import tarfile
@@ -218,7 +219,7 @@ def test_an_update_does_not_get_past_a_hold(world, tmp_path):
             check.require_base(bases, "HEAD^", "HEAD")
     check.require_base(bases, "HEAD", "HEAD^")
     commit_holds(world, hold_text("openssl"))
-    for command in (["bump"], ["cut", "alpha"], ["lock", "--keep-versions"]):
+    for command in (["bump"], ["cut", "alpha", "--dry-run"], ["lock", "--keep-versions"]):
         assert "has openssl 2, but openssl is held at 1" in str(call(*command).exception)
 
 
@@ -244,3 +245,48 @@ def test_commands_say_that_a_release_was_withdrawn(world):
     ok("withdraw", VERSION, "--why", "It is bad.")
     assert "was withdrawn" in ok("sources", VERSION, "--publish").stderr
     assert "was withdrawn" in str(call("reproduce", VERSION, "--status").exception)
+
+
+def test_a_hotfix_keeps_its_own_holds_and_decisions(world):
+    ok("cut", "alpha")
+    ok("hotfix", "alpha")
+    commit_holds(world, hold_text("glibcc"))
+    assert "is named 'glibcc'" in str(call("bump", "--only", "curl").exception)
+    decision = '[[decision]]\nid = "CVE-2026-1000"\npackage = "bash"\n'
+    decision += 'status = "affected"\nreason = "x"\n'
+    world.tree.write("os/brands/strake/audit.toml", decision)
+    commit_holds(world, hold_text("glibc"))
+    directory = world.tree.brand.directory
+    for current in (hold_text("bash"), ""):
+        world.tree.git("switch", "main")
+        commit_holds(world, current)
+        ok("hotfix", "alpha")
+        assert (directory / "holds.toml").read_text() == f"{current}\n{hold_text('glibc')}"
+        assert (directory / "audit.toml").read_text() == decision
+
+
+def test_a_hold_that_arrives_during_a_cut_stops_it(world, tmp_path, monkeypatch):
+    git, origin = world.tree.git, str(tmp_path / "origin.git")
+    world.bump()
+    git("clone", "-q", "--bare", ".", origin)
+    git("remote", "add", "origin", origin)
+    git("switch", "-c", "hold")
+    commit_holds(world, hold_text("openssl"))
+    git("switch", "main")
+    monkeypatch.setattr(
+        "cli.commands.releases.cut._archive", lambda *_: git("push", "origin", "hold:main")
+    )
+    assert "this release has openssl 2" in str(call("cut", "alpha", "--push").exception)
+    assert world.tree.request().repository.state() is None
+
+
+def test_brand_lock_keeps_what_another_brand_holds(world, monkeypatch):
+    ok("brand", "new", "acme")
+    path = world.tree.root / "os/brands/acme/brand.toml"
+    text = re.sub(r"(?m)^packages = .*\n", "", path.read_text())
+    path.write_text(text.replace("[add]\n", '[add]\npackages = ["htop"]\n'))
+    ok("brand", "lock", "acme")
+    commit_holds(world, hold_text("htop"))
+    monkeypatch.setenv("STRAKE_DEBIAN_MIRROR", str(world.new.root))
+    ok("brand", "lock", "acme")
+    assert lock.load(path.with_name("packages.lock")).packages[0].version == "1"

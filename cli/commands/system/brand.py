@@ -164,18 +164,20 @@ def lock(selected: Brand, keep_versions: bool) -> None:
 def lock_brand(selected: Brand, as_json: bool = False, keep_versions: bool = False) -> None:
     """Resolve and lock a brand's packages, and print the changes."""
     before, modules_before = load_brand_lock(selected), module_lock.load(selected)
-    own_holds = holds.load([selected.directory])
-    for hold in own_holds:
+    hold_check = HoldCheck(repo_root(), log, assembled_product(), selected.directory.name)
+    all_holds = hold_check.load()
+    for hold in all_holds:
         click.echo(f"note: {hold}", err=True)
 
     def held(catalogue: Catalogue) -> Iterable[LockedPackage]:
         locked = modules_before.packages
-        return locked if keep_versions else holds.kept(own_holds, locked, catalogue)
+        return locked if keep_versions else holds.kept(all_holds, locked, catalogue)
 
-    hold_check = HoldCheck(repo_root(), log, assembled_product(), selected.directory.name)
     with hold_check.relocking(), spinner("resolving packages"):
         modules, gaps = module_lock.update(repo_root(), store_dir(), selected, held)
-        found = lock_packages(repo_root(), store_dir(), selected, lambda _: None, keep_versions)
+        found = lock_packages(
+            repo_root(), store_dir(), selected, lambda _: None, keep_versions, all_holds
+        )
         warnings = lock_brand_sources(repo_root(), store_dir(), selected.directory, found)
     for line in (*warnings, *gaps):
         click.echo(f"warning: {line}", err=True)

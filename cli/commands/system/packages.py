@@ -113,6 +113,11 @@ def _write_locks(
         before = commands.lock_file_of(path, arch)
         has_holds = all_holds and path == commands.package_list_path(root) and before.exists()
         held = partial(holds.kept, all_holds, load_lock(before).packages if has_holds else ())
+        if has_holds and arch != NATIVE:
+            is_used = any(arch in debian_architectures(brand) for brand in _brands())
+            held = partial(
+                held, native=load_lock(commands.lock_path(root)).packages, is_used=is_used
+            )
         with download_bar("lock") as (note, progress):
             done = commands.lock(
                 root,

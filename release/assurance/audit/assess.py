@@ -28,6 +28,8 @@ from release.assurance.audit.settings import Decision, Ruling
 from services.lib.release import variants
 
 _NOT_PRESENT = "vulnerable_code_not_present"
+_PRECEDENCE = (Ruling.AFFECTED, Ruling.ACCEPTED, Ruling.NOT_AFFECTED)
+"""Decisions under different aliases may disagree. The most cautious one counts."""
 _MAX_LAG = 10
 """Nearly every stable kernel fixes CVEs, whose records follow within a few releases."""
 
@@ -253,7 +255,7 @@ def _examined(
 def _decided(finding: Finding, decisions: Iterable[Decision]) -> Iterator[Finding]:
     """Apply decisions. One that names only some of the binaries splits the finding."""
     left = finding.binaries
-    for decision in decisions:
+    for decision in sorted(decisions, key=lambda ruling: _PRECEDENCE.index(ruling.status)):
         chosen = tuple(each for each in left if each.name in (decision.binaries or (each.name,)))
         is_in_scope = finding.source_version in (decision.versions or (finding.source_version,))
         if chosen and is_in_scope and (changed := _ruled(finding, decision)):

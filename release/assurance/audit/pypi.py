@@ -78,20 +78,41 @@ def _finding(row: _AffectedPackage, wheel: Source) -> Finding:
     found = replace(found, aliases=tuple(row.aliases))
     if row.is_withdrawn:
         return _not_affected(replace(found, severity=Severity.UNRATED), "The record was withdrawn.")
-    try:
-        verdicts = [_judge(events, Version(wheel.version)) for events in row.ranges]
-    except InvalidVersion:
-        return replace(found, undetermined=True, note="the feed's versions cannot be compared")
+    ours = _parsed(wheel.version)
+    readable = [part for events in row.ranges for part in _readable_parts(events)]
+    verdicts = [_judge(events, ours) for events in readable] if ours else []
     for verdict in verdicts:
         if verdict.status.applies:
             return replace(found, status=verdict.status, fixed_version=verdict.fixed_version)
-    if wheel.version in row.versions.split():
+    listed = row.versions.split()
+    if wheel.version in listed or (ours and ours in map(_parsed, listed)):
         return found
+    if not (ours and all(map(_is_readable, row.ranges))):
+        return replace(found, undetermined=True, note="the feed's versions cannot be compared")
     if not (verdicts or row.versions):
         return replace(found, undetermined=True, note="the record names no versions")
     if fixes := [verdict.fixed_version for verdict in verdicts if verdict.fixed_version]:
         return replace(found, status=Status.FIXED, fixed_version=max(fixes, key=Version))
     return _not_affected(found, "The record lists only other versions as affected.")
+
+
+def _parsed(text: str) -> Version | None:
+    try:
+        return Version(text)
+    except InvalidVersion:
+        return None
+
+
+def _is_readable(events: _Events) -> bool:
+    return all(_parsed(text) for _, text in events)
+
+
+def _readable_parts(events: _Events) -> list[_Events]:
+    """Return a range, or if it has an invalid version, its intervals that have none."""
+    if _is_readable(events):
+        return [events]
+    starts = (index for index, (kind, _) in enumerate(events) if kind == "introduced")
+    return list(filter(_is_readable, (events[start : start + 2] for start in starts)))
 
 
 def _not_affected(finding: Finding, evidence: str) -> Finding:

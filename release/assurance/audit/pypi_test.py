@@ -35,6 +35,7 @@ def audit(directory, *records, decisions=()):
         ("introduced=0 last_affected=2.10", "open"),
         ("introduced=0 last_affected=2.9", "not_affected"),
         ("introduced=2.11 fixed=2.12", "not_affected"),
+        ("introduced=0 fixed=0.9-final introduced=2.0 fixed=3", "fixable"),
         ("introduced=0 fixed=nonsense", "open"),
     ],
 )
@@ -88,3 +89,12 @@ def test_neither_a_shared_alias_nor_a_withdrawn_rating_excuses_a_finding(tmp_pat
     decision = settings.Decision(GHSA, "pypi/urllib3", settings.Ruling.ACCEPTED, "Soon.")
     findings = audit(tmp_path, live, gone, decisions=[decision]).findings
     assert [(found.accepted, found.severity) for found in findings] == [(False, "unrated")] * 2
+
+
+def test_listed_versions_are_normalized_and_the_most_cautious_decision_counts(tmp_path):
+    record = pypi_record(GHSA, "urllib3", aliases=["CVE-2026-1000"])
+    record["affected"][0] |= {"ranges": [], "versions": ["2.10"]}
+    cleared = settings.Decision("CVE-2026-1000", "pypi/urllib3", settings.Ruling.NOT_AFFECTED, "x")
+    for decisions in ([], [cleared, replace(cleared, id=GHSA, status=settings.Ruling.AFFECTED)]):
+        (finding,) = audit(tmp_path, record, decisions=decisions).findings
+        assert finding.status == "open"

@@ -11,6 +11,7 @@ from release.manifest import Manifest, parse_manifest
 from release.repository import Repository, withdrawn
 from release.repository.documents import file_target, location
 from release.signing.sigstore import SUFFIX, BundleError, Statement, Verifier, parse_bundle
+from release.signing.sigstore.errors import BadSignatureError, UnknownSignerError
 from services.lib.release.version import Version
 from services.lib.trust import Session
 from services.lib.trust.file_names import MANIFEST
@@ -85,7 +86,14 @@ def find_withdrawn(session: Session, version: Version, signers: Verifier) -> Pub
     """Like `find_in_session`, for a release that no channel offers any more."""
     release = withdrawn.find(session, version)
     bundle = parse_bundle(release.read_bundle(PROVENANCE), PROVENANCE)
-    statement = signers.check_statement(bundle, PROVENANCE)
+    try:
+        statement = signers.check_statement(bundle, PROVENANCE)
+    except (BadSignatureError, UnknownSignerError) as error:
+        error.hint = (
+            "a withdrawn release is not signed again; if you have replaced its signer, "
+            "pass --keys with the key directory of the release's tag"
+        )
+        raise
     if statement.subjects != {file.name: file.sha256 for file in release.manifest.artifacts}:
         raise BundleError(f"the provenance of {version} is about other files")
     return PublishedRelease(release.manifest, commit_of(statement), _brand(statement))

@@ -3,6 +3,7 @@
 import pytest
 
 from release.repository import Store
+from release.vendor.brand import holds
 from release.vendor.brand import packages as brand_packages
 from release.workflows.bump.testkit import copy_world, make_world
 from release.workflows.sources import archive
@@ -59,3 +60,21 @@ def test_a_brand_with_arm64_archives_its_packages_and_updates_both_kernels(world
     listed = sources.load(commands.lock_path(tree.root, "arm64").with_name(sources.FILE))
     assert listed.packages == sources.fingerprint(locked(world))
     assert "linux-signed-arm64 2" in {str(each.source) for each in listed.sources if each.files}
+
+
+def test_a_hold_covers_every_architecture_that_still_has_the_package(world):
+    tree = world.tree
+    text = '[[hold]]\npackage = "linux-image-amd64"\nversion = "1"\nreason = "x"\n'
+    tree.write("os/brands/strake/holds.toml", f"{text}expires = 2999-01-01\n")
+    tree.git("add", "-A")
+    tree.git("commit", "-qm", "Hold")
+    native = lock.load(commands.lock_path(tree.root)).packages
+    catalogue = world.catalogue(tree.root).for_architecture("arm64")
+    arguments = holds.load([tree.brand.directory]), locked(world), catalogue
+    assert [kept.name for kept in holds.kept(*arguments, native=native)] == ["linux-image-arm64"]
+    assert not holds.kept(*arguments, native=native, is_used=False)
+    world.mirror = world.old
+    world.catalogue(tree.root).for_architecture("arm64").fetch_available(locked(world))
+    world.mirror = world.new
+    world.bump()
+    assert world.versions(architecture="arm64")["linux-image-arm64"] == "1"

@@ -279,3 +279,10 @@ def test_a_held_library_is_not_replaced(world, monkeypatch):
     monkeypatch.setattr("tools.debian.hold.kept_back", lambda *_: {"libold": "libold"})
     with pytest.raises(BumpError, match="would remove libold"):
         world.bump()
+
+
+def test_the_error_for_a_lost_package_names_its_hold(world):
+    hold(world, "bash")
+    shutil.rmtree(world.tree.store)
+    with pytest.raises(BumpError, match="cache has bash 1, but bash is held"):
+        world.bump()

@@ -96,6 +96,11 @@ def plan(
     ]
     names = _with_sources(only, scopes)
     current = {entry.package: entry for entry in holds if not entry.expired}
+    known = (
+        {name for scope in scopes for state in scope.states for name in state} if current else set()
+    )
+    for name in sorted(known.intersection(current)):
+        current = dict.fromkeys(sorted(_with_sources([name], scopes)), current[name]) | current
     kept_back: list[str] = []
     changed: list[Relocked] = []
     required: dict[str, str] = {}
@@ -112,6 +117,7 @@ def plan(
         else:
             keeps = kept.__contains__
             kept_back += (str(entry) for entry in kept.values() if entry.update and scope.is_used)
+        _require_available(kept, scope)
         relocked = _relock(root, scope, keeps, frozen_base=frozen_base)
         _refuse_removed(kept, relocked)
         changed += relocked
@@ -155,6 +161,21 @@ def _kept_back(
                 update = "" if offered == version else offered
                 found[name] = _KeptPackage(name, version, update, holds[cause])
     return found
+
+
+def _require_available(kept: Mapping[str, _KeptPackage], scope: _Scope) -> None:
+    needed = [
+        *(package for _, lock in scope.own for package in lock.packages),
+        *scope.base.subset("image"),
+    ]
+    for package in needed:
+        if package.name in kept and not scope.catalogue.available_controls([package]):
+            raise BumpError(
+                f"neither the mirror nor the cache has {package.name} {package.version}, but "
+                f"{kept[package.name].cause}",
+                "get it from Debian's snapshot archive (see STRAKE_DEBIAN_SNAPSHOT), cut a release "
+                "on a host that has it, or remove the hold",
+            )
 
 
 def _refuse_removed(kept: Mapping[str, _KeptPackage], relocked: Sequence[Relocked]) -> None:

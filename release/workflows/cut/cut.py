@@ -141,7 +141,6 @@ def cut(request: Request, effects: SideEffects) -> Result:
         _require_clean_tree(tree)
         _require_complete_brand(request.root, request.brand)
         _check_keys(request, tree)
-        _require_holds(request, effects.log)
         version, planned = plan_cut(request)
         with request.signing() as signer:
             require_trusted_signer(request.repository.keys, signer)
@@ -167,6 +166,9 @@ def plan_cut(request: Request) -> tuple[Version, ApprovedChange]:
         raise CutError(f"{request.channel} takes only qualified releases", "supply its rules")
     state = repository.state()
     require_current_keys(repository.keys, state)
+    holds = hold_check(request)
+    holds.require_current()
+    holds.require_met()
     version = _choose_version(request, state)
     kinds = (v.kind(kind) for v in request.brand.variants for kind in (Kind.SLOT, Kind.UKI))
     unbuilt = Manifest(version, tuple(Artifact(kind, "0" * 64, 0, kind) for kind in kinds))
@@ -180,12 +182,12 @@ def plan_cut(request: Request) -> tuple[Version, ApprovedChange]:
     return version, _preview(request, state, unbuilt, facts, request.now)
 
 
-def _require_holds(request: Request, log: Log) -> None:
+def hold_check(request: Request) -> HoldCheck:
+    """Return the check of the release's locks against the holds."""
+    log = request.guard.log if request.guard else lambda _: None
     merged = request.guard.checkout.product if request.guard else None
     product = merged.product.root if merged else None
-    check = HoldCheck(request.root, log, product, request.brand.directory.name)
-    check.require_current()
-    check.require_met()
+    return HoldCheck(request.root, log, product, request.brand.directory.name)
 
 
 def _losses(request: Request, state: State | None, new: contents.Contents) -> tuple[Loss, ...]:
@@ -237,6 +239,7 @@ def _build_and_publish(
                 sign_release(manifest, {PROVENANCE: statement}, signer, stage.statements)
             verify_release(request.repository.keys, manifest, [PROVENANCE], stage.statements)
             effects.archive()
+        hold_check(request).require_current()
         effects.push(commit)
         effects.log(f"publish in {request.channel}")
         release = Release(version, stage.files, stage.statements, True, manifest.digest)

@@ -20,7 +20,15 @@ from release.rules.checks import Waiver
 from release.rules.requests import ReleaseFacts
 from release.signing.keys.policy import ALL
 from release.source_tree.git import WorkTree
-from release.workflows.cut.cut import PROVENANCE, CutError, Request, Result, SideEffects, plan_cut
+from release.workflows.cut.cut import (
+    PROVENANCE,
+    CutError,
+    Request,
+    Result,
+    SideEffects,
+    hold_check,
+    plan_cut,
+)
 from release.workflows.cut.signatures import require_trusted_signer, verify_release
 from release.workflows.cut.stage import Stage, staging
 from release.workflows.hotfix import contents, launcher
@@ -59,6 +67,7 @@ def cut_older_tree(request: Request, effects: SideEffects, options: Sequence[str
             return replace(gather_facts(repository, manifest), losses=losses)
 
         verify_release(repository.keys, manifest, [PROVENANCE], stage.statements)
+        hold_check(request).require_current()
         effects.push(staged.commit)
         effects.log(f"publish in {request.channel}")
         effects.on_total(sum(artifact.size for artifact in manifest.artifacts))

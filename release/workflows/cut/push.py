@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from release.errors import RefusedError
 from release.source_tree.git import GitError, WorkTree
 
@@ -25,10 +27,13 @@ def require_pushable(tree: WorkTree) -> None:
         ) from error
 
 
-def push_commit(tree: WorkTree, commit: str) -> None:
+def push_commit(
+    tree: WorkTree, commit: str, check_merge: Callable[[str], None] = lambda _: None
+) -> None:
     """Add a commit to the current branch in `origin`. The work tree stays as it is.
 
     If the branch has moved, the commit is merged and not rebased, because the release names it.
+    `check_merge` receives that merge, and raises an error to prevent the push.
 
     Raises:
         RefusedError: the push was refused, or the merge has a conflict.
@@ -46,6 +51,7 @@ def push_commit(tree: WorkTree, commit: str) -> None:
                     f"{branch} has moved during the cut, and cannot be merged with it",
                     "nothing was published; cut again from the branch's newest commit",
                 ) from error
+            check_merge(tip)
         try:
             tree.push(f"{tip}:refs/heads/{branch}")
             return

@@ -26,7 +26,7 @@ from release.source_tree import settings
 from release.source_tree.git import WorkTree
 from release.vendor.brand import holds
 from release.vendor.brand.secureboot_service import certified_key
-from release.workflows.hotfix import brand_settings, launcher
+from release.workflows.hotfix import brand_settings, launcher, own_entries
 from release.workflows.hotfix.checkout import Checkout
 from release.workflows.hotfix.commits import CARRY_SUBJECT
 from release.workflows.hotfix.errors import HotfixError
@@ -111,15 +111,14 @@ def carry(
         if not tools.has_lines and (readable := for_older_tools(keyring, tools)) != keyring:
             settings.rewrite(tree.root / trust / keyrings.FILE, readable.render())
     audit = checkout.brand_path / audit_settings.FILE
-    programs += [audit, *(Path(os.path.normpath(checkout.brand_path / name)) for name in checks)]
+    programs += [Path(os.path.normpath(checkout.brand_path / name)) for name in checks]
     brands = [checkout.brand_path]
     if not checkout.product:
         brands = [BRANDS / file.parent.name for file in (tree.root / BRANDS).glob("*/brand.toml")]
     held = [brand / holds.FILE for brand in brands]
-    programs += held
-    for path in (audit, *held):
-        if not tree.has_path(source, path) and tree.has_path("HEAD", path):
-            (tree.root / path).write_text("")
+    own_entries.take(tree, source, audit, "decision", log)
+    for path in held:
+        own_entries.take(tree, source, path, "hold", log)
     if not tools.has_rules:
         launcher.forward_to(tree, source, without_gate=without_gate and not tools.has_gate)
     programs = [path for path in programs if tree.has_path(source, path)]
