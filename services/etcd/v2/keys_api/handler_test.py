@@ -141,7 +141,9 @@ def test_member_without_a_quorum_reads_locally_and_stops_despite_watches(tmp_pat
         cluster[1].stop()
         refused = send(server, "PUT", "/v2/keys/a", "value=2")
         assert (refused.status, refused.json()["errorCode"]) == (500, 300)
-        assert refused.json()["cause"].startswith("etcdserver: request timed out")
+        # If the stopped member was the leader, the write waits for a new one and is never proposed.
+        timeouts = ("etcdserver: request timed out", "context deadline exceeded")
+        assert refused.json()["cause"].startswith(timeouts)
         assert send(server, "GET", "/v2/keys/a").json()["node"]["value"] == "1"
         cluster[0].stop(signal.SIGTERM)
         with pytest.raises(IncompleteRead):
