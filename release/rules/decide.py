@@ -374,8 +374,7 @@ class _Draft:
             return channel
         self.notes.append(
             f"note: {version} takes over the rollout of {named_versions(bases)}, which is now "
-            "paused. It goes to the same machines, but older agents and update servers select "
-            "their share again."
+            "paused. It goes to the same machines, but older agents select their share again."
         )
         return channel.with_paused(bases)
 

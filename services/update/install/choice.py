@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Collection
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from services.lib.release.version import Version
@@ -111,8 +111,7 @@ def _choose_granted(channel: Channel, grant: Grant, criteria: ReleaseCriteria) -
         return ReleaseChoice(None, f"{offer.version} previously failed on this machine")
     if offer.version < criteria.running:
         return ReleaseChoice(offer, grant.why)
-    as_granted = replace(offer, cohort=None)  # Update servers select machines by the version alone.
-    if not (grant.ordered or in_rollout(criteria.machine_id, as_granted, criteria.wariness)):
+    if not (grant.ordered or in_rollout(criteria.machine_id, offer, criteria.wariness)):
         return ReleaseChoice(None, _not_included(offer))
     return _respect_barriers(channel, offer, criteria, grant.why)
 

@@ -10,7 +10,7 @@ import pytest
 from services.lib.release.version import parse_version as v
 from services.lib.trust.layout import Blob, Channel, Offer, Withdrawal
 from services.update.errors import NotOfferedError
-from services.update.install.choice import ReleaseCriteria, choose, in_rollout
+from services.update.install.choice import Grant, ReleaseCriteria, choose, in_rollout
 
 NOW = datetime.datetime(2026, 12, 21, tzinfo=datetime.UTC)
 MACHINES = 4000
@@ -178,3 +178,12 @@ def test_wariness_replaces_the_machines_own_place(
     assert (
         choose(channel(offer("2.0.0", rollout=rollout)), criteria).offer is not None
     ) == included
+
+
+def test_a_granted_hotfix_goes_only_to_the_machines_of_its_base():
+    base = offer("2.0.0", rollout=50)
+    hotfix = replace(offer("2.1.0", rollout=50), cohort=base.version)
+    for machine in map(str, range(100)):
+        criteria = ReleaseCriteria(ONE.version, machine, grant=Grant(hotfix.version, "granted"))
+        expected = hotfix if in_rollout(machine, base) else None
+        assert choose(channel(ONE, hotfix), criteria).offer == expected

@@ -49,6 +49,7 @@ class Offer:
         architectures: the files for architectures other than x86-64, whose file is the package's.
         flavors: the files for the flavors of x86-64 other than the default one.
         pruned: whether the repository's retention has removed its images.
+        cohort: the earlier release whose unfinished rollout a hotfix continues, or empty.
     """
 
     percent: int = 100
@@ -57,6 +58,7 @@ class Offer:
     architectures: dict[str, SlotFile] = field(default_factory=dict)
     flavors: dict[str, SlotFile] = field(default_factory=dict)
     pruned: bool = False
+    cohort: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -105,6 +105,7 @@ class Rollout:
         pilots: for some variants, the ID of the machine that tries the version first.
         cleared: the variants on whose evidence it has widened. None is no restriction: it has not
             widened yet, or an operator has waived the evidence.
+        cohort: the version that determines the order of machines. Empty means its own.
     """
 
     id: int
@@ -151,6 +152,7 @@ class Rollout:
     pilots: dict[str, str] = field(default_factory=dict)
     cleared: tuple[str, ...] | None = None
     barriers: tuple[BarrierTrial, ...] = ()
+    cohort: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -76,6 +76,11 @@ class Catalog:
         """Return the signed terms of a usable version. An unsigned package has none."""
         return self.packages[version].offers.get(source) or Offer()
 
+    def cohort(self, source: str, version: str) -> str:
+        """Return the version that determines the order in which machines get `version`."""
+        inherited = self.offer(source, version).cohort if version in self.packages else ""
+        return inherited or version
+
     def refusal(self, source: str, version: str) -> Wait | None:
         """Return why a version cannot be given to machines that trust `source`, or None."""
         package = self.packages.get(version)

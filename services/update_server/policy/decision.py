@@ -386,11 +386,11 @@ def _share_wait(
         and not (shares.reaches(rollout, machine) or pilots.fills_vacancy(rollout, machine))
     ):
         excluding.append((rollout.percent, Reason.STAGE, f"the rollout of {version} has reached"))
-    if not shares.includes(group_percent, machine.id, version):
+    if not shares.includes(group_percent, machine.id, state.catalog.cohort(source, version)):
         excluding.append((group_percent, Reason.PERCENT, f"the group limits {version} to"))
     for each in (version,) if step == version else (version, step):
         signed = state.catalog.offer(source, each).percent
-        if not shares.includes(signed, machine.id, each):
+        if not shares.includes(signed, machine.id, state.catalog.cohort(source, each)):
             excluding.append((signed, Reason.SIGNED_PERCENT, f"{each} is signed for"))
     if not excluding:
         return None

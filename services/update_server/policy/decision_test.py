@@ -35,6 +35,15 @@ def test_the_smallest_share_decides(stage, cap, signed, reason):
         assert world.check(each) == (NEW if shares.includes(10, each, NEW) else reason)
 
 
+@pytest.mark.parametrize(("stage", "cap", "signed"), [(10, 50, 50), (50, 10, 50), (100, 100, 10)])
+def test_a_hotfix_goes_to_the_machines_of_its_base(stage, cap, signed):
+    world = World(percent=cap)
+    world.sign("2.1.0", percent=signed, cohort=NEW)
+    world.start("2.1.0", Plan((Stage(stage),)))
+    chosen = [machine for machine in IDS[:200] if world.check(machine) == "2.1.0"]
+    assert chosen == [machine for machine in IDS[:200] if shares.includes(10, machine, NEW)]
+
+
 def test_machines_that_need_nothing_are_registered_and_idle():
     world = World()
     assert world.check("a", NEW) == world.check("b", NEWEST) == "up-to-date"

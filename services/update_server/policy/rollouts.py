@@ -61,6 +61,11 @@ def new(
     )
 
 
+def with_cohort(catalog: Catalog, group: Group, rollout: Rollout) -> Rollout:
+    """Return a new rollout that selects machines in the same order as the signed percentage."""
+    return replace(rollout, cohort=catalog.cohort(catalog.source(group.channel), rollout.version))
+
+
 def require_version(catalog: Catalog, group: Group, version: str) -> None:
     """Raise `InvalidError` unless a group's machines may be given a version."""
     catalog.require(group.channel, version)

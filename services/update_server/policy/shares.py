@@ -1,7 +1,8 @@
 """Which machines a percentage includes.
 
 The order is that of the agent's `choice.in_rollout`. The first 10 % of a rollout are therefore the
-same machines as the first 10 % of a signed percentage. It differs from version to version.
+same machines as the first 10 % of a signed percentage. It differs from version to version,
+except that a hotfix keeps the order of the unfinished rollout that it continues.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ def includes(percent: float, machine_id: str, version: str) -> bool:
 def reaches(rollout: Rollout, machine: MachineRecord) -> bool:
     """Return whether a rollout's current share includes a machine."""
     return (
-        includes(rollout.percent, machine.id, rollout.version)
+        includes(rollout.percent, machine.id, rollout.cohort or rollout.version)
         or machine.id in rollout.pilots.values()
         or any(is_selected(machine, canary) for canary in rollout.plan.canaries)
     )

@@ -102,6 +102,7 @@ class World:
         if state.rollout:
             state.group = succession.retire(state.group, state.rollout, self.now)
             state.earlier[state.rollout.version] = rollouts.supersede(state.rollout, self.now)
+        rollout = rollouts.with_cohort(state.catalog, state.group, rollout)
         state.rollout = replace(rollout, id=(state.group.rollout_id or 0) + 1)
         state.group = succession.adopt(state.catalog, state.group, state.rollout)
 

@@ -203,7 +203,8 @@ def _packages(session: trust.Session, channels: list[trust.Channel]) -> dict[str
             others = {each.architecture.name: _slot_file(each.slot) for each in offer.architectures}
             flavors = {each.flavor: _slot_file(each.slot) for each in offer.flavors}
             pruned = _is_pruned(session, channel.name, offer)
-            signed = Offer(offer.rollout, floor, None, others, flavors, pruned)
+            cohort = str(offer.cohort or "")
+            signed = Offer(offer.rollout, floor, None, others, flavors, pruned, cohort)
             offers.setdefault(version, {})[channel.name] = signed
             packages.setdefault(version, _package(channel.name, offer))
     return {

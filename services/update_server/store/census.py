@@ -112,7 +112,7 @@ def _in_share(conn: AsyncConnection, rollout: Rollout) -> sa.ColumnElement[bool]
     bound = shares.bound(rollout.percent)
     if bound >= shares.PLACES:
         return sa.true()
-    place = sha256(conn, _machine.id + f" {rollout.version}")
+    place = sha256(conn, _machine.id + f" {rollout.cohort or rollout.version}")
     ranked = [place < bound.to_bytes(4, "big")] if bound else []
     pilots = (_machine.id == pilot for pilot in rollout.pilots.values())
     return sa.or_(sa.false(), *ranked, *pilots, *map(_selected, rollout.plan.canaries))

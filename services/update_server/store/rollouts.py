@@ -183,6 +183,7 @@ async def _start(conn: AsyncConnection, state: GroupState, rollout: Rollout, now
     if state.rollout:
         await _set_group(conn, state, succession.retire(state.group, state.rollout, now))
         await write(conn, rules.supersede(state.rollout, now))
+    rollout = rules.with_cohort(state.catalog, state.group, rollout)
     rollout = replace(rollout, unmatched=await census.unmatched(conn, rollout))
     values = rows.dump(rollout)
     del values["id"]

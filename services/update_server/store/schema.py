@@ -117,7 +117,7 @@ rollouts = sa.Table(
     *_required(sa.BigInteger, "granted", "succeeded", "failed", "rolled_back", "silent"),
     *_required(sa.BigInteger, "brake_granted", "brake_failed", "brake_rolled_back"),
     *_required(sa.Integer, "stuck", "resets"),
-    *_required(sa.Text, "stuck_reason", "creator_subject"),
+    *_required(sa.Text, "stuck_reason", "creator_subject", "cohort"),
     *_required(sa.Boolean, "had_members", "was_paused"),
     *_required(sa.JSON, "skipped", "failed_barriers"),
     *_required(sa.JSON, "variants", "evidence", "unmatched", "vacancies", "pilots", "barriers"),

@@ -18,6 +18,7 @@ _COLUMNS: tuple[tuple[str, Any, str | None, str], ...] = (
     ("rollouts", sa.JSON, "[]", "unmatched vacancies barriers"),
     ("rollouts", sa.JSON, None, "cleared"),
     ("rollouts", sa.Double, None, "soaked_at"),
+    ("rollouts", sa.Text, "", "cohort"),
     ("machines", sa.Text, "", "variant left_version"),
     ("participants", sa.Text, "default", "variant"),
     ("strays", sa.Text, "", "version variant"),
