@@ -110,7 +110,7 @@ def is_elsewhere(host: str) -> bool:
     return bool(addresses) and not any(map(is_own, addresses))
 
 
-def has_connection(local_port: int, remote_port: int) -> bool:
-    """Return whether this machine has a TCP connection that is established or being accepted."""
-    entry = re.compile(rf":{local_port:04X} [0-9A-F]+:{remote_port:04X} 0[13] ")
-    return any(entry.search(_read(Path("/proc/net", table))) for table in ("tcp", "tcp6"))
+def clients_of(port: int) -> set[str]:
+    """Return the remote ends of a port's TCP connections that are established or being accepted."""
+    entry = re.compile(rf":{port:04X} ([0-9A-F]+:[0-9A-F]{{4}}) 0[13] ")
+    return set(entry.findall(_read(Path("/proc/net/tcp")) + _read(Path("/proc/net/tcp6"))))

@@ -68,7 +68,7 @@ def test_an_evicted_member_is_recognized_by_its_ca(old, monkeypatch):
 def test_a_clone_finds_its_original_and_is_named(old, monkeypatch):
     monkeypatch.setattr(clones.interfaces, "is_own", lambda host: False)
     assert not clones.twin_among(old.identity, [LOOPBACK])  # It leads back, like a floating IP.
-    monkeypatch.setattr(clones.interfaces, "has_connection", lambda *ports: False)
+    monkeypatch.setattr(clones.interfaces, "clients_of", lambda port: set())
     assert clones.find_original(old.identity) == LOOPBACK
     etcd = Etcd(LOOPBACK, old.paths)
     etcd.put_for(PREFIX + records.CLONES + NEW, LOOPBACK.encode(), 600)

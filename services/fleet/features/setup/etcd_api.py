@@ -6,8 +6,10 @@ import json
 import re
 import socket
 import ssl
+import time
 from base64 import b64decode, b64encode
 from collections.abc import Iterable, Mapping
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -21,6 +23,9 @@ from services.lib.machine.identity import API_PORT, CLIENT_PORT, PEER_PORT, Path
 
 LOOPBACK = "127.0.0.1"
 _CONNECT_TIMEOUT_S, _REQUEST_TIMEOUT_S = 2.0, 10.0
+_PROBES = 8
+_PROXY_DELAY_S = 0.5
+"""A proxy accepts a connection before it has made its own."""
 _ACTIVE_PEER = re.compile(
     rb'^etcd_network_active_peers{.*Remote="([0-9a-f]+)".*} 1(?:\.0)?$', re.MULTILINE
 )
@@ -89,10 +94,18 @@ class Etcd:
             raise UnreachableError(f"port {port} of {self.host} does not respond") from error
 
     def is_this_machine(self, port: int) -> bool:
-        """Return whether a connection to a port comes back here, as through a floating IP."""
+        """Return whether connections to a port come back here, as through a floating IP.
+
+        NAT can change a connection's address and port. So this opens several, and counts arrivals.
+        """
+        before = interfaces.clients_of(port)
         try:
-            with socket.create_connection((self.host, port), _CONNECT_TIMEOUT_S) as probe:
-                return interfaces.has_connection(port, probe.getsockname()[1])
+            with ExitStack() as probes:
+                for _ in range(_PROBES):
+                    probe = socket.create_connection((self.host, port), _CONNECT_TIMEOUT_S)
+                    probes.enter_context(probe)
+                time.sleep(_PROXY_DELAY_S)
+                return len(interfaces.clients_of(port) - before) >= _PROBES
         except OSError as error:
             raise UnreachableError(f"port {port} of {self.host} does not respond") from error
 
