@@ -81,7 +81,7 @@ def find_violations(
                 repair = f"./strake qualify {version} --for {name} --retry"
                 if finding.name == DAMAGED:
                     repair = "./strake repository restore --served COPY"
-                if finding.name != WITHDRAWAL:  # Whoever withdrew it has left this channel out.
+                if finding.name != WITHDRAWAL:  # The withdrawal has left this channel out.
                     yield Violation(name, problem, repair)
 
 

@@ -107,7 +107,9 @@ def _add_platform(platform: str, what: str) -> None:
         texts = render(pipelines, settings)
         outcomes = generated.save(root, pattern(brand), texts, settings, force=force)
         if as_json:
-            jobs = [_as_json(platform, job, each) for each in pipelines for job in each.jobs]
+            jobs = [
+                _as_json(platform, job, pipeline) for pipeline in pipelines for job in pipeline.jobs
+            ]
             click.echo(json.dumps({"files": outcomes, "jobs": jobs}, indent=2))
         else:
             for name, outcome in outcomes.items():

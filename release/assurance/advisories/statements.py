@@ -178,7 +178,7 @@ def _with_fixes(draft: Draft, all_drafts: Sequence[Draft]) -> Draft:
         if statement.verdict is not Verdict.AFFECTED:
             return statement
         name = _listed_id(statement.id)
-        free = (each.version for each in later if name not in each.assessment.by_id)
+        free = (successor.version for successor in later if name not in successor.assessment.by_id)
         return replace(statement, fixed_in=min(free, default=None))
 
     return replace(draft, statements=tuple(map(completed, draft.statements)))
@@ -205,7 +205,9 @@ def _assessment(report: Report, now: datetime.datetime) -> Assessment:
             tuple(sorted(parts.union(other.parts if other else ()))),
             _line(_reason(finding), MAX_TEXT),
         )
-    cleared = {_listed_id(each.id) for each in report.findings} - {name for name, _ in entries}
+    cleared = {_listed_id(finding.id) for finding in report.findings} - {
+        name for name, _ in entries
+    }
     return Assessment(
         min([now, *(feed.date for feed in report.feeds)]).replace(microsecond=0),
         tuple(most_severe_first(entries.values())),

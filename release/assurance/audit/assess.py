@@ -55,7 +55,7 @@ def assess(
         names = [
             name for name in finding.ids if name == finding.id or uses[name, finding.source] == 1
         ]
-        if own := [one for name in names for one in current.get((name, finding.source), ())]:
+        if own := [entry for name in names for entry in current.get((name, finding.source), ())]:
             findings += _decided(finding, own)
         else:
             findings.append(finding)

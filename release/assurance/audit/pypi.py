@@ -65,7 +65,7 @@ def findings(reduced: ReducedFeed, wheel: Source) -> Iterator[Finding]:
     for same in by_id.values():
         urgent = min(same, key=lambda finding: list(Status).index(finding.status))
         if urgent.status is Status.NOT_AFFECTED:  # A record may have a row for each series.
-            urgent = next((one for one in same if one.status is Status.FIXED), urgent)
+            urgent = next((entry for entry in same if entry.status is Status.FIXED), urgent)
         aliases = tuple(sorted({name for finding in same for name in finding.aliases}))
         yield replace(
             urgent, aliases=aliases, severity=_highest([finding.severity for finding in same])

@@ -68,12 +68,13 @@ def tally(manifest: Manifest, bundles: Iterable[tuple[str, bytes]], rebuilders: 
     now = datetime.datetime.now(datetime.UTC)
     for signer, own in reports.items():
         report = max(own, key=_precedence)
-        if report.is_ahead_of(now) and any(one.different for one in own):
+        if report.is_ahead_of(now) and any(stated.different for stated in own):
             passed_over.append(
                 f"a statement of key {signer[:12]}… is dated in the future, so it ends no dispute"
             )
             report = max(
-                (one for one in own if one.different or not one.is_ahead_of(now)), key=_precedence
+                (stated for stated in own if stated.different or not stated.is_ahead_of(now)),
+                key=_precedence,
             )
         for artifact in report.reproduced:
             signers.setdefault(artifact, set()).add(signer)
