@@ -40,12 +40,13 @@ services:
     environment: {APP_VERSION: "${VERSION:-1}", APP_TEXT: "two\nlines"}
     env_file: [a.env, b.env]
     group_add: ["44"]
-    working_dir: /tmp
+    working_dir: /not/in/the/image
     healthcheck: *check
     depends_on: {db: {condition: service_healthy}}
   db:
     <<: *probe
     command: db -
+    working_dir: /lib
     stop_signal: SIGINT
     healthcheck: *check
 """
@@ -199,6 +200,24 @@ volumes: {files: }
     blog.refused("gear start blog", "rival also writes to .*/blog/data")
     blog.run("gear start --allow-shared blog; gear restart blog")
     blog.run("podman rm -f rival; gear deploy --remove compose.yaml")
+
+
+def test_a_service_waits_for_its_disk(system):
+    services = """
+services:
+  db: {<<: *probe, command: db -, ports: ["8082:80"], volumes: ["./log:/log", "./link:/data"]}
+"""
+    late = Project(system, "late", services)
+    late.run("mkdir disk point other; ln -s point link; mount --bind disk point")
+    late.run("gear deploy compose.yaml")
+    late.get("/add/first", 8082)
+    system.reboot()
+    retry(system, "journalctl -u ctr-late-db-1 | grep 'would start without its data'", 60)
+    late.refused("gear deploy compose.yaml", "would start without its data")
+    late.run("ln -sfn other link; mount --bind disk point")
+    assert late.get("/add/second", 8082).split() == ["first", "second"]
+    late.run("gear deploy --remove compose.yaml")
+    late.refused("gear deploy compose.yaml", "has its data in .*/point")
 
 
 def test_services_may_wait_for_each_other_or_finish(system):

@@ -23,8 +23,14 @@ DATA = "/var/lib/postgresql/data"
 UPLOAD_TIMEOUT_S = 1200
 
 _POSTGRES_UID = 999
-_UNUSED = ("usr/share/doc", "usr/share/locale", "usr/share/man", "usr/lib/x86_64-linux-gnu/gconv")
-_JIT_LIBRARIES = ("libLLVM", "libz3")
+_UNUSED = (
+    "usr/share/doc",
+    "usr/share/locale",
+    "usr/share/man",
+    "usr/lib/x86_64-linux-gnu/gconv",
+    "usr/share/postgresql/17/man",
+)
+_JIT_FILES = ("libLLVM", "libz3", "bitcode")
 _START_POSTGRES = """\
 #!/bin/sh
 if [ ! -s "$PGDATA/PG_VERSION" ]; then
@@ -103,7 +109,7 @@ def _import(
         info.uid = info.gid = 0
         info.uname = info.gname = ""
         info.mode |= 0o555 if info.isdir() or info.mode & 0o100 else 0o444
-        is_for_jit = Path(info.name).name.startswith(_JIT_LIBRARIES)
+        is_for_jit = Path(info.name).name.startswith(_JIT_FILES)
         return None if is_for_jit or info.name in (*_UNUSED, *without) else info
 
     data = io.BytesIO()

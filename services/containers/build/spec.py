@@ -34,7 +34,7 @@ class Pusher:
     """Somebody who may push to one repository, and has no other rights on the host.
 
     Attributes:
-        allowed_images: the images that the owner lets the repository use, whoever else has them.
+        allowed_images: the images that the owner lets the repository use, even if others have them.
         other_images: the ID and the name of each image of gear's other containers.
     """
 

@@ -47,7 +47,7 @@ COMMANDS: Sequence[Command] = (
     Command("backup", _BACKUP, "backup", "Save a container's volumes to a file.", True),
     Command("restore", _BACKUP, "restore", "Load a container's volumes from a file.", True),
     Command("reset-udp", "services.containers.cli.commands.udp_flows", "reset_udp"),
-    Command("check-writers", "services.containers.cli.commands.writers", "check_writers"),
+    Command("check-data", "services.containers.cli.commands.check_data", "check_data"),
     #
     # Links and deployments
     Command("link", "services.containers.cli.commands.link", "link", "Set or test links.", True),

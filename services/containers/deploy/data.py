@@ -232,8 +232,8 @@ class Data:
             }
         only_read = {
             mount.source
-            for one in self.wanted.instances
-            for mount in self._mounts(one)
+            for instance in self.wanted.instances
+            for mount in self._mounts(instance)
             if not self.is_written(mount.source)
         }
         for name in names - only_read:
@@ -353,8 +353,8 @@ class Data:
     def _installed(self) -> Iterator[Container]:
         return (
             installed.container
-            for one in self.machines.values()
-            for installed in one.containers.values()
+            for machine in self.machines.values()
+            for installed in machine.containers.values()
         )
 
     def _users(self, key: str, volume: str) -> list[tuple[str, bool]]:

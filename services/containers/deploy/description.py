@@ -144,9 +144,9 @@ class Description:
 
     def fixed_addresses(self, network: str) -> set[str]:
         joined = (
-            one
+            joined_network
             for component in self.components.values()
-            for one in component.template.settings.networks
+            for joined_network in component.template.settings.networks
         )
         return {
             address

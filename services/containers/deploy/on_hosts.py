@@ -27,6 +27,7 @@ from services.containers.deploy.request import DeployRequest, Report, explain_ro
 from services.containers.deploy.rollout import Rollout
 from services.containers.deploy.scope import Scope, find_scope
 from services.containers.deploy.survey import SurveyedHost, contents_of, each, volumes_of
+from services.containers.host import storage
 from services.containers.lifecycle import guards
 from services.containers.model.link import is_ipv4
 from services.containers.model.names import volume_owner
@@ -196,7 +197,12 @@ class _Deployment:
         }
         if self._order.rollback:
             image_names = set(self._record.rollback_target().image_ids.values())
-        self._scope.survey.inspect(containers, sorted(image_names), sorted(names))
+        paths = {
+            mount.source
+            for component in self._scope.wanted.components.values()
+            for mount in storage.directories(component.template)
+        }
+        self._scope.survey.inspect(containers, sorted(image_names), sorted(names), sorted(paths))
         owned = self._record.containers
         contacts = dict(old)
         user = max(machine.host.user for machine in self._machines.values())
@@ -227,7 +233,12 @@ class _Deployment:
         steps = plan.steps(
             self._wanted, self._record, self._machines, ids, self._transfers, runs_jobs
         )
-        return [replace(step, allow_shared=self._order.allow_shared) for step in steps]
+        return [
+            replace(
+                step, allow_shared=self._order.allow_shared, allow_empty=self._order.allow_empty
+            )
+            for step in steps
+        ]
 
     def _warnings(self, steps: Sequence[Step]) -> Iterator[str]:
         """Yield the warnings about a plan. Raises Conflict if it would lose data."""
@@ -323,10 +334,10 @@ class _Deployment:
             (step.machine.id, step.name) for step in steps if not step.is_job
         } - stored.containers
         arriving = {
-            (step.machine.id, one.volume)
+            (step.machine.id, transfer.volume)
             for step in steps
-            for one in step.transfers
-            if one.is_tracked
+            for transfer in step.transfers
+            if transfer.is_tracked
         }
         settled = self._data.settled()
         pending = replace(settled, claims=stored.claims | claims, copies=settled.copies | arriving)

@@ -15,6 +15,7 @@ from services.containers.deploy.description import Description, Instance
 from services.containers.deploy.network import Network
 from services.containers.deploy.record import Record
 from services.containers.deploy.survey import Installed, NetworkMember, SurveyedHost
+from services.containers.host.storage import data_directories
 from services.containers.model import documents, settings
 from services.containers.model.container import Container, Port
 from services.containers.model.environment import Variables
@@ -63,6 +64,7 @@ class Step:
     """Whether the container is a release step, which is not installed."""
     create_paths: Sequence[str] = ()
     allow_shared: bool = False
+    allow_empty: bool = False
 
     @property
     def name(self) -> str:
@@ -79,11 +81,17 @@ class Step:
 
     @property
     def upcoming(self) -> Container:
-        """The container, with the volumes that its image has declared so far."""
+        """The container, with its data's places and the volumes that its image has had so far."""
         old = self.before or (self.source and self.source.containers[self.name])
-        if not old:
-            return self.container
-        return replace(self.container, image_volumes=old.container.image_volumes)
+        places = tuple(
+            (source, self.machine.places[source])
+            for source in data_directories(self.container)
+            if source in self.machine.places
+        )
+        if old and old.container.data_places and self.action in (Action.KEEP, Action.DELETE):
+            places = old.container.data_places
+        declared = (old.container if old else self.container).image_volumes
+        return replace(self.container, image_volumes=declared, data_places=places)
 
     @property
     def is_new_version(self) -> bool:
@@ -93,12 +101,14 @@ class Step:
 
     def body(self, exact: bool) -> dict[str, Any]:
         """Return the request that installs or runs the container."""
-        body = request(self.container, self.variables, exact)
+        body = request(self.upcoming, self.variables, exact)
         # An older host cannot say whether a directory that moves has been copied.
         if self.create_paths and (self.machine.level >= 3 or not self.source):
             body["CreatePaths"] = list(self.create_paths)
         if self.allow_shared and self.machine.level >= 3:
             body["AllowShared"] = True
+        if self.allow_empty and self.machine.level >= 3:
+            body["AllowEmpty"] = True
         return body
 
     def summary(self) -> dict[str, Any]:
@@ -119,6 +129,8 @@ def request(container: Container, variables: Variables, exact: bool) -> dict[str
     """Return the body that installs a container. `exact` asks for its image by ID."""
     body = documents.to_request(container)
     body["Environment"]["Variables"] = documents.variables_to_json(variables)
+    if container.data_places:
+        body["DataPlaces"] = dict(container.data_places)
     return body | ({"ImageId": container.image_id} if exact else {})
 
 
@@ -275,14 +287,14 @@ def ambiguous_names(found: Sequence[Step], machine: SurveyedHost) -> Iterator[st
     members: dict[str, set[str]] = {}
     for member in (*own, *foreign):
         members.setdefault(member.network, set()).add(member.container)
-    for one in own:
-        for other in (member for member in foreign if member.network != one.network):
-            names = set(one.aliases).intersection(other.aliases)
-            clients = members[one.network] & members[other.network]
-            clients -= {one.container, other.container}
+    for ours in own:
+        for other in (member for member in foreign if member.network != ours.network):
+            names = set(ours.aliases).intersection(other.aliases)
+            clients = members[ours.network] & members[other.network]
+            clients -= {ours.container, other.container}
             if names and clients:
                 yield (
-                    f"in {min(clients)}, the name {min(names)} leads to both {one.container} and"
+                    f"in {min(clients)}, the name {min(names)} leads to both {ours.container} and"
                     f" {other.container}; use these full names, or rename one of the services"
                 )
 

@@ -32,7 +32,7 @@ class Contact(NamedTuple):
 
 
 class DataMount(NamedTuple):
-    """Where an instance has kept the data of one of its paths."""
+    """Where an instance has kept the data of one of its paths. The source has no links."""
 
     instance: str
     path: str

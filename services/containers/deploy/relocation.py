@@ -35,7 +35,7 @@ def mounts_of(steps: Iterable[Step]) -> frozenset[DataMount]:
     return frozenset(
         DataMount(step.name, mount.path, step.machine.id, mount.source)
         for step in steps
-        for mount in step.upcoming.mounts
+        for mount in step.upcoming.placed_mounts
         if step.action is not Action.DELETE and not mount.read_only
     )
 
@@ -57,6 +57,7 @@ class Relocations:
             for mount in step.upcoming.mounts:
                 if is_system_path(mount.source):
                     continue
+                yield from self._check_loss(step, mount)
                 for place in () if mount.read_only else self._earlier_places(step, mount):
                     yield from self._compare(step, mount, place)
                 is_new = not step.before or mount not in step.before.container.mounts
@@ -92,20 +93,21 @@ class Relocations:
                 if found and found.files and covered != mount.source:
                     yield f"{mount.source} hides the files of {covered} from {step.name}"
 
+    def _check_loss(self, step: Step, mount: Volume) -> Iterator[str]:
+        """Refuse a directory that the host knows to be lost, also after a removal."""
+        if loss := step.machine.losses.get(step.upcoming.place_of(mount.source)):
+            has_run = self.data.record.current or self.data.record.origin
+            # A removal leaves no record of a deployment that has only read.
+            if (has_run or mount.read_only) and not self.order.allow_empty:
+                raise _lost(step, mount, loss)
+            yield f"{step.name} starts without the files that were there before: {loss}"
+
     def _check_return(self, step: Step, mount: Volume) -> None:
         """Refuse to make a directory again in which a removed container has kept its data."""
-        here = DataPlace(step.machine.id, mount.source)
-        if mount.is_host_path and here in self._recorded_places(step, mount):
-            found = self.ask(step.machine, mount.source)
-            if found and found.is_missing:
-                self._require_files(step, mount, mount.source)
-
-    def _require_files(self, step: Step, mount: Volume, lost: str) -> None:
-        if (found := self.ask(step.machine, mount.source)) and not found.files:
-            raise Conflict(
-                f"{lost} is gone, with the data of {step.name}",
-                f"put the data into {mount.source} on {step.host}; or pass --allow-empty",
-            )
+        if mount.is_host_path and (step.machine.id, mount.source) in self.data.record.homes:
+            found = self.ask(step.machine, step.upcoming.place_of(mount.source))
+            if found and found.loss:
+                raise _lost(step, mount, found.loss)
 
     def _check_read_only(self, step: Step, mount: Volume) -> None:
         """Refuse an empty directory in place of one whose files a container has read."""
@@ -143,22 +145,21 @@ class Relocations:
                 if step.action is Action.DELETE
             ]
         places = {
-            DataPlace(machine.id, other_mount.source)
+            self._place(machine.id, other_mount.source)
             for machine, old in olds
-            for other_mount in old.mounts
+            for other_mount in old.placed_mounts
             if other_mount.path == mount.path and not other_mount.read_only
         }
-        here = DataPlace(step.machine.id, mount.source)
+        here = self._place(step.machine.id, mount.source)
         if here in places:
             places = {here}
         if not (is_installed and places and holder.containers[step.name].running):
             places |= self._recorded_places(step, mount)
-        if mount.is_host_path and not places and here not in self.data.record.homes:
+        is_home = (step.machine.id, mount.source) in self.data.record.homes
+        if mount.is_host_path and not places and not is_home:
             sources = (mount.source, self._in_last_checkout(mount.source))
-            places = {DataPlace(*home) for home in self.data.record.homes if home[1] in sources}
+            places = {self._place(*home) for home in self.data.record.homes if home[1] in sources}
         places.discard(here)
-        if former := holder.relinked.get(step.name, {}).get(mount.source):
-            places.add(DataPlace(holder.id, former))
         if not is_installed:  # Another instance may go on with that data.
             places -= {DataPlace(mount.machine, mount.source) for mount in mounts_of(self.steps)}
         if not mount.is_host_path:
@@ -179,7 +180,11 @@ class Relocations:
         if not (own or self.data.record.current):  # It may have been renamed since its removal.
             names = {instance.id for instance in self.data.wanted.instances}
             own = [mount for mount in at_path if mount.instance not in names]
-        return {DataPlace(mount.machine, mount.source) for mount in own}
+        return {self._place(mount.machine, mount.source) for mount in own}
+
+    def _place(self, machine_id: str, source: str) -> DataPlace:
+        machine = self.data.machines.get(machine_id)
+        return DataPlace(machine_id, machine.resolved_path(source) if machine else source)
 
     def _in_last_checkout(self, source: str) -> str:
         now, last = map(posixpath.dirname, (self.order.origin, self.data.record.origin))
@@ -190,14 +195,17 @@ class Relocations:
     def _compare(self, step: Step, mount: Volume, place: DataPlace) -> Iterator[str]:
         machine = self.data.machines.get(place.machine)
         old = self.ask(machine, place.source) if machine else None
-        if old and not old.files:
-            if old.is_missing and not (self.order.allow_empty or mount.read_only):
-                self._require_files(step, mount, place.source)
+        if old and not old.files and (mount.read_only or not old.loss):
             return
         arriving = (
             transfer.source for transfer in step.transfers if transfer.volume == mount.source
         )
-        new = self.ask(next(arriving, step.machine), mount.source)
+        new = self.ask(next(arriving, step.machine), step.upcoming.place_of(mount.source))
+        if old and old.loss and not old.files:
+            if new and not new.files and not self.order.allow_empty:
+                raise _lost(step, mount, old.loss)
+            yield f"{old.loss}, so gear cannot check that {mount.source} has all of its data"
+            return
         if old and new and old.identity == new.identity:
             return
         host = machine.host if machine else self.data.record.contacts[place.machine].locator
@@ -238,3 +246,11 @@ class Relocations:
                 f"{step.name} would start without the files of {mount.source} on {step.host}",
                 f"copy {original}; or pass --allow-empty",
             )
+
+
+def _lost(step: Step, mount: Volume, loss: str) -> Conflict:
+    return Conflict(
+        f"{step.name} would start without its data: {loss}",
+        f"mount its disk, or put the data into {mount.source} on {step.host}; or pass"
+        " --allow-empty",
+    )

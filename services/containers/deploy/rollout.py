@@ -229,9 +229,11 @@ class Rollout:
 
     def _name_copies_in_use(self, step: Step) -> None:
         """Say where an undone container may have written to a copy that the user has made."""
-        old = (step.source or step.machine).containers.get(step.name)
-        had = {mount.path: mount.source for mount in old.container.mounts} if old else {}
-        for mount in step.container.mounts:
+        holder = step.source or step.machine
+        old = holder.containers.get(step.name)
+        old_mounts = old.container.placed_mounts if old else ()
+        had = {mount.path: holder.resolved_path(mount.source) for mount in old_mounts}
+        for mount in step.upcoming.placed_mounts:
             has_moved = step.source and mount.is_host_path
             if not mount.read_only and (
                 has_moved or had.get(mount.path, mount.source) != mount.source
@@ -282,8 +284,10 @@ class Rollout:
             for other in reversed(self.steps):
                 is_ending = other.action in (Action.UPDATE, Action.DELETE)
                 if is_ending and other.before and other.machine.id == original.machine:
-                    sources = {own.source for own in other.before.container.mounts}
-                    sources.update(other.machine.relinked.get(other.name, {}).values())
+                    sources = {
+                        other.machine.resolved_path(own.source)
+                        for own in other.before.container.placed_mounts
+                    }
                     if other.before.running and original.source in sources:
                         self._stop(other.machine, other.name)
             self.relocations.require_current(step, mount, original)
@@ -438,11 +442,6 @@ class Rollout:
     def _restore(self, machine: SurveyedHost, name: str) -> None:
         container, variables, running, history, _ = machine.containers[name]
         was_replaced = any((step.machine, step.name) == (machine, name) for step in self._changed)
-        if machine.relinked.get(name) and not was_replaced:
-            # An install would accept the links' new targets. A start compares them first.
-            if container.started:
-                self._call(machine, "PUT", f"{name}/started")
-            return
         self.say(f"undo: restore {name} on {machine.host}")
         if not (running and container.started) and not self._is_deleted(machine, name):
             self._call(machine, "PUT", f"{name}/stopped")
@@ -478,7 +477,7 @@ def _is_first_start(step: Step) -> bool:
 
 def _takes_endpoint(step: Step, machine: SurveyedHost, other: Container) -> bool:
     """Return whether a step needs a port or an address that another keeps until it is deleted."""
-    has_port = any(one.collides(two) for one in other.ports for two in step.container.ports)
+    has_port = any(taken.collides(port) for taken in other.ports for port in step.container.ports)
     has_address = any(
         not set(network.addresses).isdisjoint(attachment.addresses)
         for network in step.container.settings.networks
@@ -490,9 +489,9 @@ def _takes_endpoint(step: Step, machine: SurveyedHost, other: Container) -> bool
 def _shares_data(step: Step, machine: SurveyedHost, other: Container) -> bool:
     """A directory may be on storage that several hosts share, while a volume is on one."""
     return any(
-        one.shares_writes(two) and (one.is_host_path or machine is step.machine)
-        for one in step.upcoming.mounts
-        for two in other.mounts
+        mount.shares_writes(other_mount) and (mount.is_host_path or machine is step.machine)
+        for mount in {*step.upcoming.mounts, *step.upcoming.placed_mounts}
+        for other_mount in {*other.mounts, *other.placed_mounts}
     )
 
 

@@ -16,10 +16,11 @@ from services.containers.api.errors import Conflict, Invalid
 from services.containers.api.messages import Request, Response, known_fields
 from services.containers.deploy import record as records
 from services.containers.deploy.lease import LEASE_S
-from services.containers.host import local_images, network, paths, storage, systemd
+from services.containers.host import local_images, network, paths, sightings, storage, systemd
 from services.containers.lifecycle import (
     addressing,
     allocation,
+    directories,
     guards,
     holds,
     inventory,
@@ -69,7 +70,7 @@ def survey(request: Request) -> Response:
 
 def inspect(request: Request) -> Response:
     """Describe containers and images, and resolve host names. This changes nothing."""
-    fields = _lists(request, "Containers", "Images", "Names", "Contents")
+    fields = _lists(request, "Containers", "Images", "Names", "Contents", "Places")
     found_records = {name: store.get(name) for name in fields["Containers"]}
     containers = [record.container for record in found_records.values()]
     units = {
@@ -79,6 +80,8 @@ def inspect(request: Request) -> Response:
     running = set(
         systemd.running([u for own_units in units.values() for u in own_units]) if units else ()
     )
+    sources = set(fields["Places"]).union(*map(storage.data_directories, containers))
+    places = {source: storage.resolved(source) for source in sources}
     return Response(
         {
             "Containers": {
@@ -106,7 +109,8 @@ def inspect(request: Request) -> Response:
                 for joined in container.settings.networks
             ],
             "Contents": {source: storage.contents(source) for source in fields["Contents"]},
-            "Relinked": {container.name: storage.relinked(container) for container in containers},
+            "Places": places,
+            "Losses": {place: sightings.loss(place) for place in {*places, *places.values()}},
             "DockerVolumes": storage.docker_volumes(),
         }
     )
@@ -124,7 +128,9 @@ def check(request: Request) -> Response:
     for body in fields.get("Containers", ()):
         name = body.get("Id") if isinstance(body, dict) else None
         wanted = documents.install_request(str(name), body)
-        operations.check_host(wanted.container, wanted.create_paths, peers)
+        operations.check_host(
+            wanted.container, wanted.create_paths, peers, allow_empty=wanted.allow_empty
+        )
         containers.append(wanted.container)
         _check_network_owner(wanted.container, known)
         known.add(wanted.container.podman_name)
@@ -241,7 +247,7 @@ def _pending(container: Container) -> Iterator[str]:
         yield "unfinished change"
     if has_newer_variables(container.name):
         yield "variables"
-    if storage.relinked(container):
+    if storage.relinked(container) or directories.losses(container):
         yield "volumes"
 
 

@@ -81,8 +81,13 @@ class SurveyedHost:
     mounts: Sequence[Mount] = ()
     members: Sequence[NetworkMember] = ()
     docker_volumes: Sequence[str] = ()
-    relinked: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    """By container, the former place of each directory whose symbolic links have changed."""
+    places: Mapping[str, str] = field(default_factory=dict)
+    """Where the deployment's paths lead on this host, through their symbolic links."""
+    losses: Mapping[str, str] = field(default_factory=dict)
+    """For those paths and places, why they no longer have what containers have used."""
+
+    def resolved_path(self, source: str) -> str:
+        return self.places.get(source, source)
 
     def record(self, name: str) -> Record | None:
         """Return the machine's copy of a record. Raises ApiError if it cannot be read."""
@@ -119,13 +124,19 @@ class Survey:
         return [self._by_host[host] for host in hosts]
 
     def inspect(
-        self, containers: Iterable[str], images: Sequence[str], names: Sequence[str]
+        self,
+        containers: Iterable[str],
+        images: Sequence[str],
+        names: Sequence[str],
+        paths: Sequence[str],
     ) -> None:
-        """Ask every machine for these containers and images, and to resolve these host names."""
+        """Ask every machine for containers and images, and to resolve host names and paths."""
         wanted = set(containers)
 
         def ask(machine: SurveyedHost) -> None:
             body = {"Containers": sorted(wanted & machine.names), "Images": images, "Names": names}
+            if machine.level >= 3:
+                body["Places"] = paths
             data = self._client.request(machine.host, "POST", "/deployments/inspect", body).data
             machine.containers = {
                 name: Installed(
@@ -146,7 +157,8 @@ class Survey:
             machine.mounts = [Mount(*fields) for fields in data.get("Mounts", ())]
             machine.members = [NetworkMember(*fields) for fields in data.get("Aliases", ())]
             machine.docker_volumes = data.get("DockerVolumes", ())
-            machine.relinked = data.get("Relinked", {})
+            machine.places = data.get("Places", {})
+            machine.losses = data.get("Losses", {})
 
         each(self._client, self.machines.values(), ask)
 

@@ -8,10 +8,11 @@ The parts, from top to bottom:
     network_support
                   the files that units need for their networks
     storage       the directories and volumes that hold containers' data
+    sightings     remembers containers' directories, to notice when one is lost
     writers       finds what can write to a directory
     paths         where gear keeps its files
     local_images  finds, pulls and keeps the images in this host's podman
-    mounts        what the host's file systems can do
+    mounts        what the host's file systems can do, and where they are mounted
     systemd       starts, stops and observes units
 """
 

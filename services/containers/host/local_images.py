@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import threading
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from services.containers.api.errors import ApiError, NotFound
@@ -20,6 +22,7 @@ from services.lib.machine import podman
 
 PINNED = "localhost/gear-pinned"
 """Images that gear needs have a tag here, so that `podman image prune` leaves them alone."""
+_MAX_LINKS = 40
 
 
 class Image(NamedTuple):
@@ -46,6 +49,27 @@ def find_image(name: str) -> Image | None:
         (check.get("Test") or ["NONE"])[0] != "NONE",
         _pin_name(document["Id"]) in (document.get("RepoTags") or ()),
     )
+
+
+def lacks_path(image_id: str, path: str) -> bool:
+    """Return whether an image is known to have nothing at a path."""
+    if not (root := podman.run("image", "mount", image_id, check=False).text.strip()):
+        return False
+    try:
+        return not _exists_below(root, PurePosixPath(path))
+    finally:
+        podman.run("image", "unmount", image_id, check=False)
+
+
+def _exists_below(root: str, path: PurePosixPath) -> bool:
+    """Follow symbolic links as a process would whose root directory is `root`."""
+    for _ in range(_MAX_LINKS):
+        parts = (*reversed(path.parents), path)
+        if not (link := next((part for part in parts if os.path.islink(f"{root}{part}")), None)):
+            return Path(f"{root}{path}").exists()
+        target = link.parent / os.readlink(f"{root}{link}") / path.relative_to(link)
+        path = PurePosixPath(normal_path(str(target)))
+    return False
 
 
 def is_built(name: str) -> bool:

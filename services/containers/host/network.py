@@ -126,8 +126,8 @@ def podman_networks() -> dict[str, PodmanNetwork]:
         network["name"]: PodmanNetwork(
             network["network_interface"] if network["driver"] == "bridge" else "",
             tuple(
-                Subnet(one["subnet"], one.get("gateway", ""))
-                for one in network.get("subnets") or ()
+                Subnet(subnet["subnet"], subnet.get("gateway", ""))
+                for subnet in network.get("subnets") or ()
             ),
             int((network.get("options") or {}).get("mtu", 0)),
         )

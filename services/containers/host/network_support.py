@@ -45,7 +45,7 @@ hairpins() {
     done
 }
 
-# Covers all containers, because whoever finds podman's table again takes it to be complete.
+# Covers all containers, because a later check that finds podman's table takes it to be complete.
 reload() {
     podman network reload --all
     hairpins

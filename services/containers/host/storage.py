@@ -11,8 +11,8 @@ from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from services.containers.api.errors import Conflict
-from services.containers.host import paths
-from services.containers.model.container import Container
+from services.containers.host import paths, sightings
+from services.containers.model.container import Container, Volume
 from services.lib.machine import podman
 
 _MAX_FILES = 200_000
@@ -33,8 +33,8 @@ class Contents(NamedTuple):
     size: int = 0
     names: tuple[str, ...] = ()
     """The top-level entries that have files, unless there are too many."""
-    is_missing: bool = False
-    """Whether it is a path of the host that does not exist."""
+    loss: str = ""
+    """For a path of the host that once had data, why it has that no longer."""
 
     def is_unrelated(self, original: Contents) -> bool:
         return bool(self.names and original.names) and set(self.names).isdisjoint(original.names)
@@ -86,10 +86,39 @@ def data_directories(container: Container) -> list[str]:
     ]
 
 
+def directories(container: Container) -> list[Volume]:
+    """Return a container's mounts of the host's directories and files, apart from the system's."""
+    return [
+        mount
+        for mount in container.placed_mounts
+        if mount.is_host_path and not is_system_path(mount.source)
+    ]
+
+
 def resolved(source: str) -> str:
-    """Return a host's path without its symbolic links."""
-    real = os.path.realpath(paths.real(PurePosixPath(source)))
-    return f"/{os.path.relpath(real, paths.ROOT)}"
+    """Return a host's path without the symbolic links to its directories.
+
+    A link to a file stays, because tools such as certbot renew a file by changing that.
+    """
+    path = paths.real(PurePosixPath(source))
+    if path.exists() and not path.is_dir():
+        target = Path(os.path.realpath(path.parent), path.name)
+    else:
+        target = Path(os.path.realpath(path))
+    place = os.path.normpath(f"/{os.path.relpath(target, paths.ROOT)}")
+    can_be_mounted = place.isprintable() and ":" not in place
+    return place if can_be_mounted and not is_system_path(place) else source
+
+
+def has_broken_link(source: str) -> bool:
+    path = paths.real(PurePosixPath(source))
+    return any(part.is_symlink() and not part.exists() for part in (path, *path.parents))
+
+
+def loss(place: str) -> str:
+    """Say why a path that was written to has lost its data, also if it has no sighting."""
+    is_gone = not (paths.real(PurePosixPath(place)).exists() or sightings.is_volatile(place))
+    return sightings.loss(place) or (f"{place} is gone" if is_gone else "")
 
 
 def relinked(container: Container) -> dict[str, str]:
@@ -98,15 +127,15 @@ def relinked(container: Container) -> dict[str, str]:
 
 
 def contents(source: str) -> Contents:
+    lost = loss(source) if source.startswith("/") else ""
     if not (path := locate(source)):
-        is_path = source.startswith("/")
-        return Contents(is_missing=is_path and not paths.real(PurePosixPath(source)).exists())
+        return Contents(loss=lost)
     below = (Path(parent, name) for parent, _, names in os.walk(path) for name in names)
     found = [path] if path.is_file() else list(islice(below, _MAX_FILES))
     top = path.stat()
     identity = f"{top.st_ino} {top.st_ctime_ns}"
     if len(found) == _MAX_FILES:
-        return Contents(_MAX_FILES, 0, identity)
+        return Contents(_MAX_FILES, 0, identity, loss=lost)
     times = []
     size = 0
     for file in found:
@@ -117,7 +146,7 @@ def contents(source: str) -> Contents:
                 size += status.st_size
     names = {file.parts[len(path.parts)] for file in found if file != path}
     listed = tuple(sorted(map(ascii, names))) if len(names) <= _MAX_NAMES else ()
-    return Contents(len(times), max(times, default=0), identity, size, listed)
+    return Contents(len(times), max(times, default=0), identity, size, listed, lost)
 
 
 def docker_volumes() -> list[str]:

@@ -19,6 +19,7 @@ The parts, from top to bottom:
     holds         keeps podman's `prune` commands away from the images and volumes that containers
                   need
     guards        the checks that protect data
+    directories   keeps a container from starting without the data of its directories
     single_writer
                   keeps a container from starting on data that something else writes to
     addressing    gives a container stable addresses in its networks

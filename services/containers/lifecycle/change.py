@@ -101,7 +101,10 @@ class Change:
         return (
             quadlet.text(definition(old)) != quadlet.text(definition(self.new))
             or sockets.texts(old) != sockets.texts(self.new)
-            or (old.data_places != self.new.data_places and bool(storage.relinked(old)))
+            or any(
+                storage.resolved(self.new.place_of(source)) != place
+                for source, place in old.data_places
+            )
             # An interrupted change may have started another version.
             or read(quadlet.path(old.name)) != quadlet.text(old, self.variables)
             or any(read(path) != wanted.get(path) for path in variable_paths)

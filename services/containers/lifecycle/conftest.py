@@ -122,6 +122,8 @@ class Host:
                 return image_id and json.dumps(
                     [{"Id": image_id, "Config": self.configs.get(name, {})}]
                 )
+            case "image", "mount", _:
+                return str(self.root / "image")
             case "pull", _, name:
                 return self.registry.get(name.removeprefix("docker://"))
             case "tag", image_id, name if name.endswith(":latest"):

@@ -6,6 +6,7 @@ from collections import Counter
 import pytest
 
 from services.containers.cli.__main__ import main
+from services.containers.host import mounts
 from services.containers.lifecycle.testkit_histories import HostHistory
 
 
@@ -102,9 +103,87 @@ def test_neither_an_undo_nor_a_unit_follows_a_link_to_an_outdated_copy(host, dep
     systemctl = host._systemctl
     monkeypatch.setattr(host, "_systemctl", flush)
     deploy("/current:/data", status=1)
-    assert "shop-db-1" not in host.running
-    assert "--place=/current:/a" in host.loaded["ctr-shop-db-1.service"]
-    host.gear("check-writers shop-db-1 web:1 --volume=/current:/data --place=/current:/a", status=3)
+    host.reboot()
+    assert "shop-db-1" in host.running
+    assert "PodmanArgs=--volume=/a:/data:rw" in host.loaded["ctr-shop-db-1.service"]
+    assert "shop-db-1 uses /a" in host.gear("status shop") + host.stderr
+    assert "leads elsewhere" in host.gear(f"backup shop {host.root}/b.zip", status=1)
+
+
+@pytest.mark.parametrize("mode", ["rw", "ro"])
+@pytest.mark.parametrize("is_removed", [False, True])
+@pytest.mark.parametrize("is_link", [False, True])
+def test_a_path_that_has_become_empty_needs_consent(host, deploy, mode, is_removed, is_link):
+    write(host, "a", "1")
+    (link := host.root / "current").symlink_to("a")
+    volume = f"/current:/data:{mode}"
+    deploy(volume)
+    if is_removed:
+        deploy(volume, "--remove")
+    if is_link:
+        link.unlink()
+        link.symlink_to("b")
+    else:
+        (host.root / "a").rename(host.root / "away")
+    link.resolve().mkdir()
+    assert "empty" in deploy(volume, "--dry-run", status=1)
+    deploy(volume, "--allow-empty")
+    host.reboot()
+    assert "Nothing to change" in deploy(volume)
+
+
+def test_old_files_below_a_mount_point_are_not_the_disk(host, deploy, monkeypatch):
+    mounted = {"/", str(host.root / "disk")}
+    monkeypatch.setattr("os.path.ismount", lambda path: str(path) in mounted)
+    write(host, "disk/a", "1")
+    deploy("/disk/a:/data")
+    host.gear("stop shop")
+    mounted.remove(str(host.root / "disk"))
+    for command in ("start shop", "run shop-db-1 ls", f"backup shop {host.root}/b.zip"):
+        assert "is not mounted" in host.gear(command, status=1)
+    assert "is not mounted" in deploy("/disk/a:/data", status=1)
+    host.gear("check-data shop-db-1 web:1 --volume=/disk/a:/data", status=3)
+    host.gear("start --allow-empty shop")
+    host.reboot()
+
+
+def test_a_service_may_empty_its_own_directory(host, deploy):
+    write(host, "queue", "1")
+    deploy("/queue:/data")
+    (host.root / "queue/rows").unlink()
+    host.reboot()
+    assert "shop-db-1" in host.running
+
+
+def test_a_directory_in_memory_is_made_again_at_boot(host, deploy, monkeypatch):
+    monkeypatch.setattr(mounts, "is_in_memory", lambda path: True)
+    deploy("/cache:/data")
+    (host.root / "cache").rmdir()
+    host.reboot()
+    assert (host.root / "cache").is_dir()
+
+
+def test_a_link_to_a_file_is_followed_at_each_start(host, deploy):
+    write(host, "archive", "1")
+    (host.root / "live.pem").symlink_to("archive/rows")
+    deploy("/live.pem:/data")
+    assert "archive" not in host.loaded["ctr-shop-db-1.service"]
+
+
+def test_the_dry_run_refuses_a_broken_link(host, deploy):
+    (host.root / "current").symlink_to("nowhere")
+    assert "leads nowhere" in deploy("/current/a:/data", "--dry-run", status=1)
+
+
+@pytest.mark.parametrize(
+    ("path", "is_made"),
+    [("/new", True), ("/app", False), ("/link", False), ("/link/new", True), ("/data/x", False)],
+)
+def test_a_missing_working_directory_is_made(host, path, is_made):
+    (host.root / "image/app").mkdir(parents=True)
+    (host.root / "image/link").symlink_to("/app")
+    host.gear(f"install web:1 web -v rows:/data --workdir {path}")
+    assert (f"--volume={path}\n" in host.loaded["ctr-web.service"]) == is_made
 
 
 def test_a_mount_that_hides_files_is_named(host, deploy, capsys):

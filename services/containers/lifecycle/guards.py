@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
-from pathlib import PurePosixPath
 
 from services.containers.api.errors import Conflict
 from services.containers.api.messages import Progress
-from services.containers.host import local_images, network, paths, storage, systemd
+from services.containers.host import local_images, network, paths, systemd
 from services.containers.lifecycle import deployments
 from services.containers.lifecycle.store import Record
 from services.containers.lifecycle.transaction import read
@@ -27,40 +25,6 @@ def require_volumes(record: Record, new: Container, existing: Collection[str]) -
             f"bring it back with `gear restore {new.name} FILE`, or start with an empty one",
             command=f"sudo podman volume create {gone[0]}",
         )
-
-
-def require_directories(old: Container, new: Container) -> None:
-    """Raise Conflict if a directory is gone in which a container has kept data, and still would."""
-    for source in sorted({*storage.data_directories(old)} & {*storage.data_directories(new)}):
-        if not paths.real(PurePosixPath(source)).exists():
-            raise Conflict(
-                f"{source} is gone, with the data of {new.name}",
-                "mount its disk or copy it back; or start with an empty one",
-                command=f"sudo mkdir -p {shlex.quote(source)}",
-            )
-
-
-def require_current_data(old: Container, new: Container) -> None:
-    """Raise Conflict if a deployment's container would go to a place with less or older data."""
-    former = storage.relinked(old)
-    had = {mount.path: former.get(mount.source, mount.source) for mount in old.mounts}
-    for mount in new.mounts:
-        place = had.get(mount.path, mount.source)
-        if mount.read_only or place == mount.source or not deployments.peers_of(new.name):
-            continue
-        original = storage.contents(place)
-        copy = storage.contents(mount.source)
-        if copy.is_behind(original):
-            raise Conflict(
-                f"{new.name} has its data in {place}, and {mount.source} is no current copy",
-                "stop it and copy the data, or use `gear deploy` with --use-outdated",
-            )
-        if old.started and original.files and copy.identity != original.identity:
-            raise Conflict(
-                f"{new.name} may still write to {place}, so {mount.source} may lack data",
-                "stop it first",
-                command=f"gear stop {new.name}",
-            )
 
 
 def check_networks(container: Container) -> None:

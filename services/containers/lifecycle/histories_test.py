@@ -1,6 +1,9 @@
 import pytest
 
-from services.containers.lifecycle import addressing, testkit_histories
+from services.containers.host import sightings
+from services.containers.lifecycle import addressing, testkit_directories, testkit_histories
+from services.containers.lifecycle.testkit_directories import DirectoryHistory
+from services.containers.model.container import Container
 from services.containers.units import quadlet
 
 
@@ -11,7 +14,7 @@ def test_no_history_of_a_host_breaks_a_rule(host):
 @pytest.mark.parametrize(
     ("module", "function", "problem"),
     [
-        (quadlet, "_writer_check", "starts beside another writer"),
+        (quadlet, "_data_check", "starts beside another writer"),
         (quadlet, "_dependencies", "starts too early"),
         (addressing, "_owners", "an address is used twice"),
     ],
@@ -20,3 +23,17 @@ def test_the_histories_find_a_fault_that_is_put_back(host, monkeypatch, module, 
     monkeypatch.setattr(module, function, lambda *_: {})
     with pytest.raises(AssertionError, match=problem):
         testkit_histories.search(host, range(9), 40)
+
+
+def test_no_history_starts_a_service_without_its_directory(host):
+    counts = testkit_histories.search(host, range(3), 40, DirectoryHistory)
+    assert set(counts) == testkit_directories.EVENTS
+
+
+@pytest.mark.parametrize(
+    "fault", [(sightings, "loss", lambda _: ""), (Container, "place_of", lambda _, source: source)]
+)
+def test_the_histories_need_both_guards_of_directories(host, monkeypatch, fault):
+    monkeypatch.setattr(*fault)
+    with pytest.raises(AssertionError, match="starts without its data"):
+        testkit_histories.search(host, range(9), 40, DirectoryHistory)

@@ -21,6 +21,7 @@ from services.containers.host.mounts import can_map_ids
 from services.containers.lifecycle import (
     addressing,
     allocation,
+    directories,
     environments,
     guards,
     health,
@@ -34,7 +35,7 @@ from services.containers.lifecycle.change import Change, definition
 from services.containers.lifecycle.store import Record
 from services.containers.lifecycle.transaction import Transaction, read
 from services.containers.links import runtime as link_runtime
-from services.containers.model.container import Container, Port, checked_volumes
+from services.containers.model.container import Container, Port, checked_volumes, normal_path
 from services.containers.model.documents import InstallRequest
 from services.containers.model.environment import Variables
 from services.containers.model.link import Link
@@ -49,6 +50,7 @@ DELETE_HOOKS: Sequence[tuple[str, str]] = (
 )
 """The modules and functions that are called with the name of each deleted container."""
 _CONTROLLERS = PurePosixPath("/sys/fs/cgroup/cgroup.controllers")
+_RUNTIME_MOUNTS = ("/dev", "/proc", "/sys")
 
 
 class Result(NamedTuple):
@@ -66,7 +68,7 @@ def install(request: InstallRequest, progress: Progress, *, watch: bool = False)
     `watch`, a first start must keep running for a moment, as a replacement must.
     """
     wanted = request.container
-    check_host(wanted, request.create_paths)
+    check_host(wanted, request.create_paths, allow_empty=request.allow_empty)
     variables = environments.requested(request.environment, progress)
     image = _image_for(request, progress)
     if wanted.settings.auto_update and local_images.is_built(wanted.image):
@@ -91,6 +93,7 @@ def install(request: InstallRequest, progress: Progress, *, watch: bool = False)
             release=not request.skip_release,
             history=request.history,
             allow_shared=request.allow_shared,
+            allow_empty=request.allow_empty,
             no_wait=request.no_wait,
         )
 
@@ -98,7 +101,7 @@ def install(request: InstallRequest, progress: Progress, *, watch: bool = False)
 def run(request: InstallRequest, progress: Progress) -> None:
     """Run a container's command once as a release step, without installing the container."""
     wanted = request.container
-    check_host(wanted, request.create_paths)
+    check_host(wanted, request.create_paths, allow_empty=request.allow_empty)
     variables = environments.requested(request.environment, progress) or {}
     image = _image_for(request, progress)
     with store.locked(progress):
@@ -108,6 +111,9 @@ def run(request: InstallRequest, progress: Progress) -> None:
         single_writer.admit(
             new, progress, allow_shared=request.allow_shared, peers=[other.name for other in others]
         )
+        if not request.allow_empty:
+            directories.require(new)
+        directories.accept(new)
         storage.create_volumes(new)
         try:
             # What the image declares as a volume goes away with the container.
@@ -140,9 +146,9 @@ def update(name: str, progress: Progress, *, scheduled: bool = False) -> Result:
         avoided = (read(rejected), before.previous and before.previous.image_id)
         if image.id == before.container.image_id or (scheduled and image.id in avoided):
             return Result(before.container, False, False)
-        guards.require_current_data(before.container, before.container)
+        wanted = directories.follow_links(before.container, before.container)
         try:
-            return _install(before, before.container, image, None, progress)
+            return _install(before, wanted, image, None, progress)
         except (health.Unhealthy, one_off.Failed):
             paths.real(rejected).write_text(image.id)
             raise
@@ -154,7 +160,7 @@ def replace_image(name: str, image: str, progress: Progress, *, watch: bool = Fa
     with _changing(progress):
         before = store.get(name)
         wanted = replace(before.container, image=image, started=True)
-        guards.require_current_data(before.container, wanted)
+        wanted = directories.follow_links(before.container, wanted)
         return _install(before, wanted, found, None, progress, watch=watch)
 
 
@@ -167,8 +173,9 @@ def roll_back(name: str, progress: Progress) -> Result:
         if not (image := local_images.find_image(previous.image_id)):
             raise NotFound(f"the previous image of {name}, {previous.image}, has been removed")
         wanted = replace(previous, links=current.links, started=current.started)
+        wanted = directories.follow_links(current, wanted)
         check_host(wanted)
-        guards.require_current_data(current, wanted)
+        directories.require(wanted, [wanted])
         identifier = wanted.environment_id
         users = {
             container.name
@@ -185,7 +192,12 @@ def roll_back(name: str, progress: Progress) -> Result:
 
 
 def start(
-    name: str, progress: Progress, *, restart: bool = False, allow_shared: bool = False
+    name: str,
+    progress: Progress,
+    *,
+    restart: bool = False,
+    allow_shared: bool = False,
+    allow_empty: bool = False,
 ) -> Result:
     """Start a container, or its sockets, now and after every reboot."""
     with _changing(progress):
@@ -194,21 +206,25 @@ def start(
         new = replace(old, started=True, has_finished=False)
         existing = inventory.all_volumes() if new.named_volumes else []
         guards.require_volumes(before, new, existing)
-        guards.require_directories(old, new)
-        guards.require_current_data(old, new)
+        launches = restart or not network.process_of(name)
+        if launches:
+            new = directories.follow_links(old, new, allow_empty=allow_empty)
+        if not allow_empty:
+            directories.require(new, [new])
         for warning in guards.outdated_volumes(new, existing):
             progress(f"warning: {warning}")
         if not old.started and not local_images.find_image(new.image_id):
             raise NotFound(f"the image of {name}, {new.image}, is gone", f"install {name} again")
         new = single_writer.admit(new, progress, allow_shared=allow_shared)
-        if restart or not network.process_of(name):
-            new = addressing.attached(_with_data_places(new), old, _others(name))
+        if launches:
+            new = addressing.attached(new, old, _others(name))
         variables = store.find_variables(new.environment_id) or {}
         # Containers may be started before those that they need, so their health is not awaited.
         # Only connections that were diverted must wait for it.
         check = restart and new.socket_activated
         record = _with_volumes(before._replace(container=new), before.used_volumes)
-        change = Change(old, record, variables, progress, restart, check)
+        was_lost = directories.accept(new)
+        change = Change(old, record, variables, progress, restart or was_lost, check)
         started = change.apply()
         return Result(new, started or old != new, started)
 
@@ -327,6 +343,7 @@ def _install(
     is_rollback: bool = False,
     history: Mapping[str, Any] | None = None,
     allow_shared: bool = False,
+    allow_empty: bool = False,
     no_wait: bool = False,
 ) -> Result:
     """Complete a definition and apply it. If `variables` is None, the stored ones stay."""
@@ -346,6 +363,8 @@ def _install(
     existing = inventory.all_volumes() if new.named_volumes or (old and old.named_volumes) else []
     if before and new.started:
         guards.require_volumes(before, new, existing)
+    if not allow_empty:
+        directories.require(new)
     if new.started or allow_shared or (release and new.settings.release):
         new = single_writer.admit(new, progress, allow_shared=allow_shared)
     warnings = [
@@ -375,8 +394,16 @@ def _install(
     try:
         with local_images.pinning(image, progress):
             storage.create_volumes(new)
+            was_lost = directories.accept(new)
             change = Change(
-                old, record, variables, progress, watch=watch, release=releases, no_wait=no_wait
+                old,
+                record,
+                variables,
+                progress,
+                restart=was_lost,
+                watch=watch,
+                release=releases,
+                no_wait=no_wait,
             )
             started = change.apply()
     except BaseException:
@@ -402,8 +429,8 @@ def _with_volumes(record: Record, used: Collection[str]) -> Record:
     return record._replace(volumes=frozenset(mounted.intersection(used) - implied))
 
 
-def _create_paths(directories: Sequence[str]) -> None:
-    for directory in map(PurePosixPath, directories):
+def _create_paths(sources: Sequence[str]) -> None:
+    for directory in map(PurePosixPath, sources):
         if not paths.real(directory).exists():
             paths.make_directory(directory)
 
@@ -443,6 +470,7 @@ def _completed(
         has_finished=wanted.has_finished and not wanted.started,
     )
     checked_volumes(new.mounts)
+    new = replace(new, lacks_working_directory=_lacks_working_directory(new))
     sources = [
         volume.source for volume in new.volumes if new.isolate and volume.source.startswith("/")
     ]
@@ -450,12 +478,24 @@ def _completed(
     subordinate = "".join(str(read(PurePosixPath(f"/etc/sub{kind}id"))) for kind in "ug")
     new = allocation.assign_uids(new, old, others, subordinate)
     new = allocation.assign_ports(new, old, others, network.port_probe(new))
-    return addressing.attached(_with_data_places(new), old, others)
+    return addressing.attached(new, old, others)
 
 
-def _with_data_places(container: Container) -> Container:
-    places = {source: storage.resolved(source) for source in storage.data_directories(container)}
-    return replace(container, data_places=tuple(places.items()))
+def _lacks_working_directory(container: Container) -> bool:
+    if not container.settings.working_directory:
+        return False
+    directory = PurePosixPath(normal_path(container.settings.working_directory))
+    mounted = [
+        *_RUNTIME_MOUNTS,
+        *(mount.path for mount in container.mounts),
+        *(option.partition(":")[0] for option in container.settings.tmpfs),
+    ]
+    if any(
+        directory.is_relative_to(path) or directory in PurePosixPath(path).parents
+        for path in mounted
+    ):
+        return False
+    return ":" not in str(directory) and local_images.lacks_path(container.image_id, str(directory))
 
 
 def _has_controllers() -> bool:
@@ -463,7 +503,11 @@ def _has_controllers() -> bool:
 
 
 def check_host(
-    container: Container, created: Collection[str] = (), peers: Collection[str] = ()
+    container: Container,
+    created: Collection[str] = (),
+    peers: Collection[str] = (),
+    *,
+    allow_empty: bool = False,
 ) -> None:
     """Check that the host has what a container names, and that its unit is gear's to write.
 
@@ -479,8 +523,8 @@ def check_host(
     addressing.check(
         container, installed.container if installed else None, _others(container.name), peers
     )
-    if installed:
-        guards.require_directories(installed.container, container)
+    if not allow_empty:
+        directories.require(container)
     storage.check_volume_options(container)
     for device in (mapping.partition(":")[0] for mapping in container.settings.devices):
         if not paths.real(PurePosixPath(device)).exists():
@@ -490,8 +534,12 @@ def check_host(
         hint = f"use {', '.join(builtin)}, or write {paths.UNITS}/{container.slice}.slice"
         raise Invalid(f"there is no slice {container.slice}", hint)
     for volume in container.volumes:
-        is_needed = volume.is_host_path and volume.source not in created
-        if is_needed and not paths.real(PurePosixPath(volume.source)).exists():
+        place = container.place_of(volume.source)
+        is_missing = volume.is_host_path and not paths.real(PurePosixPath(place)).exists()
+        if is_missing and storage.has_broken_link(volume.source):
+            message = f"{volume.source} has a symbolic link that leads nowhere"
+            raise Invalid(message, "mount its disk, or create the link's target")
+        if is_missing and volume.source not in created:
             hint = "copy it to the host with its files; create it only if it should start empty"
             raise Invalid(f"the volume {volume.source} does not exist on the host", hint)
     own = (quadlet.path(container.name), *(paths.UNITS / unit for unit in sockets.texts(container)))

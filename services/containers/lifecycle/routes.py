@@ -33,14 +33,21 @@ def update(request: Request) -> Response:
 
 def start(request: Request) -> Response:
     result = operations.start(
-        request.params["id"], request.progress, allow_shared=request.flag("shared")
+        request.params["id"],
+        request.progress,
+        allow_shared=request.flag("shared"),
+        allow_empty=request.flag("empty"),
     )
     return _changed(result, _state(result))
 
 
 def restart(request: Request) -> Response:
     result = operations.start(
-        request.params["id"], request.progress, restart=True, allow_shared=request.flag("shared")
+        request.params["id"],
+        request.progress,
+        restart=True,
+        allow_shared=request.flag("shared"),
+        allow_empty=request.flag("empty"),
     )
     return _changed(result, "is restarted")
 
@@ -81,6 +88,8 @@ def purge(request: Request) -> Response:
         if (deployments := paths.real(paths.DEPLOYMENTS)).exists():
             with holds.maintained(request.progress):
                 files.remove_tree(deployments)
+        if (sightings := paths.real(paths.SIGHTINGS)).exists():
+            files.remove_tree(sightings)
     return Response()
 
 

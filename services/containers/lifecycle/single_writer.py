@@ -96,7 +96,7 @@ def _places(container: Container) -> dict[str, Volume]:
     return {
         str(path): mount
         for mount in container.mounts
-        if not mount.read_only and (path := storage.locate(mount.source))
+        if not mount.read_only and (path := storage.locate(container.place_of(mount.source)))
     }
 
 

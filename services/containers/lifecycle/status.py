@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
-from services.containers.host import network, systemd
+from services.containers.host import network, storage, systemd
 from services.containers.host.systemd import UnitState
-from services.containers.lifecycle import health, single_writer, store
+from services.containers.lifecycle import directories, health, single_writer, store
 from services.containers.lifecycle.change import has_newer_variables, is_unfinished
 from services.containers.lifecycle.store import Record
 from services.containers.lifecycle.transaction import read
@@ -51,6 +51,7 @@ def describe(record: Record) -> dict[str, Any]:
     secrets = [{"Name": secret.path} for secret in container.settings.secrets]
     return documents.to_request(container) | {
         **({"Secrets": secrets} if secrets else {}),
+        **({"Relinked": relinked} if (relinked := storage.relinked(container)) else {}),
         "ImageId": container.image_id,
         "Mounts": [
             {"Path": path, "Source": source, "ReadOnly": read_only}
@@ -93,6 +94,8 @@ def _warnings(container: Container, probe: bool) -> Iterator[str]:
             )
     except store.Damaged as error:
         yield error.message
+    if probe:
+        yield from directories.warnings(container)
     for fact in single_writer.foreign_writers(container) if probe else ():
         yield (
             f"{fact}, which keeps {name} from starting, also at boot; remove that, or allow it:"

@@ -52,14 +52,16 @@ services:
 """
 
 
-def search(host: Any, seeds: range, steps: int) -> Counter[str]:
+def search(
+    host: Any, seeds: range, steps: int, kind: type[HostHistory] | None = None
+) -> Counter[str]:
     """Run a history for each seed on the fixture `host`, and count its `EVENTS`."""
     counts = Counter[str]()
     for seed in seeds:
         shutil.rmtree(host.root)
         host.root.mkdir()
         host.reset()
-        history = HostHistory(host, seed, counts)
+        history = (kind or HostHistory)(host, seed, counts)
         with history.simulated():
             history.command("deploy", "shop")
             for _ in range(steps):
@@ -185,11 +187,14 @@ class HostHistory:
         expected = was_running - {f"{project}-db-1" for project in self.contested}
         self._check("back", expected <= self.host.running.keys(), "a service is not back")
 
-    def _before_start(self, unit: str) -> None:
-        for line in re.findall("(?m)^ExecStartPre=.* (check-writers .*)", self.host.loaded[unit]):
+    def _run_check(self, unit: str) -> None:
+        for line in re.findall("(?m)^ExecStartPre=.* (check-data .*)", self.host.loaded[unit]):
             if self._gear(*shlex.split(line)) == 3:
                 self.counts["held back"] += 1
                 raise proc.ProgramFailed(["systemctl"], 1, "failed")
+
+    def _before_start(self, unit: str) -> None:
+        self._run_check(unit)
         _, project, service, _ = unit.split("-")
         if service == "db":
             is_alone = project not in self.contested - self.allowed

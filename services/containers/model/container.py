@@ -120,6 +120,8 @@ class Container:
     settings: Settings = DEFAULT
     after: tuple[str, ...] = ()
     """The containers that start before this one at boot, and stop after it at shutdown."""
+    data_places: tuple[tuple[str, str], ...] = ()
+    """In a deployment, each of the host's paths with data, and where it led when it was checked."""
 
     # The remaining fields are filled in when the container is installed.
     image_volumes: tuple[str, ...] = ()
@@ -136,8 +138,8 @@ class Container:
     """Whether its host name and addresses are stable. An older gear left them to podman."""
     shared_sources: tuple[str, ...] = ()
     """Each is `SOURCE:WRITER`, for another writer that the user has allowed in a volume."""
-    data_places: tuple[tuple[str, str], ...] = ()
-    """Each of the host's paths with data, and where its symbolic links led at the install."""
+    lacks_working_directory: bool = False
+    """Whether neither the image nor a mount has the working directory."""
     has_finished: bool = False
     """Whether it is stopped because it has exited with status 0 during a deployment."""
 
@@ -221,6 +223,14 @@ class Container:
             volume._replace(source=volume.source or names.volume_name(self.name, path))
             for path, volume in sorted(by_path.items())
         )
+
+    @property
+    def placed_mounts(self) -> tuple[Volume, ...]:
+        """The mounts, with the sources that podman is given."""
+        return tuple(mount._replace(source=self.place_of(mount.source)) for mount in self.mounts)
+
+    def place_of(self, source: str) -> str:
+        return dict(self.data_places).get(source, source)
 
 
 def checked_ports(ports: Iterable[Port]) -> tuple[Port, ...]:

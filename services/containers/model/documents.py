@@ -25,6 +25,7 @@ from services.containers.model.container import (
     checked_health,
     checked_ports,
     checked_volumes,
+    normal_path,
 )
 from services.containers.model.environment import Variables
 from services.containers.model.link import links_from_json
@@ -51,6 +52,8 @@ _REQUEST_FIELDS: Mapping[str, type] = {
     "CreatePaths": list,
     "After": list,
     "AllowShared": bool,
+    "AllowEmpty": bool,
+    "DataPlaces": dict,
     "NoWait": bool,
     "Finished": bool,
     **settings.TYPES,
@@ -59,7 +62,8 @@ LEVEL = 3
 """The level of this gear's API. A host that reports none has level 1.
 
 Level 2 adds `newer_fields`. Level 3 adds `settings.level_3_fields`, the fields `After`,
-`AllowShared` and `NoWait`, stable addresses, and reports about directories.
+`AllowShared`, `AllowEmpty`, `DataPlaces` and `NoWait`, stable addresses, and reports about
+directories.
 """
 
 
@@ -90,6 +94,8 @@ class InstallRequest(NamedTuple):
     """Whether the container may start although something else writes to its data."""
     no_wait: bool = False
     """Whether the caller checks the container later, so that it may exit at first."""
+    allow_empty: bool = False
+    """Whether the container may start although one of its directories is lost."""
 
 
 def install_request(name: str, document: object) -> InstallRequest:
@@ -137,6 +143,7 @@ def install_request(name: str, document: object) -> InstallRequest:
         settings=process,
         has_finished=fields.get("Finished", False),
         after=tuple(check_name(str(other)) for other in fields.get("After", ())),
+        data_places=_data_places(fields.get("DataPlaces", {})),
     )
     pull, simple = fields.get("Pull", False), fields.get("Simple", False)
     return InstallRequest(
@@ -154,6 +161,7 @@ def install_request(name: str, document: object) -> InstallRequest:
         ),
         fields.get("AllowShared", False),
         fields.get("NoWait", False),
+        fields.get("AllowEmpty", False),
     )
 
 
@@ -255,6 +263,7 @@ def to_record(container: Container) -> dict[str, Any]:
         "HasIdentity": container.has_identity,
         "SharedSources": container.shared_sources,
         "DataPlaces": dict(container.data_places),
+        "LacksWorkingDirectory": container.lacks_working_directory,
     }
     installed |= {name: value for name, value in optional.items() if value}
     return {**to_request(container), "Installed": installed}
@@ -283,6 +292,7 @@ def from_record(document: Mapping[str, Any]) -> Container:
         has_identity=installed.get("HasIdentity", False),
         shared_sources=tuple(installed.get("SharedSources", ())),
         data_places=tuple(installed.get("DataPlaces", {}).items()),
+        lacks_working_directory=installed.get("LacksWorkingDirectory", False),
     )
 
 
@@ -300,6 +310,14 @@ def _volumes(document: object) -> tuple[Volume, ...]:
             Volume(fields.get("Path", ""), fields["HostPath"], fields.get("ReadOnly", False))
         )
     return checked_volumes(volumes)
+
+
+def _data_places(document: Mapping[str, object]) -> tuple[tuple[str, str], ...]:
+    places = tuple((source, str(place)) for source, place in document.items())
+    for path in (path for pair in places for path in pair):
+        if path != normal_path(path) or ":" in path or not path.isprintable():
+            raise Invalid(f"{path!r} in DataPlaces is not a normalized absolute path")
+    return places
 
 
 def _health(document: object) -> Health:

@@ -76,11 +76,14 @@ def save(
     volumes_only: bool = False,
 ) -> Outcome:
     """Write a backup. If that fails, an earlier file of that name stays as it was."""
-    entries = [
-        entry
-        for entry in _volumes(client, target, volumes_only, say)
-        if _describe(client, target.host, entry)
-    ]
+    entries = []
+    for entry in _volumes(client, target, volumes_only, say):
+        if found := _describe(client, target.host, entry):
+            entries.append(entry)
+        if loss := found.get("Loss"):
+            raise Conflict(
+                f"cannot save {target}: {loss}", "mount its disk or bring the files back"
+            )
     if not entries:
         raise NotFound(f"{target} is neither a container with volumes, nor a volume")
     if file.exists() and not file.is_file():
@@ -130,6 +133,9 @@ def load(
             for _ in checksum.verified(_chunks(archive, old)):
                 pass
             present = _describe(client, target.host, new)
+            if present.get("IsUnmounted"):
+                hint = "mount it; or give it up with `gear start --allow-empty`"
+                raise Conflict(present["Loss"], hint)
             if present.get("HasMounts"):
                 raise Conflict(
                     f"cannot replace {new.volume}, because it is or has a mount point",
@@ -168,7 +174,13 @@ def _volumes(client: Client, target: Locator, volumes_only: bool, say: Progress)
     """Return the data of a container or of a project, or else the volume of that name."""
 
     def mounts_of(name: str) -> Any:
-        return client.request(target.host, "GET", f"/container/{name}").data["Mounts"]
+        found = client.request(target.host, "GET", f"/container/{name}").data
+        for source, place in found.get("Relinked", {}).items():
+            raise Conflict(
+                f"{name} has its data in {place}, but {source} leads elsewhere now",
+                "change the symbolic link back, or deploy again",
+            )
+        return found["Mounts"]
 
     try:
         by_prefix = {"": mounts_of(target.name)}

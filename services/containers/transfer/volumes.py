@@ -19,7 +19,7 @@ from typing import Any
 from services.containers.api.errors import ApiError, Conflict, Invalid, NotFound
 from services.containers.api.messages import Request, Response
 from services.containers.api.programs import feed, output_of
-from services.containers.host import paths, storage, writers
+from services.containers.host import paths, sightings, storage, writers
 from services.containers.model.container import normal_path
 from services.containers.transfer import checksum
 from services.containers.transfer.lookup import check_volume, inspect
@@ -104,6 +104,8 @@ def describe_directory(request: Request) -> Response:
             "IsData": is_data,
             "HasFiles": is_data and _has_files(path),
             "HasMounts": _has_mounts(path),
+            "Loss": max(map(sightings.loss, _places(request))),
+            "IsUnmounted": any(map(sightings.is_unmounted, _places(request))),
         }
     )
 
@@ -140,6 +142,7 @@ def receive_directory(request: Request) -> Response:
                 _exchange(incoming, path)
             else:
                 incoming.rename(path)
+            sightings.renew_below(path)
         files.sync_directory(path.parent)
     return Response()
 
@@ -149,6 +152,11 @@ def _host_path(request: Request) -> Path:
     if text != normal_path(text) or not text.isprintable():
         raise Invalid(f"{text!r} is not a normalized absolute path")
     return Path(os.path.realpath(paths.real(PurePosixPath(text))))
+
+
+def _places(request: Request) -> set[str]:
+    """Return the paths by which containers may mount the requested directory."""
+    return {request.query["path"], storage.resolved(request.query["path"])}
 
 
 def _has_files(path: Path) -> bool:

@@ -29,7 +29,10 @@ def storage(container: Container) -> Iterator[str]:
         ):
             if path == mount.path:
                 options += f",{option}"
-        yield f"--volume={mount.source}:{mount.path}:{options}"
+        yield f"--volume={container.place_of(mount.source)}:{mount.path}:{options}"
+    if container.lacks_working_directory:
+        # Unlike Docker, podman would not create it. This volume goes away with the container.
+        yield f"--volume={container.settings.working_directory}"
 
 
 def health(container: Container) -> Iterator[str]:

@@ -20,8 +20,8 @@ from services.containers.model.names import PREFIX, podman_name, service_name
 from services.containers.model.settings import DEFAULT_STOP_TIMEOUT_S
 from services.containers.units import networks, options, secrets, sockets, syntax, updates
 
-OTHER_WRITER_STATUS = 3
-"""The exit status with which `gear check-writers` keeps a container from starting."""
+REFUSED_STATUS = 3
+"""The exit status with which `gear check-data` keeps a container from starting."""
 _STOP_MARGIN_S = 60
 _DEPENDENCY_WAIT_S = 180
 
@@ -47,7 +47,7 @@ def text(container: Container, variables: Variables | None = None, *more_options
     process, hidden = container.settings, secrets.of(container, variables or {})
     arguments = (*_options(container), *(secret.option for secret in hidden), *more_options)
     has_own_timeout = process.stop_timeout != DEFAULT_STOP_TIMEOUT_S
-    host_paths = [mount.source for mount in container.mounts if mount.source.startswith("/")]
+    host_paths = [mount.source for mount in container.placed_mounts if mount.is_host_path]
     at_boot = container.started and not container.socket_activated
     starters = ["multi-user.target", *_network_owners(container)]
     sections = {
@@ -99,7 +99,7 @@ def text(container: Container, variables: Variables | None = None, *more_options
                 for command in networks.commands(network, container.attachment(network.name))
             ),
             *_health_waits(container),
-            *_writer_check(container),
+            *_data_check(container),
             *_dns_port_settings(container),
             *_hairpin_settings(container),
             *_udp_settings(container),
@@ -136,7 +136,7 @@ def _dependencies(container: Container) -> Iterator[str]:
     for unit in _network_owners(container):
         yield f"PartOf={unit}"
         yield f"After={unit}"
-    if _guarded_mounts(container):
+    if any(not mount.read_only for mount in _guarded_mounts(container)):
         # The check for other writers must see the containers that these start at boot.
         yield "After=podman-restart.service docker.service"
 
@@ -151,17 +151,20 @@ def _guarded_mounts(container: Container) -> list[Volume]:
     return [
         mount
         for mount in (container.mounts if container.has_identity else ())
-        if not (mount.read_only or is_system_path(mount.source))
+        if (mount.is_host_path or not mount.read_only) and not is_system_path(mount.source)
     ]
 
 
-def _writer_check(container: Container) -> Iterator[str]:
-    """Look for other writers at every start. The record is saved later, so it cannot be used."""
+def _data_check(container: Container) -> Iterator[str]:
+    """Check the data at every start. The record is saved later, so it cannot be used."""
     if mounts := _guarded_mounts(container):
         words = (
-            *("sh", "-c", f'"$@"; [ $? != {OTHER_WRITER_STATUS} ]', "sh"),
-            *(*gear_command(), "check-writers", container.name, container.image),
-            *(f"--volume={mount.source}:{mount.path}" for mount in mounts),
+            *("sh", "-c", f'"$@"; [ $? != {REFUSED_STATUS} ]', "sh"),
+            *(*gear_command(), "check-data", container.name, container.image),
+            *(
+                f"--volume={mount.source}:{mount.path}{':ro' if mount.read_only else ''}"
+                for mount in mounts
+            ),
             *(f"--declared={path}" for path in container.image_volumes),
             *(f"--allowed={allowance}" for allowance in container.shared_sources),
             *(

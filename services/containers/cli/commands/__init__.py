@@ -18,6 +18,6 @@ The parts, from top to bottom:
     udp_flows     `gear reset-udp`, which the unit of a container with UDP ports runs after each
                   start
     version       `gear version`
-    writers       `gear check-writers`, which the unit of a container with data runs before each
+    check_data    `gear check-data`, which the unit of a container with data runs before each
                   start
 """

@@ -43,6 +43,9 @@ _OUTCOMES = {
 def start_arguments(parser: ArgumentParser) -> None:
     add_names(parser)
     add_allow_shared(parser)
+    parser.add_argument(
+        "--allow-empty", action="store_true", help="start even if a directory has lost its data"
+    )
 
 
 restart_arguments = start_arguments
@@ -54,7 +57,14 @@ def start(args: Namespace, client: Client) -> int:
     A NAME can also be a Compose project, here and for stop, restart and status.
     """
     return show(
-        _each(args, client, "PUT", "/started", query=_flags(shared=args.allow_shared)), args
+        _each(
+            args,
+            client,
+            "PUT",
+            "/started",
+            query=_flags(shared=args.allow_shared, empty=args.allow_empty),
+        ),
+        args,
     )
 
 
@@ -71,7 +81,14 @@ def stop(args: Namespace, client: Client) -> int:
 def restart(args: Namespace, client: Client) -> int:
     """Restart containers with their current variables. Stopped ones are started."""
     return show(
-        _each(args, client, "POST", "/restart", query=_flags(shared=args.allow_shared)), args
+        _each(
+            args,
+            client,
+            "POST",
+            "/restart",
+            query=_flags(shared=args.allow_shared, empty=args.allow_empty),
+        ),
+        args,
     )
 
 

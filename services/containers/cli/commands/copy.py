@@ -51,10 +51,10 @@ def copy(args: Namespace, client: Client) -> int:
         return copy_volume(client, source, target, args.name, args.replace, args.live, progress)
 
     outcomes = client.each(targets, copy_to)
-    copies = [{"Host": str(each.item), **each.value} for each in outcomes if each.value]
+    copies = [{"Host": str(outcome.item), **outcome.value} for outcome in outcomes if outcome.value]
     if args.json:
         print_json({"Copies": copies})
-    for each in () if args.json else copies:
-        state = "copied" if each["Copied"] else "already has"
-        print(f"{each['Host']}: {state} {args.kind} {each['Name']}")
+    for result in () if args.json else copies:
+        state = "copied" if result["Copied"] else "already has"
+        print(f"{result['Host']}: {state} {args.kind} {result['Name']}")
     return report_errors(outcomes)

@@ -19,7 +19,14 @@ from services.containers.client import Client, Locator, parse_locator
 from services.containers.client.locator import TLS_PORT
 from services.containers.client.ssh import destination, remote_command
 from services.containers.host import gear_command, network, systemd
-from services.containers.lifecycle import guards, inventory, one_off, single_writer, store
+from services.containers.lifecycle import (
+    directories,
+    guards,
+    inventory,
+    one_off,
+    single_writer,
+    store,
+)
 from services.containers.model.names import check_name
 from services.lib import proc
 from services.lib.machine import podman
@@ -48,6 +55,7 @@ def run(args: Namespace, client: Client) -> int:
     record = store.get(target.name)
     container = record.container
     guards.require_volumes(record, container, inventory.all_volumes())
+    directories.require(container, [container])
     single_writer.require_no_foreign_writer(container)
     if args.user:
         container = replace(container, settings=replace(container.settings, user=args.user))

@@ -49,7 +49,7 @@ def tls(args: Namespace, client: Client) -> int:
         raise UsageError("--san and --listen apply only to `gear tls enable`")
     else:
         outcomes = client.each(hosts, lambda host: client.request(host, "DELETE", "/tls"))
-    done = {str(each.item): each.value.data or {} for each in outcomes if each.value}
+    done = {str(outcome.item): outcome.value.data or {} for outcome in outcomes if outcome.value}
     if args.json:
         print_json({"Hosts": done})
     for name, state in () if args.json else done.items():

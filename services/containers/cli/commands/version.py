@@ -17,7 +17,7 @@ def version(args: Namespace, client: Client) -> int:
     """Show the version of this command, or of gear on other hosts."""
     hosts = [parse_host(text) for text in args.hosts]
     outcomes = client.each(hosts, lambda host: client.request(host, "GET", "/version").data)
-    found = {str(each.item): each.value["Version"] for each in outcomes if each.value}
+    found = {str(outcome.item): outcome.value["Version"] for outcome in outcomes if outcome.value}
     if args.json:
         print_json({"Version": installed_version(), "Hosts": found})
     elif not hosts:

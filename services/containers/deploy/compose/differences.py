@@ -64,8 +64,6 @@ def _of_resources(component: Component) -> Iterator[str]:
     if any(not port.address for port in container.ports):
         condition = "if the service listens on it" if has_ipv6 else "with enable_ipv6"
         yield f"published ports work on IPv6 only {condition}"
-    if container.settings.working_directory:
-        yield "working_dir must exist in the image, or be in a volume or a tmpfs"
     if container.dns_ports:
         yield "port 53 is open only at the IPv4 addresses that the host has when the service starts"
     if container.settings.secrets:

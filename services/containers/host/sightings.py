@@ -1,0 +1,126 @@
+"""Remember each directory that a container has started with, to notice when it is lost.
+
+An empty directory alone says nothing, because a service may empty its own queue. So a directory is
+lost only if it is gone, if its disk is not mounted, or if an empty one has taken its place.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from contextlib import suppress
+from pathlib import Path, PurePosixPath
+from typing import NamedTuple
+
+from services.containers.host import mounts, paths
+from services.lib import files
+
+
+class Sighting(NamedTuple):
+    """What was at a path of the host when a container last started with it."""
+
+    place: str
+    target: str
+    """The path without its symbolic links."""
+    birth_time: int
+    mount_point: str
+    may_have_files: bool
+    """Whether it had files, or a container could write some."""
+    is_volatile: bool
+    """Whether it is a directory in memory, which no reboot keeps."""
+
+
+def note(place: str, *, is_written: bool) -> None:
+    """Remember what is at a path now. A full disk must not keep a container from starting."""
+    path = _target(place)
+    if not (path.is_dir() or path.is_file()):
+        return
+    earlier = _find(place)
+    sighting = Sighting(
+        place,
+        str(path),
+        mounts.birth_time(path),
+        str(mounts.mount_point_of(path)),
+        is_written or bool(earlier and earlier.may_have_files) or _has_files(path),
+        path.is_dir() and mounts.is_in_memory(str(path)),
+    )
+    if sighting != earlier:
+        with suppress(OSError):
+            paths.make_directory(paths.SIGHTINGS)
+            files.write(_file(place), json.dumps(sighting._asdict()).encode(), mode=0o600)
+
+
+def forget(place: str) -> None:
+    _file(place).unlink(missing_ok=True)
+
+
+def renew_below(directory: Path) -> None:
+    """Accept a directory that gear itself has replaced, and those in it."""
+    for sighting in map(_read, list(paths.real(paths.SIGHTINGS).glob("*.json"))):
+        if sighting and _target(sighting.place).is_relative_to(directory):
+            note(sighting.place, is_written=False)
+
+
+def is_volatile(place: str) -> bool:
+    sighting = _find(place)
+    return bool(sighting and sighting.is_volatile)
+
+
+def is_unmounted(place: str) -> bool:
+    """Return whether a path leads below the mount point of its disk, which is not mounted."""
+    sighting = _find(place)
+    if not sighting or sighting.is_volatile:
+        return False
+    path = _target(place)
+    disk = Path(sighting.mount_point)
+    return path.is_relative_to(disk) and mounts.mount_point_of(path) in disk.parents
+
+
+def loss(place: str) -> str:
+    """Say why a path no longer has what containers have used, or return an empty string."""
+    sighting = _find(place)
+    if not sighting or sighting.is_volatile:
+        return ""
+    path = _target(place)
+    if is_unmounted(place):
+        return f"the disk of {place} is not mounted"
+    if not sighting.may_have_files:
+        return ""
+    if not path.exists():
+        return f"{place} is gone"
+    is_same = (str(path), mounts.birth_time(path)) == (sighting.target, sighting.birth_time)
+    if path.is_dir() and not is_same and not _has_files(path):
+        return f"{place} is now another, empty directory"
+    return ""
+
+
+def _has_files(path: Path) -> bool:
+    """Return whether there is any content. A placeholder such as `.gitkeep` has none."""
+    for parent, _, names in os.walk(path):
+        for name in names:
+            with suppress(FileNotFoundError):
+                if Path(parent, name).lstat().st_size:
+                    return True
+    return path.is_file()
+
+
+def _target(place: str) -> Path:
+    return Path(os.path.realpath(paths.real(PurePosixPath(place))))
+
+
+def _find(place: str) -> Sighting | None:
+    return _read(_file(place))
+
+
+def _read(file: Path) -> Sighting | None:
+    try:
+        document = json.loads(file.read_bytes())
+        return Sighting(*(document[name] for name in Sighting._fields))
+    except (FileNotFoundError, ValueError, LookupError, TypeError):
+        return None
+
+
+def _file(place: str) -> Path:
+    from hashlib import sha256  # It is slow to load, and many containers have no directory.
+
+    return paths.real(paths.SIGHTINGS / f"{sha256(os.fsencode(place)).hexdigest()}.json")
