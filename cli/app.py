@@ -9,13 +9,14 @@ from keyword import iskeyword
 
 import click
 
-from cli.command_table import COMMANDS
+from cli.command_table import COMMANDS, FORMER_NAMES
 from cli.exit_status import PROGRAM_NAME_ENV
+from cli.groups import SuggestingGroup
 from cli.remote import check_options, remote_options
 from tools.workspace import repo_root
 
 
-class LazyGroup(click.Group):
+class LazyGroup(SuggestingGroup):
     """A click group that imports commands lazily and lists them from the command table."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
@@ -24,11 +25,14 @@ class LazyGroup(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Import and return a command, or return None if the name is unknown."""
-        entry = COMMANDS.get(cmd_name)
+        current, *subcommand = FORMER_NAMES.get(cmd_name, (cmd_name,))
+        entry = COMMANDS.get(current)
         if entry is None:
             return None
-        function = f"{entry.name}_" if iskeyword(entry.name) else entry.name
+        function = f"{entry.name}_" if iskeyword(entry.name) else entry.name.replace("-", "_")
         command = getattr(importlib.import_module(entry.module), function)
+        for word in subcommand:
+            command = command.commands[word]
         assert isinstance(command, click.Command)
         if name := os.environ.get(PROGRAM_NAME_ENV):
             _rename_program_in_help(command, name)
@@ -41,13 +45,10 @@ class LazyGroup(click.Group):
             with formatter.section(section):
                 formatter.write_dl([(f"{e.name:<{width}}", e.summary) for e in entries])
 
-    def resolve_command(
-        self, ctx: click.Context, args: list[str]
-    ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Resolve a command. If the name is unknown, suggest the closest match."""
-        if not ctx.resilient_parsing and args[0] not in COMMANDS and args[0][:1] != "-":
-            raise click.exceptions.NoSuchCommand(args[0], possibilities=COMMANDS, ctx=ctx)
-        return super().resolve_command(ctx, args)
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the commands first, because few calls need a global option."""
+        self.format_commands(ctx, formatter)
+        click.Command.format_options(self, ctx, formatter)
 
 
 def _rename_program_in_help(command: click.Command, name: str) -> None:

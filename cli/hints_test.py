@@ -26,14 +26,13 @@ PACKAGES = ("cli", "release", "services", "tests", "tools")
 
 EXAMPLES = {
     "--brand": "acme",
-    "--channel": "alpha",
-    "--for": "beta",
+    "--channel": "beta",
     "--key": "root-1",
     "--name": "acme",
     "--retire": "KEY",
     "--served": "PLACE",
     "add-channel": "lts2027",
-    "advise": "alpha",
+    "publish-advisories": "alpha",
     "check": "acme",
     "cut": "alpha",
     "hotfix": "alpha",
@@ -309,10 +308,10 @@ def test_every_suggested_command_runs(
             call(*shlex.split(with_caller_options(step, options))[1:])
     if command == "./strake doctor":  # Its other checks need the network and a whole clone.
         monkeypatch.setattr("cli.commands.development.doctor.CHECKS", {"git": doctor.git})
-    if command == "./strake repository check":
+    if command == "./strake repository probe":
         monkeypatch.setattr("release.repository.public.check", lambda *_: 0)
         command += " --public-url http://127.0.0.1:1"
-    if command.startswith(("./strake base", "./strake new")):
+    if command.startswith(("./strake base", "./strake product new")):
         assert call("new", str(tmp_path / "other")).exception is None
         monkeypatch.setenv("STRAKE_CALLER_DIR", str(tmp_path / "other"))
     result = call(*shlex.split(with_caller_options(command, options))[1:])

@@ -20,6 +20,7 @@ import click
 
 from cli.command_table import COMMANDS, COMPLETE_ENV, command_name
 from cli.exit_status import PROGRAM_NAME_ENV, run_and_report
+from cli.groups import SuggestingGroup
 from cli.paths import calling_product
 from cli.program_group import ProgramGroup, is_ssh_askpass, passthrough_command, run_ssh_askpass
 from services.lib.errors import StrakeError
@@ -32,12 +33,12 @@ STANDALONE_COMMANDS = (
     "config",
     "cluster",
     "container",
-    "new",
+    "product",
     "verify",
     "doctor",
     "worker",
     "completion",
-    "manual",
+    "man-pages",
 )
 """Commands that also work outside a product, because they create no files that belong in one."""
 
@@ -68,7 +69,7 @@ def _print_version(ctx: click.Context, option: click.Parameter, requested: bool)
         ctx.exit()
 
 
-@click.group(context_settings={"help_option_names": ["-h", "--help"]})
+@click.group(cls=SuggestingGroup, context_settings={"help_option_names": ["-h", "--help"]})
 @click.option(
     "--version",
     is_flag=True,
@@ -83,7 +84,7 @@ def strake() -> None:
     \b
     strake run etcd --data-dir /tmp/one
     strake boot                 build the system and log in to it
-    strake new acme             create a product; all commands are available inside it
+    strake product new acme     create a product; all commands are available inside it
     """
 
 
@@ -164,7 +165,7 @@ def main() -> int:
                 raise NoProductError(
                     f"{name} requires a product, but there is no strake.toml here or above",
                     "change to a product's directory, or create one",
-                    command="./strake new acme",
+                    command="./strake product new acme",
                 )
         strake.main(prog_name="strake", complete_var=COMPLETE_ENV, standalone_mode=False)
         return 0

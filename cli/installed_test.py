@@ -45,7 +45,7 @@ def strake(home: Path, where: str, typed: str, **more: str) -> str:
 CALLS = {
     "boot anywhere": (".", "boot --check", "tree boot --check\n"),
     "new from a wheel": (".", "new acme", "tree new acme\n"),
-    "a cut needs a product": (".", "cut alpha", "or create one: strake new acme\n"),
+    "a cut needs a product": (".", "cut alpha", "or create one: strake product new acme\n"),
     "help needs no product": (".", "cut --help", "tree cut --help\n"),
     "a cut in a product": ("acme/overlay", "cut alpha", "tree cut alpha\n"),
     "help in a product comes from the tree": ("acme", "--help", "tree --help\n"),

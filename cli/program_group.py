@@ -10,11 +10,12 @@ from typing import Any
 import click
 
 from cli.exit_status import open_standard_streams
+from cli.groups import SuggestingGroup
 from services.fleet.client.options import ASKPASS_PID_VARIABLE
 from services.programs import PROGRAMS, Program
 
 
-class ProgramGroup(click.Group):
+class ProgramGroup(SuggestingGroup):
     """A click group with one command per program. Arguments are passed on unchanged."""
 
     def __init__(self, *, start: Callable[[Program, list[str]], None], **options: Any) -> None:

@@ -11,8 +11,9 @@ The parts, from top to bottom:
                        releases
     channel_name       the names of channels on the command line
     checkout           the user's git repository, as the release commands use it
-    completers         shell completion callbacks for brand names and build targets
+    completers         shell completion callbacks for brands, checks and build targets
     key_services       the options `--service` and `--uri`, which name keys in a key service
+    quantities         percentages and sizes, which may be written with their unit
     rebuilders         the public keys of trusted rebuilders, whose statements count as
                        reproductions
 """

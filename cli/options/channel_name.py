@@ -51,6 +51,15 @@ class ChannelName(click.Choice[str]):
         return [CompletionItem(name) for name in names if name.startswith(incomplete)]
 
 
+def refuse_channel_as_version(
+    context: click.Context, parameter: click.Parameter, value: str | None
+) -> str | None:
+    """Check the argument VERSION, so that its absence is not blamed on the last argument."""
+    if value in BRANCHES and not context.resilient_parsing:
+        raise click.UsageError(f"missing argument 'VERSION' before the channel {value}", context)
+    return value
+
+
 def require_channel(name: str, brand: Brand, keyring: Keyring) -> None:
     """Check that both the brand and its keyring have a channel.
 

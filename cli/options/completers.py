@@ -1,4 +1,4 @@
-"""Shell completion callbacks for brand names and build targets."""
+"""Shell completion callbacks for brands, checks and build targets."""
 
 from __future__ import annotations
 
@@ -19,6 +19,14 @@ def brand_names(root: Path) -> list[str]:
 def complete_brands(context: click.Context, parameter: click.Parameter, prefix: str) -> list[str]:
     """Complete a brand name."""
     return _with_prefix(prefix, brand_names(repo_root()))
+
+
+def complete_checks(context: click.Context, parameter: click.Parameter, prefix: str) -> list[str]:
+    """Complete the last name in a comma-separated list of qualification checks."""
+    from tests.runner import table
+
+    before, comma, _ = prefix.rpartition(",")
+    return _with_prefix(prefix, (f"{before}{comma}{check.name}" for check in table.load()))
 
 
 def complete_targets(context: click.Context, parameter: click.Parameter, prefix: str) -> list[str]:

@@ -43,7 +43,7 @@ _ENTRY = re.compile(
 _UNTITLED_LIST = re.compile(r"(?<=\.)\n\n(?=  [a-z]+ {2,}[A-Z])")
 """The start of a list of commands without a title, as rkt prints it."""
 _LAUNCH = re.compile(r"exec /usr/lib/strake/[a-z-]+ (?=services\.)")
-_DISPATCH = re.compile(r"\*:([a-z-]+):\*")
+_DISPATCH = re.compile(r"^([a-z][a-z| -]*)\)$", re.MULTILINE)
 
 
 def pages(root: Path, strake: click.Command) -> Iterator[tuple[str, str]]:
@@ -155,11 +155,13 @@ def _strakectl_help(root: Path) -> Iterator[tuple[Words, str]]:
 
     def help_of(words: Words) -> str:
         argv = ["/bin/sh", "-c", _LAUNCH.sub("exec echo ", script), "strakectl", *words, "--help"]
-        module, *arguments = run(argv).stdout.decode().split()
+        printed = run(argv).stdout.decode()
+        if printed.startswith("usage:"):
+            return printed
+        module, *arguments = printed.split()
         return _module_help(["strakectl", *arguments], module)
 
-    branches = (each for each in script.split(";;") if _LAUNCH.search(each))
-    for name in sorted({name for each in branches for name in _DISPATCH.findall(each)}):
+    for name in sorted(name for names in _DISPATCH.findall(script) for name in names.split(" | ")):
         yield from _walk(help_of, (name,))
 
 

@@ -102,14 +102,14 @@ def _check_range(client: Client, base: str, relative: str, size: int) -> None:
         raise NotPublicError(
             f"{base} ignores range requests, so machines download more, and cannot resume",
             "let the server or the CDN pass on the Range header; then check again",
-            command="./strake repository check",
+            command="./strake repository probe",
         )
     if not is_honoured(size - 1, ""):
         raise NotPublicError(
             f"{base} ignores ranges without an end, so machines cannot resume a download",
             "on Azure, set the account's DefaultServiceVersion to 2011-08-18 or later; then check "
             "again",
-            command="./strake repository check",
+            command="./strake repository probe",
         )
 
 
@@ -150,5 +150,5 @@ def _size(client: Client, address: str) -> int | None:
 
 def _error(base: str, problem: str) -> NotPublicError:
     return NotPublicError(
-        f"machines cannot update from {base}: {problem}", _HINT, command="./strake repository check"
+        f"machines cannot update from {base}: {problem}", _HINT, command="./strake repository probe"
     )

@@ -221,7 +221,7 @@ def _refusal(
 ) -> NotQualifiedError:
     names = [finding.name for finding in blocking]
     checks = [finding for finding in blocking if finding.name not in RESERVED]
-    qualify = f"./strake qualify {version} --for {name}"
+    qualify = f"./strake qualify {version} --channel {name}"
     if WITHDRAWAL in names:
         return NotQualifiedError(
             f"{version} {blocking[names.index(WITHDRAWAL)].detail}",

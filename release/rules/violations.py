@@ -78,7 +78,7 @@ def find_violations(
             known = facts.get(version, ReleaseFacts())
             for finding in open_objections(state, channel, version, known):
                 problem = f"{version} is offered although {describe_objection(finding)}"
-                repair = f"./strake qualify {version} --for {name} --retry"
+                repair = f"./strake qualify {version} --channel {name} --retry"
                 if finding.name == DAMAGED:
                     repair = "./strake repository restore --served COPY"
                 if finding.name != WITHDRAWAL:  # The withdrawal has left this channel out.

@@ -41,7 +41,7 @@ def previous(machine: LocalFiles, path: str) -> HistoryEntry:
     raise SnapshotError(
         f"no snapshot has another version of your {path}",
         "to use the release's version",
-        command=f"sudo strakectl restore {path}",
+        command=f"sudo strakectl etc restore {path}",
     )
 
 

@@ -6,7 +6,7 @@ The parts, from top to bottom:
     completion  `./strake completion`: print the completion script for bash, zsh or fish
     docs        `./strake docs`: build and serve the manual, and regenerate its reference
     doctor      `./strake doctor`: check the prerequisites of the build host
-    manual      `./strake manual`: generate man pages from the `--help` texts
+    man_pages   `./strake man-pages`: generate man pages from the `--help` texts
     presubmit   `./strake presubmit`: run the tests of one change
     run         `./strake run`: run a service or client program from the source tree
     venv        `./strake venv`: create a virtual environment for editors and debuggers

@@ -1,4 +1,4 @@
-"""`./strake advise`: publish VEX documents and advisories for the releases of some channels."""
+"""`./strake publish-advisories`: publish the VEX documents and advisories of channels."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ from tools.workspace import repo_root
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @repository_option
 @keys_option
-def advise(
+def publish_advisories(
     channels: tuple[str, ...],
     count: int,
     feed_flags: FeedFlags,
@@ -99,9 +99,9 @@ def advise(
     becomes public. Open vulnerabilities do not change the exit status.
 
     \b
-    ./strake advise
-    ./strake advise stable --releases 3
-    ./strake advise --daily systemd | sh     install a timer
+    ./strake publish-advisories
+    ./strake publish-advisories stable --releases 3
+    ./strake publish-advisories --daily systemd | sh     install a timer
     """
     if force and scheduler:
         raise click.UsageError("--force is for one run, and cannot be combined with --daily")
@@ -258,7 +258,7 @@ def _daily_task(
     skip_empty: bool,
 ) -> schedule.Task:
     """Return this invocation with absolute paths, so that it can run anywhere."""
-    argv = [str((assembled_product() or repo_root()) / "strake"), "advise", *channels]
+    argv = [str((assembled_product() or repo_root()) / "strake"), "publish-advisories", *channels]
     argv += ["--brand", brand, "--repository", str(repo.store.directory.resolve())]
     argv += ["--keys", str(keys.resolve())] if keys else []
     argv += ["--releases", str(count)] if count != MAX_RECENT_RELEASES else []

@@ -1,4 +1,4 @@
-"""`./strake advise`, from feeds and published SBOMs to the files at their fixed URLs."""
+"""`./strake publish-advisories`, from feeds and SBOMs to the files at their fixed URLs."""
 
 import json
 from datetime import date
@@ -6,7 +6,7 @@ from datetime import date
 import pytest
 from click.testing import CliRunner
 
-from cli.commands.releases.advise import advise
+from cli.commands.releases.advise import publish_advisories
 from cli.commands.releases.audit import audit
 from cli.commands.releases.channels import refresh
 from cli.options.release_options import now
@@ -47,7 +47,11 @@ def test_it_publishes_what_an_audit_finds(tmp_path, monkeypatch):
     options += ["--debian-feed", feeds.debian, "--kernel-feed", feeds.kernel]
 
     def run(*arguments):
-        return CliRunner().invoke(advise, [*arguments, *options], catch_exceptions=False).stdout
+        return (
+            CliRunner()
+            .invoke(publish_advisories, [*arguments, *options], catch_exceptions=False)
+            .stdout
+        )
 
     def statuses(version):
         text = (top / f"advisories/alpha/strake-{version}-default.openvex.json").read_text()
@@ -62,7 +66,7 @@ def test_it_publishes_what_an_audit_finds(tmp_path, monkeypatch):
     expired = Decision("CVE-2026-1000", "openssl", "accepted", "Later.", expires=date(2020, 1, 1))
     monkeypatch.setattr(Checkout, "why_not_current", lambda *_: "")
     monkeypatch.setattr(settings, "load", lambda _: settings.Settings(decisions=(expired,)))
-    assert "expired on 2020-01-01" in CliRunner().invoke(advise, options).stderr
+    assert "expired on 2020-01-01" in CliRunner().invoke(publish_advisories, options).stderr
 
     def problems():
         root, source = pinned_root(repository.keys), trust.Source.at(str(top))
@@ -76,7 +80,8 @@ def test_it_publishes_what_an_audit_finds(tmp_path, monkeypatch):
     CliRunner().invoke(refresh, options[:4], catch_exceptions=False)
     assert problems() == []
     line = run("alpha", "--daily", "cron", "--max-age", "2h")
-    assert " advise alpha " in line and f"--kernel-feed {feeds.kernel} --max-age 7200s" in line
+    assert " publish-advisories alpha " in line
+    assert f"--kernel-feed {feeds.kernel} --max-age 7200s" in line
     assert line.startswith("17 1 * * * ")  # not at the time of `refresh`, which needs the same lock
     with pytest.raises(RepositoryError, match="no release in beta"):
         run("alpha", "beta")
@@ -104,7 +109,7 @@ def test_an_audit_refuses_the_shrunken_feed_that_advise_refuses(tmp_path, monkey
         options += ["--debian-feed", feeds.debian, "--kernel-feed", feeds.kernel]
         return CliRunner().invoke(command, ["alpha", *words, *options])
 
-    assert run(advise, 5).exit_code == 0
+    assert run(publish_advisories, 5).exit_code == 0
     assert run(audit, 4, "--fail-on", "never").exit_code == 0
     refused = run(audit, 1, "--fail-on", "never").exception
     assert isinstance(refused, AuditError)

@@ -119,7 +119,7 @@ def audit(
     \b
     ./strake audit stable                      what is open, and what Debian has fixed
     ./strake audit alpha beta stable --json
-    ./strake audit 360.2.0 --cve CVE-2025-31133
+    ./strake audit 400.2.0 --cve CVE-2025-31133
 
     Exits with status 3 if a finding reaches the threshold, and with 1 if a feed is missing,
     unreadable, stale, or lacks most of the vulnerabilities that were published for a release.
@@ -141,7 +141,7 @@ def audit(
     time, audits = now(), []
     for subject in subjects or [_work_tree(brand, only)]:
         for problem in subject.baseline.leniencies(config.decisions):
-            _refuse(problem, "pull, or publish your change with `advise`", force=force)
+            _refuse(problem, "pull, or publish your change with `publish-advisories`", force=force)
         for each in subject.flavors:
             report = assess.assess(each, feeds, config.decisions, time.date())
             if problem := subject.baseline.incompleteness(each, report, time):
@@ -262,7 +262,7 @@ def _baseline(session: Callable[[], Session], version: Version) -> AuditBaseline
 
 
 def _refuse(problem: str, remedy: str, *, force: bool) -> None:
-    """Refuse what `advise` would refuse: it would make the audit pass wrongly."""
+    """Refuse what `publish-advisories` would refuse: it would make the audit pass wrongly."""
     if not force:
         raise AuditError(problem, f"{remedy}, or pass --force")
     click.echo(f"warning: {problem}", err=True)

@@ -6,6 +6,7 @@ import datetime
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 
 import click
@@ -13,10 +14,11 @@ import click
 from cli.commands import schedule
 from cli.commands.releases.effects import effect_options, offer_fields, report_change
 from cli.commands.releases.gate import parse_waiver, print_admission, waiver_options
-from cli.hints import suggest
+from cli.hints import suggest, with_caller_options
 from cli.options.architectures import drop_option
-from cli.options.channel_name import require_channel
+from cli.options.channel_name import refuse_channel_as_version, require_channel
 from cli.options.checkout import open_checkout, regressions_option, warn_if_unsupported
+from cli.options.quantities import Percentage
 from cli.options.release_options import (
     CHANNEL,
     barrier_option,
@@ -142,13 +144,11 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
 
 
 @click.command()
-@click.argument("version", shell_complete=complete_versions)
+@click.argument("version", callback=refuse_channel_as_version, shell_complete=complete_versions)
 @click.argument("source", type=CHANNEL, metavar="SOURCE")
 @click.argument("destination", type=CHANNEL, metavar="DESTINATION")
 @barrier_option
-@click.option(
-    "--rollout", type=click.IntRange(0, 100), help="Percentage of machines to offer it to."
-)
+@click.option("--rollout", type=Percentage(), help="Percentage of machines to offer it to.")
 @drop_option
 @waiver_options
 @regressions_option
@@ -189,9 +189,9 @@ def promote(
     too. The channels are alpha, beta, stable, and those that the brand defines.
 
     \b
-    ./strake promote 360.0.0 alpha beta
-    ./strake promote 360.0.0 beta stable --rollout 10
-    ./strake promote 360.0.1 beta stable --waive days --why "Fixes a remote crash"
+    ./strake promote 400.0.0 alpha beta
+    ./strake promote 400.0.0 beta stable --rollout 10
+    ./strake promote 400.0.1 beta stable --waive days --why "Fixes a remote crash"
     """
     policy = Policy(parse_version(barrier) if barrier else None, rollout)
     overrides = Overrides(
@@ -241,9 +241,9 @@ def promote(
 
 
 @click.command()
-@click.argument("version", shell_complete=complete_versions)
+@click.argument("version", callback=refuse_channel_as_version, shell_complete=complete_versions)
 @click.argument("channel", type=CHANNEL, metavar="CHANNEL")
-@click.argument("percent", type=click.IntRange(0, 100), metavar="PERCENT")
+@click.argument("percent", type=Percentage(), metavar="PERCENT")
 @barrier_option
 @waiver_options
 @regressions_option
@@ -276,7 +276,7 @@ def rollout(
     expired, another channel has withdrawn it, or CHANNEL has got a hotfix that it lacks.
 
     \b
-    ./strake rollout 360.0.0 stable 50
+    ./strake rollout 400.0.0 stable 50
     """
     repo = open_repository(repository, keys, brand)
     guard = Guard(repo.store, open_checkout(repo_root(), brand), log)
@@ -295,14 +295,15 @@ def rollout(
 
 
 @click.command()
-@click.argument("version", shell_complete=complete_versions)
+@click.argument("version", callback=refuse_channel_as_version, shell_complete=complete_versions)
+@click.argument("listed", nargs=-1, type=CHANNEL, metavar="[CHANNEL]...")
 @click.option("--why", required=True, help="The reason, which is published.")
 @click.option(
     "--channel",
     "names",
     type=CHANNEL,
     multiple=True,
-    help="Withdraw only from this channel; may be repeated.",
+    help="Alternative to CHANNEL; may be repeated.",
 )
 @click.option(
     "--allow-stranding",
@@ -314,6 +315,7 @@ def rollout(
 @keys_option
 def withdraw(
     version: str,
+    listed: tuple[str, ...],
     why: str,
     names: tuple[str, ...],
     allow_stranding: bool,
@@ -323,7 +325,7 @@ def withdraw(
     keys: Path | None,
     brand: str,
 ) -> None:
-    """Withdraw VERSION from the channels that offer it.
+    """Withdraw VERSION from each CHANNEL, or else from all channels that offer it.
 
     Machines are no longer offered VERSION. Machines that already run it keep it until there is
     another release. A withdrawn version cannot be published again.
@@ -332,6 +334,7 @@ def withdraw(
     If machines would fall back to a release that has failed or lacks a fix, that one is paused.
     """
     repo = open_repository(repository, keys, brand)
+    names = tuple(dict.fromkeys(listed + names))
     withdrawn_from = repositories.withdraw(
         repo, parse_version(version), why, now(), names, allow_stranding
     )
@@ -367,12 +370,14 @@ def withdraw(
     type=CHANNEL,
     help="Fail if this channel's key is not available, and not if another channel has expired.",
 )
+@click.option("--json", "as_json", is_flag=True, help="Print JSON, and the rest on standard error.")
 @repository_option
 @keys_option
 def refresh(
     keep_days: int | None,
     scheduler: str | None,
     trust_clock: bool,
+    as_json: bool,
     channel: str | None,
     repository: Path | None,
     keys: Path | None,
@@ -392,6 +397,8 @@ def refresh(
     ./strake refresh --daily systemd         print a script that installs a timer
     ./strake refresh --daily systemd | sh    install the timer
     """
+    if scheduler and as_json:
+        raise click.UsageError("--json and --daily exclude each other")
     if scheduler and trust_clock:
         raise click.UsageError("--trust-clock is a repair, and cannot be combined with --daily")
     repo = open_repository(repository, keys, brand)
@@ -409,41 +416,53 @@ def refresh(
     signed = repositories.refresh(repo, now(), trust_clock=trust_clock)
     state = _state(repo)
     expires = state.timestamp.signed.expires
-    click.echo(f"signed {', '.join(signed)}; the timestamp expires {_time_left(expires)}")
-    root = repo.keys.complete_roots()[-1].signed
-    for offline in (root, state.targets.signed):
-        if offline.expires - now() < datetime.timedelta(days=30):
-            suggest(
-                f"warning: {offline.type} expires {_time_left(offline.expires)}",
-                command="./strake keys rotate --renew",
-            )
-    for name in state.channel_names():
-        found = state.channel(name)
-        if found and found.expires - now() < datetime.timedelta(days=14):
-            click.echo(
-                f"warning: {name} expires {_time_left(found.expires)}; renewing it needs its key"
-            )
-        if (as_of := advisories.as_of(state, name)) and now() - as_of > STALE_AFTER:
-            suggest(
-                f"warning: the advisories of {name} are {(now() - as_of).days} days old",
-                command=f"./strake advise {name}",
-            )
-    for name in sorted({each.channel for each in repo.to_prune(state, now())}):
-        click.echo(f"warning: {name} has old releases to prune; that needs its key")
+    say = partial(click.echo, err=as_json)
+    say(f"signed {', '.join(signed)}; the timestamp expires {_time_left(expires)}")
+    warnings = list(_upkeep_warnings(repo, state))
+    for warning in warnings:
+        say(f"warning: {warning}")
     collected = repositories.collect_garbage(repo, now(), datetime.timedelta(days=keep_days))
     if collected.removed:
-        click.echo(
-            f"removed {len(collected.removed)} unreferenced files, {mebibytes(collected.freed)}"
-        )
+        say(f"removed {len(collected.removed)} unreferenced files, {mebibytes(collected.freed)}")
     if collected.pending:
         files = counted(collected.pending, "unreferenced file")
-        click.echo(f"{files} will be removed after {keep_days} days")
+        say(f"{files} will be removed after {keep_days} days")
     for name in [channel] if channel else _expired_in_support(brand, state):
         try:
             repo.keys.require_threshold(name)
         except KeysError as error:
             message = f"the timestamp is signed, but {name} cannot be renewed: {error.message}"
             raise KeysError(message, error.advice, command=error.command) from error
+    if as_json:
+        document = {
+            "signed": list(signed),
+            "expires": format_time(expires),
+            "removed": len(collected.removed),
+            "freed": collected.freed,
+            "pending": collected.pending,
+            "warnings": warnings,
+        }
+        click.echo(json.dumps(document, indent=2))
+
+
+def _upkeep_warnings(repo: Repository, state: State) -> Iterator[str]:
+    """Yield what is due in the repository, but beyond the keys or the job of a refresh."""
+    options = click.get_current_context().params
+    for offline in (repo.keys.complete_roots()[-1].signed, state.targets.signed):
+        if offline.expires - now() < datetime.timedelta(days=30):
+            renew = with_caller_options(command="./strake keys rotate --renew", options=options)
+            yield f"{offline.type} expires {_time_left(offline.expires)}: {renew}"
+    for name in state.channel_names():
+        found = state.channel(name)
+        if found and found.expires - now() < datetime.timedelta(days=14):
+            yield f"{name} expires {_time_left(found.expires)}; renewing it needs its key"
+        if (as_of := advisories.as_of(state, name)) and now() - as_of > STALE_AFTER:
+            publish = with_caller_options(
+                command=f"./strake publish-advisories {name}", options=options
+            )
+            yield f"the advisories of {name} are {(now() - as_of).days} days old: {publish}"
+    for name in sorted({due.channel for due in repo.to_prune(state, now())}):
+        yield f"{name} has old releases to prune; that needs its key"
 
 
 def _expired_in_support(brand: str, state: State) -> Iterator[str]:
@@ -472,7 +491,7 @@ def _update_feeds(repo: Repository, brand: str, channels: Iterable[str]) -> None
     except StrakeError as error:
         suggest(
             f"warning: the feeds of advisories are not up to date: {error.message}; update them",
-            command="./strake advise",
+            command="./strake publish-advisories",
             err=True,
         )
 

@@ -23,6 +23,7 @@ from cli.hints import suggest
 from cli.options.architectures import drop_option
 from cli.options.channel_name import require_channel
 from cli.options.checkout import open_checkout, regressions_option, warn_if_unsupported
+from cli.options.quantities import Percentage
 from cli.options.rebuilders import rebuilders, rebuilders_option
 from cli.options.release_options import (
     CHANNEL,
@@ -77,7 +78,7 @@ from tools.workspace import repo_root, store_dir
 @barrier_option
 @click.option(
     "--rollout",
-    type=click.IntRange(0, 100),
+    type=Percentage(),
     help="Percentage of machines to offer it to.  [default: 100, or for a hotfix, its base's]",
 )
 @click.option(

@@ -74,8 +74,8 @@ def diff(
 
     \b
     ./strake diff                      show what the next release would change
-    ./strake diff 360.0.0 361.0.0
-    ./strake diff 360.0.0 361.0.0 --html changes.html
+    ./strake diff 400.0.0 401.0.0
+    ./strake diff 400.0.0 401.0.0 --html changes.html
     """
     repo, variant = None, variants.of(architectures.named(arch))
     if not before or not all(map(_is_directory, (before, after or before))):

@@ -11,6 +11,7 @@ from typing import TypeVar
 import click
 
 from cli.hints import suggest
+from cli.options.completers import complete_checks
 from cli.options.repository_reader import history_session
 from release.assurance.qualification.evidence import RESULTS
 from release.assurance.qualification.gate import TURN_ON
@@ -35,6 +36,7 @@ def waiver_options(function: _Command) -> _Command:
         "--waive",
         metavar="NAME",
         multiple=True,
+        shell_complete=complete_checks,
         help="For an urgent fix: let a check, days, rebuilders or all go unmet; may be repeated.",
     )(why(function))
 

@@ -37,6 +37,7 @@ def _complete(context: click.Context, parameter: click.Parameter, prefix: str) -
 @click.command()
 @click.argument("release", metavar="CHANNEL|VERSION", shell_complete=_complete)
 @click.option(
+    "--channel",
     "--for",
     "channel",
     type=CHANNEL,
@@ -68,8 +69,8 @@ def hotfix(
     \b
     ./strake hotfix stable
     ./strake bump --only openssl && ./strake cut stable
-    ./strake hotfix 360.0.0                 any release, even a withdrawn one
-    ./strake hotfix stable --for lts2027    start a long-term line from stable
+    ./strake hotfix 400.0.0                     any release, even a withdrawn one
+    ./strake hotfix stable --channel lts2027    start a long-term line from stable
     """
     own = load_brand(brand_dir(brand))
     base: Version | str = parse_version(release.removeprefix("v")) if "." in release else release

@@ -17,7 +17,8 @@ import click
 from cli.commands import schedule
 from cli.commands.system.build import run_build
 from cli.hints import shell_path, suggest
-from cli.options.channel_name import ChannelName, require_channel
+from cli.options.channel_name import ChannelName, refuse_channel_as_version, require_channel
+from cli.options.completers import complete_checks
 from cli.options.release_options import (
     brand_dir,
     complete_versions,
@@ -110,15 +111,25 @@ def _parse_shard(
 
 
 @click.command()
-@click.argument("version", required=False, shell_complete=complete_versions)
+@click.argument(
+    "version", required=False, callback=refuse_channel_as_version, shell_complete=complete_versions
+)
+@click.argument("destination", required=False, type=ChannelName(GATED), metavar="[CHANNEL]")
 @click.option(
+    "--channel",
     "--for",
     "channel",
     type=ChannelName(GATED),
-    help="The channel whose checks to run.  [default: the release's next one, or beta]",
+    help="Alternative to CHANNEL.  [default: the release's next one, or beta]",
 )
 @click.option("--newest", is_flag=True, help="Test the newest release of the channel before it.")
-@click.option("--only", metavar="NAME", multiple=True, help="Run only this check; may be repeated.")
+@click.option(
+    "--only",
+    metavar="NAME",
+    multiple=True,
+    shell_complete=complete_checks,
+    help="Run only this check; may be repeated.",
+)
 @click.option("--shard", metavar="I/N", callback=_parse_shard, help="Run share I of N hosts.")
 @click.option("--retry", is_flag=True, help="Also run the checks that have failed.")
 @click.option("--again", is_flag=True, help="Also run the checks that have passed.")
@@ -152,6 +163,7 @@ def _parse_shard(
 @click.option("--json", "as_json", is_flag=True, help="Print each check's state as JSON.")
 def qualify(
     version: str | None,
+    destination: str | None,
     channel: str | None,
     newest: bool,
     only: tuple[str, ...],
@@ -169,22 +181,24 @@ def qualify(
     brand: str,
     as_json: bool,
 ) -> None:
-    """Run a channel's checks on the published files of VERSION, and sign the results.
+    """Run the checks of CHANNEL on the published files of VERSION, and sign the results.
 
     ./strake promote requires these results. Each is added to the repository as soon as its check
     ends, so you can interrupt the command and run it again. Without VERSION or --newest, the checks
     test the work tree, and nothing is signed.
 
     \b
-    ./strake qualify 401.0.0 --for beta
-    ./strake qualify 401.0.0 --for beta --shard 1/3     on the first of three hosts
-    ./strake qualify --for beta --daily systemd | sh    install a timer
-    ./strake qualify --changed-since origin/main        test a change
+    ./strake qualify 401.0.0 beta
+    ./strake qualify 401.0.0 beta --shard 1/3               on the first of three hosts
+    ./strake qualify --channel beta --daily systemd | sh    install a timer
+    ./strake qualify --changed-since origin/main            test a change
 
     Exits with status 1 unless every chosen check has passed or is not applicable.
     """
     is_release = bool(version or newest or scheduler)
+    channel = channel or destination
     for is_wrong, message in (
+        (destination not in (None, channel), "CHANNEL and --channel name different channels"),
         (version and (newest or scheduler), "VERSION excludes --newest and --daily"),
         (changed_since is not None and is_release, "--changed-since is only for the work tree"),
         ((additions or key) and not is_release, "--add and --key need a VERSION"),
@@ -284,7 +298,7 @@ def _qualify_release(
         ledger.publish_to(store)
         run.write_reports()
     _print(run, request.jobs, choice, str(version), channel)
-    again = f"./strake qualify {version} --for {channel}"
+    again = f"./strake qualify {version} --channel {channel}"
     if ledger.unpublished:
         add = f"{again} --add {shell_path(run.directory)}"
         click.echo(f"copy the results to the repository's host, and add them: {add}", err=True)
@@ -388,7 +402,7 @@ def _daily_task(
     if key.startswith("file:"):
         key = f"file:{resolve_from_caller(Path(key.removeprefix('file:')))}"
     for option, value in (
-        ("--for", channel),
+        ("--channel", channel),
         ("--brand", brand),
         ("--repository", location),
         ("--keys", keys and keys.resolve()),

@@ -92,10 +92,10 @@ def test_cut_refusal_interruption_resumption_promotion(tree, checks, tmp_path):
     _ok("cut", "alpha")
     refusal = _refused("promote", FIRST, "alpha", "beta")
     assert "not qualified for beta:\n  keys: missing\n  boot: missing\n  update: missing" in refusal
-    assert f"./strake qualify {FIRST} --for beta" in refusal
+    assert f"./strake qualify {FIRST} --channel beta" in refusal
 
     checks.ends["update"] = KeyboardInterrupt()
-    _refused("qualify", FIRST, "--for", "beta")
+    _refused("qualify", FIRST, "beta")
     assert "for beta:\n  update: missing\n" in _refused("promote", FIRST, "alpha", "beta")
     assert "in alpha has these results: passed: boot, keys" in _ok("channels").stdout
     assert "  passed: boot, keys\n" in _ok("verify").stdout
@@ -426,7 +426,7 @@ def test_a_change_can_pass_without_the_released_samples(tree, checks, monkeypatc
 def test_a_timer_qualifies_the_newest_release(tree, tmp_path):
     _ok("cut", "alpha")
     script = _ok("qualify", "--for", "beta", "--shard", "1/2", "--daily", "systemd").stdout
-    assert f"{tree.root}/strake qualify --newest --for beta --brand strake --repository " in script
+    assert f"{tree.root}/strake qualify --newest --channel beta --brand strake --repos" in script
     assert "--shard 1/2\n" in script
     assert "enable --now qualify-strake-beta.timer" in script
 

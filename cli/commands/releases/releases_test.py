@@ -329,7 +329,7 @@ def test_verify_counts_rebuilders(published: Repository, tmp_path: Path) -> None
 
 
 def test_refresh_collects_unreferenced_files(published: Repository) -> None:
-    _run("withdraw", "324.0.0", "--why", "does not boot")
+    _run("withdraw", "324.0.0", "alpha", "--why", "does not boot")
     assert "unreferenced files will be removed after 14 days" in _run("refresh")
     assert "kept for 2 days" in _run("refresh", "--keep-days", "1", fails=StrakeError)
 

@@ -47,7 +47,7 @@ def repository() -> None:
     ./strake repository copy web.example.org:/srv/releases
     ./strake repository move s3://acme-os/releases --public-url https://os.example.org
     ./strake repository configure --keep-releases 5
-    ./strake repository check --repository s3://acme-os/releases
+    ./strake repository probe --repository s3://acme-os/releases
     """
 
 
@@ -152,7 +152,7 @@ def configure(
     elif due:
         suggest("apply it now", command="./strake refresh", err=True)
     elif public_url and new.public_url and exists:
-        suggest("try the URL", command="./strake repository check", err=True)
+        suggest("try the URL", command="./strake repository probe", err=True)
 
 
 @repository.command()
@@ -164,11 +164,13 @@ def configure(
     metavar="LOCATION",
     help="First take lost files from this copy of the repository. Their digests are checked.",
 )
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @repository_option
 @keys_option
-def check(
+def probe(
     public_url: str | None,
     copy: Path | None,
+    as_json: bool,
     repository: Path | None,
     keys: Path | None,
     brand: str,
@@ -183,17 +185,23 @@ def check(
     url = Settings(public_url).public_url or settings.load(opened.store).public_url
     if opened.store.is_bucket:
         opened.store.probe()
-        click.echo(f"{opened.store.directory} honours conditional writes")
+        click.echo(f"{opened.store.directory} honours conditional writes", err=as_json)
+    restored = 0
     if copy is not None:
-        restored = moves.restore(opened, copy)
-        click.echo(f"restored {counted(len(restored), 'file')} from {copy}")
+        restored = len(moves.restore(opened, copy))
+        click.echo(f"restored {counted(restored, 'file')} from {copy}", err=as_json)
     if url is None:
         raise RepositoryError(
             f"{opened.store.directory} has no public URL",
             "pass --public-url URL, here or to this command",
             command=_CONFIGURE,
         )
-    _check(opened, opened.store, url)
+    files = _check(opened, opened.store, url, err=as_json)
+    if as_json:
+        click.echo(json.dumps({"public_url": url, "files": files, "restored": restored}, indent=2))
+
+
+repository.add_command(probe, "check")  # its released name
 
 
 @repository.command()
@@ -248,7 +256,7 @@ def move(
         raise
 
 
-def _check(signed: Repository, store: Store, url: str) -> None:
+def _check(signed: Repository, store: Store, url: str, *, err: bool = False) -> int:
     state = signed.state()
     names = [*live_files(state)] if state else []
     names += [f"metadata/{each.name}" for each in store.metadata.glob("*.root.json")]
@@ -257,4 +265,5 @@ def _check(signed: Repository, store: Store, url: str) -> None:
     largest = sorted(sizes.keys() & names, key=lambda name: (sizes[name], name))[-1:]
     paths, ranged = ([store.directory / name for name in each] for each in (names, largest))
     count = public.check(store, url, paths, log, ranged)
-    click.echo(f"{url} serves all {count} signed files")
+    click.echo(f"{url} serves all {count} signed files", err=err)
+    return count

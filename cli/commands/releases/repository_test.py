@@ -79,6 +79,8 @@ def test_a_repository_moves_and_every_command_follows(tree, bucket, tmp_path, mo
     assert "were removed" in (top / f"releases/alpha/{ONE}.html").read_text()
     assert "damaged" not in (top / "index.html").read_text()
     assert "honours conditional writes" in ok("repository", "check").stdout
+    assert json.loads(ok("repository", "probe", "--json").stdout)["files"] > 0
+    assert "timestamp" in json.loads(ok("refresh", "--json").stdout)["signed"]
 
     with serving(Repository(top, tree.request().repository.keys)) as server:
         assert server.watch.wait().report.good

@@ -95,7 +95,7 @@ def reproduce(
     a different directory, umask, time zone, locale, host name, UID and home directory, and one CPU.
     For a whole image, this takes as long as two cold builds.
 
-    A release, such as 360.0.0, is rebuilt from its commit in a clean clone with empty caches. The
+    A release, such as 400.0.0, is rebuilt from its commit in a clean clone with empty caches. The
     result is recorded in a signed statement, which is stored with the repository. If that is a URL,
     the statement is saved in the current directory. Use --add to import such statements.
 

@@ -24,6 +24,7 @@ from cli.options.release_options import (
     source_location,
 )
 from cli.options.repository_reader import root_option
+from cli.paths import resolve_from_caller
 from cli.progress.byte_bar import DelayedProgressBar
 from release.assurance.verify import (
     ApplyDelta,
@@ -40,7 +41,7 @@ from release.publishing.export.oci.contents import source_catalog
 from release.repository.bucket import source_at
 from services.lib import trust
 from services.lib.cli.table import table_lines, table_row
-from services.lib.release.version import parse_version
+from services.lib.release.version import BRANCHES, parse_version
 from services.lib.text.plural import counted
 from services.lib.text.sizes import megabytes
 from tools.workspace import cache_dir
@@ -115,6 +116,8 @@ def verify(
     or with --newest and --channel, every check and file is listed. Exits with status 1 if
     verification fails.
     """
+    if location in BRANCHES and not resolve_from_caller(Path(location)).exists():
+        raise click.UsageError(f"LOCATION is a repository; for a channel, use --channel {location}")
     location = source_location(location or repository, brand)
     pinned = pinned_root(root, keys, brand)
     selection = Selection(names or None, parse_version(version) if version else None, newest)

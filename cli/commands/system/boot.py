@@ -18,6 +18,7 @@ from cli.commands.system.build import (
     is_given,
     run_build,
 )
+from cli.options.quantities import Mebibytes
 from cli.paths import CallerPath
 from cli.progress.builds import log, spinner
 from services.lib.cli.table import table_lines
@@ -57,8 +58,8 @@ firmware_option = click.option(
 @click.option("--name", default=DEFAULT_NAME, show_default=True, help="Name of the machine.")
 @click.option(
     "--memory",
-    type=click.IntRange(64),
-    help=f"Memory in MiB.  [default: {_MEMORY}, or {_CHECK_MEMORY} with --check]",
+    type=Mebibytes(64),
+    help=f"Memory, such as 2G, or in MiB.  [default: {_MEMORY}, or {_CHECK_MEMORY} with --check]",
 )
 @click.option(
     "--cpus", default=2, show_default=True, type=click.IntRange(1), help="Number of CPUs."
@@ -73,8 +74,8 @@ firmware_option = click.option(
 @click.option("--direct", is_flag=True, help="Boot the kernel directly, without UEFI firmware.")
 @click.option(
     "--disk-size",
-    type=click.IntRange(1),
-    help="Size of the disk in MiB; the state partition grows to fill it.",
+    type=Mebibytes(1),
+    help="Size of the disk, such as 8G, or in MiB; the state partition grows to fill it.",
 )
 @click.option(
     "--image",

@@ -1,4 +1,4 @@
-"""`./strake new` and `./strake base`: create a product and manage its base version.
+"""`./strake product new` and `./strake base`: create a product and manage its base version.
 
 A product is a brand in its own git repository. Its strake.toml pins the base, which is the version
 of Strake that it is built from. Commands run in a cached tree assembled from both.
@@ -38,7 +38,7 @@ from services.lib.release.version import parse_version
 from tools.brand import load_brand
 from tools.workspace import HOTFIX_TREE_ENV, cache_dir, code_root, repo_root
 
-_RUN_DIRECTLY = ("", "new", "base", "completion", "doctor", "clean")
+_RUN_DIRECTLY = ("", "product", "base", "completion", "doctor", "clean")
 """Commands that run directly, because they do not need the product's pinned base."""
 
 _PACKAGE_SUFFIXES = (".whl", ".tar.gz")
@@ -69,8 +69,8 @@ def new(
     """Create a product: a new git repository that contains only your own files.
 
     \b
-    ./strake new ../acme --title "Acme OS"
-    ./strake new --from os/brands/acme        creates acme next to the clone
+    ./strake product new ../acme --title "Acme OS"
+    ./strake product new --from os/brands/acme        creates acme next to the clone
 
     The product's strake.toml pins its base, which is the version of Strake that runs this command.
     Use `./strake base update` to move to a newer base.
@@ -94,6 +94,14 @@ def new(
         click.echo(_PUSH_TAGS_NOTE)
     if moved:
         click.echo(f"the copy in the clone is no longer needed: git rm -r {shell_path(moved)}")
+
+
+@click.group(cls=SubcommandGroup, commands=[new])
+def product() -> None:
+    """Create a product: a brand in a git repository of its own, which pins a version of Strake.
+
+    To keep your brand in a clone of Strake, use `./strake brand new`.
+    """
 
 
 def _brand_directory(given: str) -> Path:
@@ -128,8 +136,8 @@ def base() -> None:
     \b
     ./strake base show
     ./strake base update              update to the newest release
-    ./strake base update 360.0.1
-    ./strake base update strake-360.0.1-py3-none-any.whl
+    ./strake base update 400.0.1
+    ./strake base update strake-400.0.1-py3-none-any.whl
     """
 
 
@@ -268,6 +276,6 @@ def _product() -> tuple[Path, Settings]:
         raise ProductError(
             "there is no strake.toml here, or in a directory above",
             "create a product",
-            command="./strake new acme",
+            command="./strake product new acme",
         )
     return root, load(root)

@@ -79,7 +79,7 @@ def update(
 
     \b
     ./strake try update                            update this tree's image to a newer version
-    ./strake try update alpha:360.0.0 alpha:361.0.0
+    ./strake try update alpha:400.0.0 alpha:401.0.0
     ./strake try update --break health             the new release fails and is rolled back
     ./strake try update --power-cuts 50 --seed 7   cut the power at repeatable random times
 

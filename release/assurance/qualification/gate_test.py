@@ -84,7 +84,7 @@ def test_only_a_trusted_pass_for_this_release_admits_it(gated, case):
     gated.store(manifest, make(gated, manifest))
     with pytest.raises(NotQualifiedError, match=message) as raised:
         gated.promote(manifest)
-    assert raised.value.command.startswith("./strake qualify 324.0.0 --for beta")
+    assert raised.value.command.startswith("./strake qualify 324.0.0 --channel beta")
     assert channel_of(gated.repository, "beta").offers == ()
 
 

@@ -73,4 +73,4 @@ def _foreign_advisories(channel: ChannelState, lists: Iterable[object]) -> Itera
     revisions = (f.get(DECISIONS, 0) for f in map(custom_fields, lists) if f.get("version") in live)
     if any(revision < channel.decisions.revision for revision in revisions):
         problem = "a release on offer has advisories that do not rest on the published decisions"
-        yield Violation(channel.name, problem, f"./strake advise {channel.name}")
+        yield Violation(channel.name, problem, f"./strake publish-advisories {channel.name}")

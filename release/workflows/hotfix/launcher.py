@@ -20,7 +20,7 @@ OWN_COMMANDS_ENV = "STRAKE_OWN_COMMANDS"
 _WITHOUT_GATE = "# Started with --without-gate: a cut waives what the channel requires.\n"
 _COMMANDS = (
     *("advise", "audit", "channels", "cut", "hotfix", "keys", "promote", "qualify", "refresh"),
-    *("ci", "repository", "rollout", "rules", "verify", "withdraw"),
+    *("ci", "publish-advisories", "repository", "rollout", "rules", "verify", "withdraw"),
 )
 _BLOCK = re.compile(r"(?ms)^# Hotfix branch:.*?^commit=(\w+)$.*?^# End of the hotfix block.\n")
 _TEMPLATE = """\

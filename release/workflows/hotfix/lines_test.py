@@ -51,7 +51,7 @@ def test_a_long_term_line_beside_stable(vendor, tmp_path, monkeypatch):
     keyring = f"{(trust / 'keyring.toml').read_text()}\n[[qualification.check]]\n{own}"
     vendor.commit("Give it a key", "os/brands/strake/trust/keyring.toml", keyring)
     vendor.run("refresh")
-    assert "hotfix stable --for lts2027" in vendor.refused("hotfix lts2027")
+    assert "hotfix stable --channel lts2027" in vendor.refused("hotfix lts2027")
 
     def cut(channel):
         done = vendor.json(f"cut {channel}")
@@ -62,7 +62,7 @@ def test_a_long_term_line_beside_stable(vendor, tmp_path, monkeypatch):
         assert ("till" in [each["name"] for each in done["qualification"]["checks"]]) == is_line
         return done["version"]
 
-    vendor.run("hotfix stable --for lts2027")
+    vendor.run("hotfix stable --channel lts2027")
     assert cut("lts2027") == "324.2.0"
     assert "cannot go back to stable" in vendor.refused("cut stable")
     assert "would follow lts2027" in vendor.refused("promote 324.2.0 lts2027 stable")

@@ -120,7 +120,7 @@ def _locate(state: State, base: Version | str) -> tuple[Version, list[str]]:
         raise HotfixError(
             f"{base} has no release",
             "start it from stable",
-            command=f"./strake hotfix stable --for {base}",
+            command=f"./strake hotfix stable --channel {base}",
         )
     holders = [name for name, each in channels.items() if each.offer(base)] or [
         name for name, each in channels.items() if any(w.version == base for w in each.withdrawn)

@@ -42,7 +42,9 @@ def parser() -> argparse.ArgumentParser:
         "--etc", action="store_true", help="take /etc back to when that release was left, at once"
     )
     log = command("log", "list the channel's releases, which ran here, and which are kept")
-    diff = command("diff", "compare two releases, or list your changes to /etc")
+    diff = command(
+        "diff", "compare two releases; for your changes in /etc, see `strakectl etc diff`"
+    )
     diff.add_argument("old", nargs="?", metavar="V1", help="compared with the running release")
     diff.add_argument("new", nargs="?", metavar="V2", help="compared with V1")
     known = command("vulnerabilities", "list the known vulnerabilities of the running release")

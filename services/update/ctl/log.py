@@ -66,6 +66,7 @@ def rows(known: Catalog, releases: Releases, state: State) -> Iterator[dict[str,
             "installed": _installed(state, version),
             "ran": version in ran,
             "failed": version in state.failed,
+            "rejected": version in state.rejected,
             "pinned": version == state.pin,
             "place": here.place if here else None,
             "kept": here is not None and not here.problem,
@@ -80,7 +81,8 @@ def as_text(found: Sequence[Mapping[str, Any]]) -> str:
     for row in found:
         remarks = [
             "pinned" if row["pinned"] else "",
-            "failed or rolled back" if row["failed"] else "",
+            "failed" if row["failed"] and not row["rejected"] else "",
+            "rolled back by hand" if row["rejected"] else "",
             "" if row["withdrawn"] is None else f"withdrawn: {row['withdrawn']}",
             row["problem"] or "",
         ]

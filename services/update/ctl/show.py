@@ -22,7 +22,7 @@ from services.update.agent.reboot_report import Report as RebootReport
 from services.update.agent.server_state import ServerState
 from services.update.ctl import call
 from services.update.extensions import report as extension_report
-from services.update.machine import disk, status, support, system_disk
+from services.update.machine import base, disk, status, support, system_disk
 from services.update.machine.boot import boot_id, running, utc_now
 from services.update.machine.status import Awaited, Failure, Operation, Result, State, Status
 from services.update.repository import origin
@@ -177,6 +177,7 @@ def as_json(snapshot: Snapshot, now: datetime.datetime) -> dict[str, object]:
     retry_after = _retry_after(state, now)
     return {
         "version": snapshot.version,
+        "base_date": base.DATE,
         "flavor": snapshot.flavor,
         "architecture": architectures.running().name,
         "support_end": snapshot.support_end.isoformat() if snapshot.support_end else None,
@@ -190,6 +191,7 @@ def as_json(snapshot: Snapshot, now: datetime.datetime) -> dict[str, object]:
         **snapshot.reboot.as_json(),
         "pin": str(state.pin) if state.pin else None,
         "failed": [str(version) for version in sorted(state.failed)],
+        "rejected": [str(version) for version in sorted(state.rejected)],
         "last_check": state.last_check.isoformat() if state.last_check else None,
         "retry_after": retry_after.isoformat() if retry_after else None,
         "error": error
@@ -216,6 +218,7 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
     state = snapshot.state
     template = _OPERATIONS[snapshot.status.operation]
     yield "version", snapshot.version
+    yield "base", base.DATE
     yield "flavor", "" if snapshot.flavor == flavors.DEFAULT else snapshot.flavor
     yield "channel", _channel(snapshot)
     yield "server", "".join(_server(snapshot))
@@ -244,7 +247,9 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
     if snapshot.settings.window is not None and not snapshot.reboot.window:
         yield "window", str(snapshot.settings.window)
     yield "pin", f"{state.pin} (remove with: strakectl unpin)" if state.pin else ""
-    yield "failed", ", ".join(f"{version}" for version in sorted(state.failed))
+    yield "failed", ", ".join(map(str, sorted(state.failed - state.rejected)))
+    if rejected := ", ".join(map(str, sorted(state.rejected))):
+        yield "rejected", f"{rejected} (rolled back by hand)"
     yield "last check", _when(state.last_check) if state.last_check else "never"
     if retry_after := _retry_after(state, now):
         yield "next check", f"not before {_when(retry_after)}, as the server asked"

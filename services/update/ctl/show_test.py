@@ -16,7 +16,7 @@ from services.update.agent.testkit import NOW, ONE, THREE, TWO
 from services.update.ctl import show
 from services.update.ctl.show import Snapshot
 from services.update.errors import UpdateError
-from services.update.machine import status
+from services.update.machine import base, status
 from services.update.machine.status import Operation, Result, State, Status, resting_status
 from services.update.settings import Settings, SettingsError
 
@@ -39,6 +39,7 @@ def _utc(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_idle_status() -> None:
     assert show.as_text(PLAIN, NOW).splitlines() == [
         "version:    324.0.0",
+        f"base:       {base.DATE}",
         "channel:    alpha (the image's default)",
         "server:     https://alpha.example.org",
         "status:     idle",
@@ -188,3 +189,18 @@ def test_the_update_servers_reason_is_shown_without_its_login():
         "unsent_events": 1,
     }
     assert "paused" not in show.as_text(replace(PLAIN, server_state=server_state), NOW)
+
+
+@pytest.mark.parametrize(
+    ("state", "line"),
+    [
+        (STAGED_STATE.with_result(Result.FAILED), "failed:     325.0.0"),
+        (STAGED_STATE.with_result(Result.DROPPED), "rejected:   325.0.0 (rolled back by hand)"),
+        (State().after_staging(ONE, TWO, "boot", NOW), "rejected:   325.0.0 (rolled back by hand)"),
+    ],
+    ids=["unhealthy", "cancelled", "rolled back"],
+)
+def test_only_a_release_that_has_failed_is_called_failed(state, line):
+    snapshot = replace(PLAIN, state=replace(state, failed=frozenset({TWO})))
+    assert [row for row in show.as_text(snapshot, NOW).splitlines() if "325" in row] == [line]
+    assert show.as_json(snapshot, NOW)["failed"] == ["325.0.0"]

@@ -78,7 +78,7 @@ def choose(channel: Channel, criteria: ReleaseCriteria) -> ReleaseChoice:
         if target == criteria.next_boot_version:
             return ReleaseChoice(None, f"{target} is staged, reboot required")
         if criteria.requested is None and target in criteria.failed:
-            return ReleaseChoice(None, f"{target} is pinned, but previously failed on this machine")
+            return ReleaseChoice(None, f"{target} is pinned, but was rolled back on this machine")
         return ReleaseChoice(_require_offer(channel, target), f"{target} is {by}")
     if criteria.grant is not None:
         return _choose_granted(channel, criteria.grant, criteria)
@@ -90,7 +90,7 @@ def choose(channel: Channel, criteria: ReleaseCriteria) -> ReleaseChoice:
     why = _no_update_reason(channel, criteria.running)
     for offer in newer:
         if offer.version in criteria.failed:
-            why = f"{offer.version} previously failed on this machine: waiting for a newer release"
+            why = f"{offer.version} was rolled back on this machine: waiting for a newer release"
         elif not in_rollout(criteria.machine_id, offer, criteria.wariness):
             why = _not_included(offer)
         else:
@@ -108,7 +108,7 @@ def _choose_granted(channel: Channel, grant: Grant, criteria: ReleaseCriteria) -
     if offer.version == criteria.next_boot_version:
         return ReleaseChoice(None, f"{offer.version} is staged, reboot required")
     if offer.version in criteria.failed and not grant.retry:
-        return ReleaseChoice(None, f"{offer.version} previously failed on this machine")
+        return ReleaseChoice(None, f"{offer.version} was rolled back on this machine")
     if offer.version < criteria.running:
         return ReleaseChoice(offer, grant.why)
     if not (grant.ordered or in_rollout(criteria.machine_id, offer, criteria.wariness)):
@@ -143,7 +143,7 @@ def _respect_barriers(
             )
         why = f"{offer.version} requires {first.version} first"
         if first.version in criteria.failed:
-            return ReleaseChoice(None, f"{why}, which previously failed on this machine")
+            return ReleaseChoice(None, f"{why}, which was rolled back on this machine")
         offer = first
     if offer.version == criteria.next_boot_version:
         return ReleaseChoice(None, f"{offer.version} is staged, reboot required")

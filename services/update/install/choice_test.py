@@ -55,7 +55,7 @@ ONE, TWO, THREE = offer("1.0.0"), offer("2.0.0"), offer("3.0.0")
             channel(ONE, TWO),
             ReleaseCriteria(v("1.0.0"), failed=[v("2.0.0")]),
             None,
-            "previously failed",
+            "was rolled back",
         ),
         (
             channel(ONE, TWO, THREE),
@@ -143,7 +143,7 @@ def test_requesting_an_unavailable_version_fails(version: str, why: str) -> None
 def test_failed_release_is_reinstalled_only_on_request(criteria: ReleaseCriteria) -> None:
     available = channel(ONE, TWO, offer("3.0.0", "2.0.0"))
     found = choose(available, criteria)
-    assert (found.offer, "previously failed" in found.why) == (None, True)
+    assert (found.offer, "was rolled back" in found.why) == (None, True)
     assert choose(available, replace(criteria, requested=v("2.0.0"))).offer == TWO
 
 

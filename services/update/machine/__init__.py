@@ -6,5 +6,6 @@ The parts, from top to bottom:
     slots                   pure logic: the next step on the disk
     system_disk, space      find the disk; check the free space
     boot, cmdline, support  the boot ID, the running release, and the end of its support
+    base                    the date by which the upgrade notes go
     status                  state.json and status.json
 """

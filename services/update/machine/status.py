@@ -189,6 +189,15 @@ class State:
         earlier = [one for one in self.history[-3:-1] if one.version == self.staged]
         return len(earlier) == 2 and all(one.passed_over for one in earlier)
 
+    @property
+    def rejected(self) -> frozenset[Version]:
+        """The versions in `failed` that the owner rolled back or cancelled by hand."""
+        did_fail: dict[Version, bool] = {}
+        for entry in self.history:
+            did_fail[entry.previous] = False
+            did_fail[entry.version] = entry.result is Result.FAILED
+        return frozenset(version for version in self.failed if did_fail.get(version) is False)
+
     def has_run(self, version: Version) -> bool:
         """Return whether the state shows that this machine has run a version."""
         return version == self.rolled_back_to or any(

@@ -95,7 +95,7 @@ class SimulatedMachine:
     def _install(self, offer: UpdateCheck) -> Life:
         version = offer.version
         if version in self.failed and offer.order in ("", self._used_order):
-            why = f"{version} previously failed on this machine"
+            why = f"{version} was rolled back on this machine"
             yield self._report(EventKind.DEFERRED, version, why)
             return
         yield self._report(EventKind.DOWNLOADING, version)

@@ -43,5 +43,5 @@ class WorkTreeSubject(Subject):
         raise NotApplicable(
             "the work tree has no previous release",
             "test a published release",
-            command="./strake qualify VERSION --for beta",
+            command="./strake qualify VERSION --channel beta",
         )

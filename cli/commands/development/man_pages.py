@@ -1,4 +1,4 @@
-"""`./strake manual`: generate man pages from the `--help` texts."""
+"""`./strake man-pages`: generate man pages from the `--help` texts."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from services.lib.files import write
     type=CallerPath(file_okay=False),
     help="The man directory to write to.  [default: ~/.local/share/man]",
 )
-def manual(directory: Path | None) -> None:
+def man_pages(directory: Path | None) -> None:
     """Generate man pages for these commands.
 
     \b
-    ./strake manual
+    ./strake man-pages
     man strake-cut
     """
     # Imported lazily: `cli.app` loads this module by name.
@@ -41,7 +41,7 @@ def pages(
     command: click.Command, name: str, parent: click.Context | None = None
 ) -> Iterator[tuple[str, str]]:
     """Yield the name and troff source of the pages of a command and all its subcommands."""
-    context = click.Context(command, parent, info_name=name.rpartition("-")[2])
+    context = click.Context(command, parent, info_name=command.name if parent else name)
     subcommands = [
         (each, found)
         for each in (command.list_commands(context) if isinstance(command, click.Group) else ())

@@ -9,7 +9,7 @@ import click
 
 from cli.app import strake
 from cli.command_table import COMMANDS
-from cli.commands.development.manual import pages
+from cli.commands.development.man_pages import pages
 from cli.testkit import call
 
 REQUEST = re.compile(r"\.(TH|SH|PP|TP|B|nf|fi)\b")

@@ -1,0 +1,7 @@
+"""The date of the base: the Strake sources that a release is built from.
+
+Each vendor numbers its own releases, so a version does not tell which upgrade notes apply.
+"""
+
+DATE = "2027-01-03"
+"""The name of the newest page in docs/migrate/upgrading. A test keeps the two equal."""
