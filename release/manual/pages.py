@@ -76,7 +76,7 @@ class Page:
 
 
 def load(docs: Path) -> dict[str, Page]:
-    """Return the pages by path. The other files at the top only point to pages that have moved."""
+    """Return the pages by path. The table of former names, at the top, is not one of them."""
     files = [docs / INDEX, *sorted(docs.glob("*/**/*.md"))]
     paths = (file.relative_to(docs).as_posix() for file in files)
     return {path: Page(path, textfile.read(docs / path, ManualError)) for path in paths}

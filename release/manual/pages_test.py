@@ -77,7 +77,8 @@ def test_a_redirect_needs_its_page_and_replaces_no_index(tmp_path):
     (tmp_path / "a").mkdir()
     (tmp_path / "a/index.html").write_text("index")
     (tmp_path / "a/one.html").touch()
-    project.write_redirects(tmp_path, {"a": "a/one.md", "old": "a/one.md"})
+    project.write_redirects(tmp_path, {"a": "a/one.md", "old": "a/one.md", "b/c": "a/one.md"})
+    assert "url=../a/one.html" in (tmp_path / "b/c.html").read_text()
     assert (tmp_path / "a/index.html").read_text() == "index"
     assert "url=../a/one.html" in (tmp_path / "old/index.html").read_text()
     with pytest.raises(ManualError, match="does not exist"):

@@ -112,7 +112,8 @@ def _colours(theme: Theme, scheme: int) -> dict[str, str]:
 def write_redirects(site: Path, moved: Mapping[str, str]) -> None:
     """Make `NAME/` lead to each page that has moved. Units name such URLs in `Documentation=`.
 
-    Where a folder now has the name, its index stays, and must link to the page.
+    Where a folder now has the name, its index stays, and must link to the page. A name of the form
+    `FOLDER/PAGE` is a former path of the site, and is redirected from `FOLDER/PAGE.html`.
 
     Raises:
         ManualError: a page that a former name leads to does not exist.
@@ -121,7 +122,7 @@ def write_redirects(site: Path, moved: Mapping[str, str]) -> None:
         target = f"{_document(path)}.html"
         if not (site / target).is_file():
             raise ManualError(f"docs/{pages.MOVED}: {name} leads to {path}, which does not exist")
-        file = site / name / "index.html"
+        file = site / (f"{name}.html" if "/" in name else f"{name}/index.html")
         if not file.exists():
             url = escape(f"../{target}")
             file.parent.mkdir(exist_ok=True)

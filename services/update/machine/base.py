@@ -4,4 +4,4 @@ Each vendor numbers its own releases, so a version does not tell which upgrade n
 """
 
 DATE = "2027-01-03"
-"""The name of the newest page in docs/migrate/upgrading. A test keeps the two equal."""
+"""The date of the newest upgrade notes in docs/migrate. A test keeps the two equal."""

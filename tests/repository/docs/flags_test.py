@@ -30,4 +30,4 @@ def test_the_flags_in_examples_exist(program):
 
 
 def test_the_examples_are_found():
-    assert ("release/rollouts.md", "-stages") in flags_in_examples("updateservicectl")
+    assert ("update-server/rollouts.md", "-stages") in flags_in_examples("updateservicectl")

@@ -31,7 +31,7 @@ QUESTIONS = {
     "respond to a vulnerability": "release/security-fixes",
     "release from GitHub Actions": "release/ci",
     "rotate signing keys": "release/keys",
-    "canary rollout": "release/rollouts",
+    "canary rollout": "update-server/rollouts",
     "add a package to my image": "release/brand",
     "DOWNLOAD_RATE_LIMIT": "reference/update-conf",
     "factory reset": "operate/state",
@@ -100,7 +100,7 @@ def test_a_page_fits_and_loads(browser, url, path, width):
     assert browser.errors == []
 
 
-@pytest.mark.parametrize("path", ["release/rollouts", "release/keys"])
+@pytest.mark.parametrize("path", ["update-server/rollouts", "release/keys"])
 def test_tables_wrap_on_a_phone(browser, url, path):
     browser.open(f"{url}/{path}.html", width=400)
     tables = "[...document.querySelectorAll('.content, .table-wrapper')]"

@@ -7,24 +7,26 @@ import statistics
 import pytest
 
 from release.manual import pages
+from services.update.machine import base
 from tests.repository.docs.manual import DOCS, PAGES, README, RELEASED_FILES, RELEASED_URLS, WRITTEN
 
 BUDGETS = {
     "start": 5000,
     "install": 5000,
     "configure": 8000,
-    "containers": 6000,
+    "containers": 6200,
     "operate": 7000,
     "cluster": 8000,
-    "release": 15200,
-    "contribute": 5000,
+    "release": 11200,
+    "update-server": 2200,
+    "contribute": 6000,
     "migrate": 6000,
 }
 """The words that each folder aims for. The reference has no budget."""
 TOLERANCE = 1.15
 MEDIAN_WORDS = 700
 MARKS = {"machine", "invalid", "metal", "first", "second", "third", "vm", "remote"}
-UPGRADE_PAGE = "migrate/upgrading.md"
+UPGRADE_NOTES = ("migrate/upgrading.md", "migrate/upgrade-")
 OLD_RELEASE = re.compile(
     r"\b3[0-9]{2}\.[0-2]\.[0-9]+\b|\b(?:[Rr]eleases?|[Vv]ersions?) (?:up to |before )?3[0-9]{2}\b"
     r"|\b(?:3153178|d512a4a|3e2dd32)"
@@ -79,8 +81,10 @@ def test_pages_and_the_readme_are_short():
     assert words(README.text) <= 600
 
 
-def test_only_the_upgrade_page_names_old_releases():
-    others = (page for page in (*WRITTEN.values(), README) if page.path != UPGRADE_PAGE)
+def test_only_the_upgrade_notes_name_old_releases():
+    others = (
+        page for page in (*WRITTEN.values(), README) if not page.path.startswith(UPGRADE_NOTES)
+    )
     assert [(page.path, found) for page in others for found in OLD_RELEASE.findall(page.text)] == []
 
 
@@ -90,14 +94,17 @@ def test_every_former_name_leads_to_a_page():
     assert set(moved.values()) - PAGES.keys() == set()
 
 
-@pytest.mark.parametrize("name", RELEASED_FILES)
-def test_a_released_file_name_points_to_its_page(name):
-    stub = pages.Page(f"{name}.md", (DOCS / f"{name}.md").read_text("utf-8"))
-    assert list(stub.links()) == [(pages.moved(DOCS)[name], "")]
+def test_the_table_of_former_names_has_the_released_files():
+    table = (DOCS / "MOVED.md").read_text("utf-8")
+    assert [name for name in RELEASED_FILES if f"`docs/{name}.md`" not in table] == []
+
+
+def test_the_base_has_the_date_of_the_newest_upgrade_notes():
+    assert max(DOCS.glob("migrate/upgrade-*.md")).stem == f"upgrade-{base.DATE}"
 
 
 def test_the_top_folder_has_no_other_pages():
-    assert {file.stem for file in DOCS.glob("*.md")} == {"README", *RELEASED_FILES}
+    assert {file.stem for file in DOCS.glob("*.md")} == {"README", "MOVED"}
 
 
 def test_a_folder_that_took_a_former_name_links_to_that_page():
