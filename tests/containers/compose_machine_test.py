@@ -58,7 +58,8 @@ PYTHON_IMAGE = r"""
 modules=$(python3 -c '
 import encodings.idna, signal, socket, struct, sys
 for module in sys.modules.values():
-    print(getattr(module, "__file__", ""), getattr(module, "__cached__", None) or "")')
+    print(getattr(module, "__file__", ""), getattr(module, "__cached__", None) or "")' |
+    tr ' ' '\n' | sort -u)
 programs="/usr/bin/python3 /usr/bin/cat /usr/bin/sleep"
 libraries=$(ldd $programs | grep -o '/lib[^ ]*' | sort -u)
 tar -ch --ignore-failed-read $programs $libraries $modules |

@@ -22,7 +22,7 @@ from services.containers.deploy.ledger import Ledger
 from services.containers.deploy.network import link_address
 from services.containers.deploy.plan import Action, Step
 from services.containers.deploy.record import Contact, Record, Revision
-from services.containers.deploy.relocation import Relocations, mounts_of
+from services.containers.deploy.relocation import Relocations, mounts_of, updated_mounts
 from services.containers.deploy.request import DeployRequest, Report, explain_rollback
 from services.containers.deploy.rollout import Rollout
 from services.containers.deploy.scope import Scope, find_scope
@@ -222,6 +222,7 @@ class _Deployment:
         mounts = frozenset(
             mount for mount in self._record.mounts if mount.machine not in self._scope.lost
         )
+        mounts = updated_mounts(mounts, self._machines.values())
         self._record = replace(self._record, contacts=contacts, homes=homes, mounts=mounts)
 
     def _steps(self, supplies: _Supplies) -> list[Step]:
@@ -358,6 +359,7 @@ class _Deployment:
                     current=stored.current,
                     previous=stored.previous,
                     claims=pending.claims,
+                    mounts=pending.mounts,
                     origin=stored.origin,
                 )
                 failures = rollout.undo()

@@ -40,6 +40,21 @@ def mounts_of(steps: Iterable[Step]) -> frozenset[DataMount]:
     )
 
 
+def updated_mounts(
+    recorded: frozenset[DataMount], machines: Iterable[SurveyedHost]
+) -> frozenset[DataMount]:
+    """Return a record's mounts, with the places to which other commands have taken containers."""
+    present = (
+        DataMount(name, mount.path, machine.id, machine.resolved_path(mount.source))
+        for machine in machines
+        for name, installed in machine.containers.items()
+        for mount in installed.container.placed_mounts
+        if not mount.read_only
+    )
+    moved = {mount._replace(source=""): mount for mount in present if mount not in recorded}
+    return frozenset(moved.get(mount._replace(source=""), mount) for mount in recorded)
+
+
 @dataclass
 class Relocations:
     """The checks of one plan. Only `ask` does I/O."""
@@ -201,10 +216,9 @@ class Relocations:
             transfer.source for transfer in step.transfers if transfer.volume == mount.source
         )
         new = self.ask(next(arriving, step.machine), step.upcoming.place_of(mount.source))
-        if old and old.loss and not old.files:
-            if new and not new.files and not self.order.allow_empty:
-                raise _lost(step, mount, old.loss)
-            yield f"{old.loss}, so gear cannot check that {mount.source} has all of its data"
+        if old and old.loss:
+            if not (new and new.is_renamed(old)):
+                yield self._unchecked_copy(step, mount, old.loss, new)
             return
         if old and new and old.identity == new.identity:
             return
@@ -232,6 +246,18 @@ class Relocations:
             if not self.order.use_outdated:
                 raise Conflict(fact, f"{copy}; or pass --use-outdated to go on with the older data")
             yield fact
+
+    def _unchecked_copy(self, step: Step, mount: Volume, loss: str, copy: Contents | None) -> str:
+        """Return the warning for a place whose original is lost. Raises Conflict."""
+        fact = f"{loss}, so gear cannot check that {mount.source} has the data of {step.name}"
+        if not self.order.allow_empty:
+            if copy and not copy.files:
+                raise _lost(step, mount, loss)
+            if not self.order.use_outdated:
+                raise Conflict(
+                    fact, "mount its disk; or pass --use-outdated to go on with that copy"
+                )
+        return fact
 
     def _check_first_use(self, step: Step, mount: Volume) -> None:
         """Refuse an empty place whose files are with the user or with Docker Engine."""

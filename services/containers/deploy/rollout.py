@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import groupby
 from typing import Any
 
@@ -443,10 +443,16 @@ class Rollout:
         container, variables, running, history, _ = machine.containers[name]
         was_replaced = any((step.machine, step.name) == (machine, name) for step in self._changed)
         self.say(f"undo: restore {name} on {machine.host}")
+        places = (mount.source for mount in container.placed_mounts)
+        if loss := next(filter(None, map(machine.losses.get, places)), ""):
+            self.say(f"warning: {name} stays stopped until `gear start {name}`: {loss}")
+            container = replace(container, started=False)
         if not (running and container.started) and not self._is_deleted(machine, name):
             self._call(machine, "PUT", f"{name}/stopped")
         body = plan.request(container, variables, exact=True)
         body["Started"] = running and container.started
+        if loss:
+            body["AllowEmpty"] = True
         if history:
             body |= {"History": history, "SkipRelease": True}
         elif was_replaced:

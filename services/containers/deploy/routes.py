@@ -81,6 +81,9 @@ def inspect(request: Request) -> Response:
         systemd.running([u for own_units in units.values() for u in own_units]) if units else ()
     )
     sources = set(fields["Places"]).union(*map(storage.data_directories, containers))
+    sources.update(
+        mount.source for container in containers for mount in storage.directories(container)
+    )
     places = {source: storage.resolved(source) for source in sources}
     return Response(
         {
@@ -89,7 +92,8 @@ def inspect(request: Request) -> Response:
                     "Record": documents.to_record(container),
                     "Variables": store.find_variables(container.environment_id) or {},
                     "Running": not running.isdisjoint(units[container.name]),
-                    "History": store.history(found_records[container.name]),
+                    "History": store.history(found_records[container.name])
+                    | directories.history(container),
                     "Pending": list(_pending(container)),
                 }
                 for container in containers

@@ -111,8 +111,8 @@ def has_compose_name(source: str) -> bool:
 
 
 def _is_compose(source: str, text: str) -> bool:
-    if text.lstrip().startswith("{"):
-        return False
+    if text.lstrip().startswith("{"):  # JSON is YAML too, and generated Compose files use it.
+        return has_compose_name(source) and bool(re.search(r'[{,]\s*"?services"?\s*:\s*{', text))
     return has_compose_name(source) or bool(re.search("(?m)^services:", text))
 
 

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from services.containers.api.messages import Request, Response, known_fields
 from services.containers.host import network, systemd
-from services.containers.lifecycle import health, operations, store
+from services.containers.lifecycle import directories, health, operations, store
 from services.containers.links import runtime as links
 from services.containers.model.container import Container
 
@@ -68,7 +68,10 @@ def verify(request: Request) -> Response:
         return [*filter(None, [health.problem(container)]), *(f"the link {link}" for link in down)]
 
     with ThreadPoolExecutor(16) as pool:
-        return Response(dict(zip(roles, pool.map(warnings, roles), strict=True)))
+        found = dict(zip(roles, pool.map(warnings, roles), strict=True))
+    for name in roles:
+        directories.measure(store.get(name).container)
+    return Response(found)
 
 
 def _listens(container: Container) -> bool:

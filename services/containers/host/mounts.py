@@ -9,6 +9,9 @@ from pathlib import Path
 from services.lib import proc
 
 _WITHOUT_ID_MAPPING = frozenset({"overlayfs", "nfs", "cifs", "smb2", "fuse", "fuseblk", "v9fs"})
+_WITHOUT_STABLE_INODES = frozenset(
+    {"overlayfs", "cifs", "smb2", "fuse", "fuseblk", "v9fs", "msdos", "exfat"}
+)
 _AT_FDCWD = -100
 _STATX_BTIME = 0x800
 _STATX = struct.Struct("=I76xqI164x")
@@ -31,11 +34,19 @@ def mount_point_of(path: Path) -> Path:
     )
 
 
-def birth_time(path: Path) -> int:
-    """Return when a file was created, in nanoseconds, or 0 if its file system does not say.
+def fingerprint(path: Path) -> str:
+    """Return what identifies a file through renames and reboots, or else an empty string.
 
-    Unlike an inode's number, this is not used again, and it stays when a disk is mounted again.
+    An inode's number is used again, and files that are created together have one birth time.
     """
+    if not (birth_time := _birth_time(path)):
+        return ""
+    inode = 0 if _kind(str(path)) in _WITHOUT_STABLE_INODES else path.stat().st_ino
+    return f"{birth_time} {inode}"
+
+
+def _birth_time(path: Path) -> int:
+    """Return when a file was created, in nanoseconds, or 0 if its file system does not say."""
     import ctypes  # It is slow to load.
 
     status = ctypes.create_string_buffer(_STATX.size)

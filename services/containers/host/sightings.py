@@ -1,19 +1,25 @@
 """Remember each directory that a container has started with, to notice when it is lost.
 
 An empty directory alone says nothing, because a service may empty its own queue. So a directory is
-lost only if it is gone, if its disk is not mounted, or if an empty one has taken its place.
+lost only if it is gone, if its disk is not mounted, or if a much smaller one has taken its place.
 """
 
 from __future__ import annotations
 
 import json
 import os
+import re
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from services.containers.host import mounts, paths
 from services.lib import files
+
+_MAX_FILES = 5000
+_MAX_BYTES = 16 << 20
+"""Enough to tell data from the seed files of a checkout. The count must not delay a start."""
+_PLACEHOLDER = re.compile(r"\.git\w+|\.keep|\.htaccess|\.DS_Store|README(\.\w+)?")
 
 
 class Sighting(NamedTuple):
@@ -22,12 +28,14 @@ class Sighting(NamedTuple):
     place: str
     target: str
     """The path without its symbolic links."""
-    birth_time: int
+    fingerprint: str
     mount_point: str
     may_have_files: bool
     """Whether it had files, or a container could write some."""
     is_volatile: bool
     """Whether it is a directory in memory, which no reboot keeps."""
+    size: int
+    """The bytes of a directory that is written to, as far as they were counted."""
 
 
 def note(place: str, *, is_written: bool) -> None:
@@ -35,19 +43,30 @@ def note(place: str, *, is_written: bool) -> None:
     path = _target(place)
     if not (path.is_dir() or path.is_file()):
         return
-    earlier = _find(place)
+    earlier = find(place)
+    size = _size(path)
+    is_written = is_written or bool(earlier and earlier.size)
     sighting = Sighting(
         place,
         str(path),
-        mounts.birth_time(path),
+        mounts.fingerprint(path),
         str(mounts.mount_point_of(path)),
-        is_written or bool(earlier and earlier.may_have_files) or _has_files(path),
+        is_written or bool(earlier and earlier.may_have_files) or size > 0,
         path.is_dir() and mounts.is_in_memory(str(path)),
+        size if is_written else 0,
     )
     if sighting != earlier:
         with suppress(OSError):
-            paths.make_directory(paths.SIGHTINGS)
-            files.write(_file(place), json.dumps(sighting._asdict()).encode(), mode=0o600)
+            save(sighting)
+
+
+def save(sighting: Sighting) -> None:
+    paths.make_directory(paths.SIGHTINGS)
+    files.write(_file(sighting.place), json.dumps(sighting._asdict()).encode(), mode=0o600)
+
+
+def find(place: str) -> Sighting | None:
+    return _read(_file(place))
 
 
 def forget(place: str) -> None:
@@ -57,18 +76,22 @@ def forget(place: str) -> None:
 def renew_below(directory: Path) -> None:
     """Accept a directory that gear itself has replaced, and those in it."""
     for sighting in map(_read, list(paths.real(paths.SIGHTINGS).glob("*.json"))):
-        if sighting and _target(sighting.place).is_relative_to(directory):
+        if (
+            sighting
+            and _target(sighting.place).is_relative_to(directory)
+            and not is_unmounted(sighting.place)
+        ):
             note(sighting.place, is_written=False)
 
 
 def is_volatile(place: str) -> bool:
-    sighting = _find(place)
+    sighting = find(place)
     return bool(sighting and sighting.is_volatile)
 
 
 def is_unmounted(place: str) -> bool:
     """Return whether a path leads below the mount point of its disk, which is not mounted."""
-    sighting = _find(place)
+    sighting = find(place)
     if not sighting or sighting.is_volatile:
         return False
     path = _target(place)
@@ -78,7 +101,7 @@ def is_unmounted(place: str) -> bool:
 
 def loss(place: str) -> str:
     """Say why a path no longer has what containers have used, or return an empty string."""
-    sighting = _find(place)
+    sighting = find(place)
     if not sighting or sighting.is_volatile:
         return ""
     path = _target(place)
@@ -88,28 +111,31 @@ def loss(place: str) -> str:
         return ""
     if not path.exists():
         return f"{place} is gone"
-    is_same = (str(path), mounts.birth_time(path)) == (sighting.target, sighting.birth_time)
-    if path.is_dir() and not is_same and not _has_files(path):
+    is_same = (str(path), mounts.fingerprint(path)) == (sighting.target, sighting.fingerprint)
+    if is_same or not path.is_dir():
+        return ""
+    if not (size := _size(path)):
         return f"{place} is now another, empty directory"
-    return ""
+    return f"{place} is now another, much smaller directory" if size < sighting.size / 2 else ""
 
 
-def _has_files(path: Path) -> bool:
-    """Return whether there is any content. A placeholder such as `.gitkeep` has none."""
-    for parent, _, names in os.walk(path):
-        for name in names:
-            with suppress(FileNotFoundError):
-                if Path(parent, name).lstat().st_size:
-                    return True
-    return path.is_file()
+def _size(path: Path) -> int:
+    """Count bytes, without the files that only keep a directory in a repository."""
+    if path.is_file():
+        return path.stat().st_size
+    below = (Path(parent, name) for parent, _, names in os.walk(path) for name in names)
+    size = 0
+    for number, file in enumerate(below):
+        with suppress(OSError):
+            if not _PLACEHOLDER.fullmatch(file.name):
+                size += file.lstat().st_size
+        if size >= _MAX_BYTES or number >= _MAX_FILES:
+            return _MAX_BYTES
+    return size
 
 
 def _target(place: str) -> Path:
     return Path(os.path.realpath(paths.real(PurePosixPath(place))))
-
-
-def _find(place: str) -> Sighting | None:
-    return _read(_file(place))
 
 
 def _read(file: Path) -> Sighting | None:

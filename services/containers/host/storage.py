@@ -11,7 +11,7 @@ from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from services.containers.api.errors import Conflict
-from services.containers.host import paths, sightings
+from services.containers.host import mounts, paths, sightings
 from services.containers.model.container import Container, Volume
 from services.lib.machine import podman
 
@@ -19,6 +19,7 @@ _MAX_FILES = 200_000
 _MAX_NAMES = 1000
 _SYSTEM_TREES = ("/dev", "/proc", "/run", "/sys", "/usr", "/var/run", "/lib")
 _OWNERS_TREES = ("/usr/local/", "/run/media/", "/run/mnt/", "/var/run/media/")
+_RUNTIME_TREES = ("/run/", "/var/run/", "/dev/shm/")
 _SYSTEM_PATHS = ("/", "/etc", "/etc/localtime", "/etc/timezone", "/tmp", "/var", "/var/log")
 
 
@@ -35,6 +36,12 @@ class Contents(NamedTuple):
     """The top-level entries that have files, unless there are too many."""
     loss: str = ""
     """For a path of the host that once had data, why it has that no longer."""
+    fingerprint: str = ""
+    """It stays the same after a rename. After a loss, it is that of what was there before."""
+
+    def is_renamed(self, original: Contents) -> bool:
+        """Return whether this is the very directory that another path has lost."""
+        return not self.loss and self.fingerprint == original.fingerprint != ""
 
     def is_unrelated(self, original: Contents) -> bool:
         return bool(self.names and original.names) and set(self.names).isdisjoint(original.names)
@@ -95,6 +102,22 @@ def directories(container: Container) -> list[Volume]:
     ]
 
 
+def runtime_directories(container: Container) -> tuple[str, ...]:
+    """Return the mounted directories that a reboot removes, such as one for a shared socket."""
+    return tuple(
+        mount.source
+        for mount in container.volumes
+        if mount.source.startswith(_RUNTIME_TREES) and is_system_path(mount.source)
+        if paths.real(PurePosixPath(mount.source)).is_dir()
+    )
+
+
+def real_path(source: str) -> str:
+    """Return a host's path without any symbolic link."""
+    target = os.path.realpath(paths.real(PurePosixPath(source)))
+    return os.path.normpath(f"/{os.path.relpath(target, paths.ROOT)}")
+
+
 def resolved(source: str) -> str:
     """Return a host's path without the symbolic links to its directories.
 
@@ -102,10 +125,9 @@ def resolved(source: str) -> str:
     """
     path = paths.real(PurePosixPath(source))
     if path.exists() and not path.is_dir():
-        target = Path(os.path.realpath(path.parent), path.name)
+        place = os.path.join(real_path(os.path.dirname(source)), path.name)
     else:
-        target = Path(os.path.realpath(path))
-    place = os.path.normpath(f"/{os.path.relpath(target, paths.ROOT)}")
+        place = real_path(source)
     can_be_mounted = place.isprintable() and ":" not in place
     return place if can_be_mounted and not is_system_path(place) else source
 
@@ -127,15 +149,21 @@ def relinked(container: Container) -> dict[str, str]:
 
 
 def contents(source: str) -> Contents:
-    lost = loss(source) if source.startswith("/") else ""
-    if not (path := locate(source)):
-        return Contents(loss=lost)
+    path = locate(source)
+    found = _counted(path) if path else Contents()
+    if source.startswith("/") and (lost := loss(source)):
+        sighting = sightings.find(source)
+        return found._replace(loss=lost, fingerprint=sighting.fingerprint if sighting else "")
+    return found._replace(fingerprint=mounts.fingerprint(path) if path else "")
+
+
+def _counted(path: Path) -> Contents:
     below = (Path(parent, name) for parent, _, names in os.walk(path) for name in names)
     found = [path] if path.is_file() else list(islice(below, _MAX_FILES))
     top = path.stat()
     identity = f"{top.st_ino} {top.st_ctime_ns}"
     if len(found) == _MAX_FILES:
-        return Contents(_MAX_FILES, 0, identity, loss=lost)
+        return Contents(_MAX_FILES, 0, identity)
     times = []
     size = 0
     for file in found:
@@ -146,7 +174,7 @@ def contents(source: str) -> Contents:
                 size += status.st_size
     names = {file.parts[len(path.parts)] for file in found if file != path}
     listed = tuple(sorted(map(ascii, names))) if len(names) <= _MAX_NAMES else ()
-    return Contents(len(times), max(times, default=0), identity, size, listed, lost)
+    return Contents(len(times), max(times, default=0), identity, size, listed)
 
 
 def docker_volumes() -> list[str]:

@@ -34,6 +34,7 @@ def definition(container: Container) -> Container:
         has_identity=False,
         shared_sources=(),
         data_places=(),
+        runtime_directories=(),
         has_finished=False,
     )
 

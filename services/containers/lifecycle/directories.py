@@ -7,11 +7,12 @@ start is checked against the last sighting of those places.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
+from typing import Any
 
-from services.containers.api.errors import Conflict
+from services.containers.api.errors import Conflict, Invalid
 from services.containers.host import paths, sightings, storage
 from services.containers.lifecycle import deployments, store
 from services.containers.model.container import Container, Volume
@@ -52,6 +53,44 @@ def accept(container: Container) -> bool:
     return bool(lost)
 
 
+def measure(container: Container) -> None:
+    """Remember how much a container has written since its start."""
+    for mount in storage.directories(container):
+        if not (mount.read_only or _loss(mount)):
+            sightings.note(mount.source, is_written=True)
+
+
+def history(container: Container) -> dict[str, Any]:
+    """Return what an undo needs to take `accept` back."""
+    lost = {place: sightings.find(place) for place in losses(container)}
+    return {"Sightings": lost} if lost else {}
+
+
+def reinstate(container: Container, document: Mapping[str, Any]) -> None:
+    """Count the places in a `history` as lost again. Raises Invalid."""
+    try:
+        for mount in storage.directories(container):
+            if fields := document.get("Sightings", {}).get(mount.source):
+                sightings.save(sightings.Sighting(*fields))
+    except (TypeError, AttributeError) as error:
+        raise Invalid("the History is not one that gear has reported") from error
+
+
+def describe(container: Container) -> dict[str, Any]:
+    """Return where each of a container's paths leads, and what is wrong with it."""
+    relinked = storage.relinked(container)
+    return {
+        mount.source: {
+            "Place": storage.real_path(placed.source),
+            "IsRelinked": mount.source in relinked,
+            "IsUnmounted": sightings.is_unmounted(placed.source),
+            "Loss": sightings.loss(placed.source),
+        }
+        for mount, placed in zip(container.mounts, container.placed_mounts, strict=True)
+        if placed in storage.directories(container)
+    }
+
+
 def follow_links(old: Container, new: Container, *, allow_empty: bool = False) -> Container:
     """Return `new` with the places to which its paths lead now.
 
@@ -81,9 +120,12 @@ def warnings(container: Container) -> Iterator[str]:
 def _require_current_copy(name: str, original: Volume, copy: Volume) -> None:
     old = storage.contents(original.source)
     new = storage.contents(copy.source)
-    if old.loss and not new.files:
-        raise _refusal(name, old.loss)
-    if old.identity == new.identity:
+    if old.loss and not new.is_renamed(old):
+        raise Conflict(
+            f"{old.loss}, so gear cannot check that {copy.source} has the data of {name}",
+            "mount its disk or bring the files back; or use `gear deploy` with --use-outdated",
+        )
+    if old.loss or old.identity == new.identity:
         return
     if new.is_behind(old):
         raise Conflict(

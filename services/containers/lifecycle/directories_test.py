@@ -132,19 +132,104 @@ def test_a_path_that_has_become_empty_needs_consent(host, deploy, mode, is_remov
     assert "Nothing to change" in deploy(volume)
 
 
-def test_old_files_below_a_mount_point_are_not_the_disk(host, deploy, monkeypatch):
-    mounted = {"/", str(host.root / "disk")}
-    monkeypatch.setattr("os.path.ismount", lambda path: str(path) in mounted)
+def test_old_files_below_a_mount_point_are_not_the_disk(host, deploy, mounted):
     write(host, "disk/a", "1")
     deploy("/disk/a:/data")
     host.gear("stop shop")
-    mounted.remove(str(host.root / "disk"))
+    mounted.clear()
     for command in ("start shop", "run shop-db-1 ls", f"backup shop {host.root}/b.zip"):
         assert "is not mounted" in host.gear(command, status=1)
     assert "is not mounted" in deploy("/disk/a:/data", status=1)
     host.gear("check-data shop-db-1 web:1 --volume=/disk/a:/data", status=3)
     host.gear("start --allow-empty shop")
     host.reboot()
+
+
+@pytest.fixture
+def mounted(host, monkeypatch):
+    points = {host.root / "disk"}
+    monkeypatch.setattr("os.path.ismount", lambda path: path in points or str(path) == "/")
+    return points
+
+
+@pytest.mark.parametrize("seed", [".gitignore", "rows"])
+def test_a_fresh_checkout_at_the_same_path_is_not_the_data(host, deploy, seed):
+    deploy("/a:/data")
+    write(host, "a", "1,2,3,4")
+    host.gear("stop shop")
+    (host.root / "a").rename(host.root / "old")
+    (host.root / "a").mkdir()
+    (host.root / "a" / seed).write_text("[]")
+    assert "is now another" in deploy("/a:/data", status=1)
+    write(host, "a", "1,2,3,4")
+    deploy("/a:/data")
+
+
+def test_a_missing_disk_does_not_make_an_old_copy_current(host, deploy, mounted):
+    for directory in ("a", "disk/a"):
+        write(host, directory, "1")
+        deploy(f"/{directory}:/data")
+    mounted.clear()
+    (host.root / "disk").rename(host.root / "elsewhere")
+    assert "is not mounted" in deploy("/a:/data", "--rollback", status=1)
+    assert "is not mounted" in host.gear("rollback shop-db-1", status=1)
+    deploy("/elsewhere/a:/data")
+
+
+@pytest.mark.usefixtures("_quick_clock")
+def test_an_undo_takes_the_consent_to_an_empty_start_back(host, deploy, mounted):
+    deploy("/disk/a:/data")
+    mounted.clear()
+    crash = "web: {image: crash, restart: always, depends_on: [db]}"
+    assert "rolled back" in deploy("/disk/a:/data", "--allow-empty", more=crash, status=1)
+    assert not host.running
+    assert "is not mounted" in host.gear("start shop", status=1)
+
+
+def test_the_record_learns_that_a_start_has_followed_a_link(host, deploy):
+    write(host, "a", "1,2")
+    (link := host.root / "current").symlink_to("a")
+    deploy("/current:/data")
+    host.gear("stop shop")
+    write(host, "b", "1,2")
+    link.unlink()
+    link.symlink_to("b")
+    host.gear("start shop")
+    host.gear("stop shop")
+    write(host, "b", "1")
+    deploy("/current:/data", "--dry-run")
+    write(host, "b", "1,2,3")
+    deploy("/current:/data", "--remove")
+    link.unlink()
+    link.symlink_to("a")
+    assert "has its data in /b" in deploy("/current:/data", status=1)
+
+
+def test_a_backup_goes_by_the_places_of_nested_mounts(host, deploy):
+    write(host, "app", "1")
+    write(host, "disk/up", "photo")
+    (host.root / "app/up").symlink_to("../disk/up")
+    (host.root / "alias").symlink_to("app")
+    deploy("/app:/data", more="web: {image: web:1, restart: always, volumes: [/app/up:/up]}")
+    host.gear("install web:1 blog-web-1 --start -v /alias:/data:ro")
+    file = host.root / "b.zip"
+    host.gear(f"backup shop {file}")
+    assert "stop ctr-blog-web-1.service" in host.events
+    assert b"photo" in file.read_bytes()
+
+
+def test_a_backup_and_a_restore_need_a_disk_inside_another_mount(host, deploy, mounted):
+    mounted.add(host.root / "app/db")
+    deploy("/app/db:/data", more="web: {image: web:1, restart: always, volumes: [/app:/app]}")
+    host.gear(f"backup shop {host.root}/b.zip")
+    mounted.clear()
+    for verb in ("backup", "restore --replace"):
+        assert "is not mounted" in host.gear(f"{verb} shop {host.root}/b.zip", status=1)
+
+
+def test_a_directory_for_sockets_is_made_at_each_start(host, deploy):
+    deploy("/run/shop:/run/php")
+    assert "ExecStartPre=mkdir -p /run/shop\n" in host.loaded["ctr-shop-db-1.service"]
 
 
 def test_a_service_may_empty_its_own_directory(host, deploy):

@@ -246,6 +246,7 @@ def stop(name: str, progress: Progress, *, wait: bool = True) -> Container:
             raise ApiError(message, "make room, and stop it again") from error
         with guards.stopping(old, progress):
             systemd.stop(running, wait=wait)
+        directories.measure(old)
         return new
 
 
@@ -311,6 +312,7 @@ def delete(name: str, progress: Progress, *, volumes: bool = False) -> bool:
                     path.unlink()
                     sync_directory(path.parent)
         if record:
+            directories.measure(record.container)
             in_use = {other.environment_id for other in others}
             if record.container.environment_id == name and name not in in_use:
                 paths.real(store.environment_path(name)).unlink(missing_ok=True)
@@ -413,6 +415,8 @@ def _install(
                 podman.run("volume", "rm", *created, check=False)
             local_images.unpin({image.id} - holds.needed_images())
         raise
+    if history:
+        directories.reinstate(new, history)
     if history and record.previous and local_images.find_image(record.previous.image_id):
         local_images.pin(record.previous.image_id)
     return Result(new, started or record != before, started)
@@ -466,6 +470,7 @@ def _completed(
         image_volumes=tuple(path for path in image.volumes if path not in in_memory),
         image_has_check=image.has_check and not process.no_health_check,
         has_controllers=bool(process.memory or process.cpus) and _has_controllers(),
+        runtime_directories=storage.runtime_directories(wanted),
         shared_sources=old.shared_sources if old else (),
         has_finished=wanted.has_finished and not wanted.started,
     )

@@ -7,7 +7,7 @@ from services.containers.api.messages import Request, Response
 from services.containers.api.programs import output_of
 from services.containers.host import systemd
 from services.containers.lifecycle import clean as cleaning
-from services.containers.lifecycle import environments, status, store
+from services.containers.lifecycle import directories, environments, status, store
 from services.containers.model import documents, environment
 from services.containers.trust import admission
 
@@ -20,7 +20,11 @@ def list_containers(request: Request) -> Response:
 
 
 def container(request: Request) -> Response:
-    return Response(status.describe(store.get(request.params["id"])))
+    record = store.get(request.params["id"])
+    document = status.describe(record)
+    if request.flag("directories"):
+        document["Directories"] = directories.describe(record.container)
+    return Response(document)
 
 
 def container_status(request: Request) -> Response:

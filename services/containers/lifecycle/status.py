@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
-from services.containers.host import network, storage, systemd
+from services.containers.host import network, systemd
 from services.containers.host.systemd import UnitState
 from services.containers.lifecycle import directories, health, single_writer, store
 from services.containers.lifecycle.change import has_newer_variables, is_unfinished
@@ -51,7 +51,6 @@ def describe(record: Record) -> dict[str, Any]:
     secrets = [{"Name": secret.path} for secret in container.settings.secrets]
     return documents.to_request(container) | {
         **({"Secrets": secrets} if secrets else {}),
-        **({"Relinked": relinked} if (relinked := storage.relinked(container)) else {}),
         "ImageId": container.image_id,
         "Mounts": [
             {"Path": path, "Source": source, "ReadOnly": read_only}

@@ -75,7 +75,7 @@ class DirectoryHistory(HostHistory):
             if operation == "link to a copy":
                 shutil.copy2(home / "file", directory)
             elif operation == "link to a seed" and service == "db":
-                (directory / "file").write_text("x")
+                (directory / "file").write_text("x" * (len(self.texts["db"]) - 1))
         self.counts[operation] += 1
 
     def command(self, operation: str, project: str) -> bool:

@@ -138,6 +138,8 @@ class Container:
     """Whether its host name and addresses are stable. An older gear left them to podman."""
     shared_sources: tuple[str, ...] = ()
     """Each is `SOURCE:WRITER`, for another writer that the user has allowed in a volume."""
+    runtime_directories: tuple[str, ...] = ()
+    """The mounted directories of the host that must be made again after a reboot."""
     lacks_working_directory: bool = False
     """Whether neither the image nor a mount has the working directory."""
     has_finished: bool = False

@@ -179,7 +179,7 @@ def newer_fields(container: Container) -> list[str]:
 
 def level_of(container: Container) -> int:
     """Return the lowest API level that obeys a container's settings."""
-    if settings.level_3_fields(container.settings):
+    if settings.level_3_fields(container.settings) or container.lacks_working_directory:
         return 3
     return 2 if newer_fields(container) else 1
 
@@ -263,6 +263,7 @@ def to_record(container: Container) -> dict[str, Any]:
         "HasIdentity": container.has_identity,
         "SharedSources": container.shared_sources,
         "DataPlaces": dict(container.data_places),
+        "RuntimeDirectories": container.runtime_directories,
         "LacksWorkingDirectory": container.lacks_working_directory,
     }
     installed |= {name: value for name, value in optional.items() if value}
@@ -292,6 +293,7 @@ def from_record(document: Mapping[str, Any]) -> Container:
         has_identity=installed.get("HasIdentity", False),
         shared_sources=tuple(installed.get("SharedSources", ())),
         data_places=tuple(installed.get("DataPlaces", {}).items()),
+        runtime_directories=tuple(installed.get("RuntimeDirectories", ())),
         lacks_working_directory=installed.get("LacksWorkingDirectory", False),
     )
 

@@ -76,14 +76,11 @@ def save(
     volumes_only: bool = False,
 ) -> Outcome:
     """Write a backup. If that fails, an earlier file of that name stays as it was."""
-    entries = []
-    for entry in _volumes(client, target, volumes_only, say):
-        if found := _describe(client, target.host, entry):
-            entries.append(entry)
-        if loss := found.get("Loss"):
-            raise Conflict(
-                f"cannot save {target}: {loss}", "mount its disk or bring the files back"
-            )
+    entries = [
+        entry
+        for entry in _volumes(client, target, volumes_only, say, is_restore=False)
+        if _describe(client, target.host, entry)
+    ]
     if not entries:
         raise NotFound(f"{target} is neither a container with volumes, nor a volume")
     if file.exists() and not file.is_file():
@@ -126,16 +123,15 @@ def load(
         if not wanted:
             raise Invalid(f"{file} has only directories of the host", "leave out --volumes-only")
         has_directories = any(entry.is_directory for entry in wanted)
-        pairs = _matched(wanted, _volumes(client, target, not has_directories, say), target, say)
+        pairs = _matched(
+            wanted, _volumes(client, target, not has_directories, say, is_restore=True), target, say
+        )
         _require_outside(file, target.host, [new for _, new in pairs])
         say(f"Checking {file}")
         for old, new in pairs:
             for _ in checksum.verified(_chunks(archive, old)):
                 pass
             present = _describe(client, target.host, new)
-            if present.get("IsUnmounted"):
-                hint = "mount it; or give it up with `gear start --allow-empty`"
-                raise Conflict(present["Loss"], hint)
             if present.get("HasMounts"):
                 raise Conflict(
                     f"cannot replace {new.volume}, because it is or has a mount point",
@@ -170,17 +166,13 @@ def load(
     return Outcome([new for _, new in pairs], names)
 
 
-def _volumes(client: Client, target: Locator, volumes_only: bool, say: Progress) -> list[Entry]:
+def _volumes(
+    client: Client, target: Locator, volumes_only: bool, say: Progress, *, is_restore: bool
+) -> list[Entry]:
     """Return the data of a container or of a project, or else the volume of that name."""
 
     def mounts_of(name: str) -> Any:
-        found = client.request(target.host, "GET", f"/container/{name}").data
-        for source, place in found.get("Relinked", {}).items():
-            raise Conflict(
-                f"{name} has its data in {place}, but {source} leads elsewhere now",
-                "change the symbolic link back, or deploy again",
-            )
-        return found["Mounts"]
+        return _container(client, target.host, name)["Mounts"]
 
     try:
         by_prefix = {"": mounts_of(target.name)}
@@ -192,12 +184,13 @@ def _volumes(client: Client, target: Locator, volumes_only: bool, say: Progress)
     found: dict[str, Entry] = {}
     for prefix, mounts in by_prefix.items():
         for mount in mounts:
-            entry = Entry(mount["Source"], prefix + mount["Path"])
+            entry = Entry(mount["Place"], prefix + mount["Path"])
             if entry.is_directory and mount["ReadOnly"]:
                 continue
             if entry.is_directory and (volumes_only or not _is_data(client, target.host, entry)):
                 say(f"warning: {entry.volume} belongs to the host, and is left out")
             else:
+                _require_in_place(mount, is_restore)
                 found.setdefault(entry.volume, entry)
     # A directory's archive has those below it.
     return [
@@ -205,6 +198,28 @@ def _volumes(client: Client, target: Locator, volumes_only: bool, say: Progress)
         for entry in found.values()
         if not any(entry.volume.startswith(f"{other}/") for other in found)
     ]
+
+
+def _container(client: Client, host: Host, name: str) -> Any:
+    """Describe a container. Each mount has a `Place`, which is its source without links."""
+    found = client.request(host, "GET", f"/container/{name}", query={"directories": "1"}).data
+    directories = found.get("Directories", {})
+    mounts = [
+        {**mount, "Place": mount["Source"], **directories.get(mount["Source"], {})}
+        for mount in found["Mounts"]
+    ]
+    return {**found, "Mounts": mounts}
+
+
+def _require_in_place(mount: dict[str, Any], is_restore: bool) -> None:
+    if mount.get("IsRelinked"):
+        raise Conflict(
+            f"the data is in {mount['Place']}, but {mount['Source']} leads elsewhere now",
+            "change the symbolic link back, or deploy again",
+        )
+    if mount.get("IsUnmounted" if is_restore else "Loss"):
+        hint = "mount its disk or bring the files back; or use `gear start --allow-empty`"
+        raise Conflict(mount["Loss"], hint)
 
 
 def _is_data(client: Client, host: Host, directory: Entry) -> bool:
@@ -303,7 +318,7 @@ def _users(client: Client, host: Host, sources: Collection[str]) -> list[str]:
     """Return the started containers that use some data, each before those that it depends on."""
 
     def is_affected(mount: dict[str, Any]) -> bool:
-        own = Volume(mount["Path"], mount["Source"], mount["ReadOnly"])
+        own = Volume(mount["Path"], mount["Place"], mount["ReadOnly"])
         return any(
             f"{own.source}/".startswith(f"{source}/") or own.shares_writes(Volume("", source))
             for source in sources
@@ -312,7 +327,7 @@ def _users(client: Client, host: Host, sources: Collection[str]) -> list[str]:
     dependencies = {}
     for row in client.request(host, "GET", "/containers").data["Containers"]:
         if row["LoadState"] != "error":
-            found = client.request(host, "GET", f"/container/{row['Id']}").data
+            found = _container(client, host, row["Id"])
             if found["Started"] and any(map(is_affected, found["Mounts"])):
                 dependencies[row["Id"]] = len(found.get("After", ()))
     return sorted(dependencies, key=lambda name: -dependencies[name])

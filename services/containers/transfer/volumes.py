@@ -104,8 +104,6 @@ def describe_directory(request: Request) -> Response:
             "IsData": is_data,
             "HasFiles": is_data and _has_files(path),
             "HasMounts": _has_mounts(path),
-            "Loss": max(map(sightings.loss, _places(request))),
-            "IsUnmounted": any(map(sightings.is_unmounted, _places(request))),
         }
     )
 
@@ -152,11 +150,6 @@ def _host_path(request: Request) -> Path:
     if text != normal_path(text) or not text.isprintable():
         raise Invalid(f"{text!r} is not a normalized absolute path")
     return Path(os.path.realpath(paths.real(PurePosixPath(text))))
-
-
-def _places(request: Request) -> set[str]:
-    """Return the paths by which containers may mount the requested directory."""
-    return {request.query["path"], storage.resolved(request.query["path"])}
 
 
 def _has_files(path: Path) -> bool:

@@ -98,6 +98,10 @@ def text(container: Container, variables: Variables | None = None, *more_options
                 for network in process.networks
                 for command in networks.commands(network, container.attachment(network.name))
             ),
+            *(
+                f"ExecStartPre=mkdir -p {syntax.argument(path)}"
+                for path in container.runtime_directories
+            ),
             *_health_waits(container),
             *_data_check(container),
             *_dns_port_settings(container),

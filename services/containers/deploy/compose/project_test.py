@@ -306,3 +306,7 @@ def test_a_value_that_compose_would_rewrite_is_named(read):
     for value in ("True", "1.10", "022", "1_000", "2024-01-01", "1e3"):
         assert "rewrites it" in read(service(f"environment: {{A: {value}}}")).warnings[0]
     assert not read(service("environment: {A: true, B: '022', C: 0, D: 1.5, E: 0.0.0.0}")).warnings
+
+
+def test_a_generated_file_may_have_the_syntax_of_json(read):
+    assert read(json.dumps({"services": {"a": {"image": "a"}}})).is_compose
