@@ -7,6 +7,7 @@ The parts, from top to bottom:
 
     repository     the source tree itself: imports, tiers, docs, the build graph, the remote cache
                    and the scripts in `os/`
+    recordings     the transcripts and pictures of the manual
     bench          the benchmarks of `./strake bench`
     updates        updates, rollbacks and rollouts
     containers     containers on a machine

@@ -5,7 +5,7 @@ command's docstring is its `--help` text and its man page.
 
 The parts, from top to bottom:
 
-    development  work on the source tree: `doctor`, `run`, `worker`, `docs`, `manual`, `completion`
+    development  work on the source tree: `doctor`, `run`, `worker`, `docs` and others
     testing      scenarios, benchmarks and fault injection: `try`, `bench`, `torture`
     releases     cut, publish and inspect releases: `cut`, `promote`, `keys`, `verify` and others
     system       define, build and run the system: `build`, `boot`, `config`, `brand` and others

@@ -114,6 +114,37 @@ def generate(check: bool) -> None:
         click.echo("The generated pages are up to date.")
 
 
+@docs.command()
+@click.argument(
+    "sessions",
+    nargs=-1,
+    type=click.Choice(["rollout", "cluster", "machine"]),
+    metavar="[SESSION]...",
+)
+def record(sessions: tuple[str, ...]) -> None:
+    """Record the transcripts and pictures of the README and the manual again.
+
+    \b
+    ./strake docs record            all three sessions
+    ./strake docs record rollout    the update server and its pictures, with simulated machines
+    ./strake docs record cluster    four machines in a lab
+    ./strake docs record machine    updates and rollbacks in a virtual machine
+
+    A block whose command fails stays as it was, and the exit status is then 1.
+    """
+    # Imported lazily: the other commands need neither machines nor protobuf modules.
+    from cli.caches.protos import activate
+
+    activate(repo_root(), cache_dir())
+    from cli.commands.testing.try_setup import scenario
+    from tests.recordings.sessions import SESSIONS
+
+    with scenario() as context:
+        for name in dict.fromkeys(sessions or SESSIONS):
+            with context.step(f"record the session {name}"):
+                SESSIONS[name](context, repo_root())
+
+
 def _outdated(root: Path) -> dict[str, str | None]:
     from cli.app import strake
     from cli.caches.protos import activate

@@ -8,6 +8,7 @@ import pytest
 
 from release.manual import pages
 from services.update.machine import base
+from tests.recordings.sessions import SCENES
 from tests.repository.docs.manual import DOCS, PAGES, README, RELEASED_FILES, RELEASED_URLS, WRITTEN
 
 BUDGETS = {
@@ -64,7 +65,15 @@ def test_every_image_is_shown():
 
 def test_blocks_have_only_known_marks():
     marks = {mark for page in PAGES.values() for block in page.blocks() for mark in block.marks}
-    assert marks <= MARKS
+    assert marks <= {*MARKS, "recorded", *SCENES}
+
+
+def test_every_recorded_block_has_a_scene_and_output():
+    for page in (*WRITTEN.values(), README):
+        for block in page.blocks():
+            if block.marks[:1] == ("recorded",):
+                assert block.marks[-1] in SCENES, page.path
+                assert re.search(r"(?m)^[^$\n]", block.text), "run: ./strake docs record"
 
 
 @pytest.mark.parametrize(

@@ -76,8 +76,8 @@ class SimulatedRollouts:
         Raises:
             ScenarioError: the good release did not finish, or the bad one was not stopped.
         """
-        self._roll_out(server, GOOD, "finished")
-        stopped = self._roll_out(server, BAD, "stopped")
+        self.follow(server, self.start(server, GOOD), "finished")
+        stopped = self.follow(server, self.start(server, BAD), "stopped")
         group = server.api.get(GROUP)
         self._log(f"{stopped['granted']} of {group['machines']} machines were given {BAD}")
         for cause in server.api.get(f"rollouts/{stopped['id']}/failures")["items"]:
@@ -85,12 +85,19 @@ class SimulatedRollouts:
         self._publish(FIXED)
         self._log(f"{FIXED} is published, and nothing rolls it out yet")
 
-    def _roll_out(self, server: UpdateServer, version: Version, expected: str) -> Any:
+    def start(self, server: UpdateServer, version: Version) -> str:
+        """Publish a release, start its rollout, and return the rollout's route."""
         self._publish(version)
         stages = [{"percent": percent, "soak": self._pace_s} for percent in _STAGES]
         route = server.start_rollout(version, {"stages": stages})
         self._log(f"rolling out {version} to {', '.join(f'{each} %' for each in _STAGES)}")
-        rollout, shown = server.api.get(route), ""
+        return route
+
+    def follow(self, server: UpdateServer, route: str, expected: str) -> Any:
+        """Log a rollout until it ends, and return it. Raises ScenarioError for another state."""
+        rollout = server.api.get(route)
+        version = rollout["version"]
+        shown = ""
         while rollout["state"] in _ACTIVE:
             if (status := rollout["progress"]["status"]) != shown:
                 self._log(f"    {status}")

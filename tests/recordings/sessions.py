@@ -1,0 +1,8 @@
+"""The sessions of `./strake docs record`, and the scenes that pages can ask for."""
+
+from __future__ import annotations
+
+from tests.recordings import cluster, machine, rollout
+
+SESSIONS = {"rollout": rollout.record, "cluster": cluster.record, "machine": machine.record}
+SCENES = (*rollout.RolloutScene, *cluster.ClusterScene, *machine.MachineScene)
