@@ -13,9 +13,9 @@ The parts, from top to bottom:
     hints                  suggested commands that can be pasted into a shell
     app                    the top-level click group
     program_group, groups  the group `run`; the class of commands that have subcommands
+    reference              generates the manual's reference
     command_table          the top-level commands, which `--help` lists without importing them
     remote                 the global `--remote` options
-    reference              generates the manual's reference
     progress               progress displays for long work
     caches                 what `./strake` keeps in the user's cache to run from the source tree
     exit_status, import_errors

@@ -17,6 +17,7 @@ from pathlib import Path
 
 import click
 
+from cli.command_table import COMMANDS
 from cli.reference.markdown import GenerateError, page, table
 from services.lib.proc import run
 from services.programs import PROGRAMS, Program
@@ -48,8 +49,7 @@ _DISPATCH = re.compile(r"^([a-z][a-z| -]*)\)$", re.MULTILINE)
 
 def pages(root: Path, strake: click.Command) -> Iterator[tuple[str, str]]:
     """Yield the name and the page of each program. `strake` is the root of `./strake`."""
-    about = "It builds, tests and releases the system. An installed package calls it `strake`."
-    yield "strake", _page("./strake", about, _click_help(strake, "./strake"))
+    yield from _strake_pages(strake)
     about = "It manages a machine. Commands that change something need `sudo`."
     yield "strakectl", _page("strakectl", about, _strakectl_help(root))
     for name, program in PROGRAMS.items():
@@ -63,6 +63,21 @@ def pages(root: Path, strake: click.Command) -> Iterator[tuple[str, str]]:
     yield "etcdctl-v2", _page("etcdctl", about, _walk(v2_help), "etcdctl for v2")
     for name in _ON_MACHINES:
         yield name, _page(name, "It runs on a machine.", iter([((), _launcher_help(root, name))]))
+
+
+def _strake_pages(strake: click.Command) -> Iterator[tuple[str, str]]:
+    """Yield a page with the help of `./strake`, and one for each of its sections."""
+    top, *helps = _click_help(strake, "./strake")
+    names = {
+        entry.section: f"strake-{entry.section.lower().replace(' ', '-')}"
+        for entry in COMMANDS.values()
+    }
+    links = ", ".join(f"[{section}]({name}.md)" for section, name in names.items())
+    about = f"An installed package calls it `strake`. Each group of commands has a page: {links}."
+    yield "strake", _page("./strake", about, iter([top]))
+    for section, name in names.items():
+        own = ((words, text) for words, text in helps if COMMANDS[words[0]].section == section)
+        yield name, _page("./strake", "", own, f"./strake, {section.lower()}")
 
 
 def _etcd_flags(root: Path) -> str:

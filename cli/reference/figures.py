@@ -1,40 +1,53 @@
-"""The page of measurements, and the figures that other pages quote from it.
+"""The page of all benchmark results, and the figures that other pages quote from it.
 
-A page quotes a figure as a link to the measurements, with the figure's name as the title:
+A page quotes a figure as a link to that page or to start/measured.md, with its name as the title:
 
     [562 kB](../start/measured.md "Root slot delta, a month of Debian updates")
+
+The title `note of NAME` quotes a figure's note, and `NAME + NAME` the sum of sizes in kB.
 """
 
 from __future__ import annotations
 
 import re
+import statistics
 from collections.abc import Sequence
 from itertools import compress
 
 from cli.reference.markdown import GenerateError, code, page, table
-from tests.bench.results import Run
+from services.lib.text.sizes import format_size
+from tests.bench.results import Figure, Run
 
-PAGE = "start/measured.md"
-_HEADINGS = ("Measurement", "Value", "Goal", "Note")
-_QUOTE = re.compile(r"\[[^]]*\](\([^) ]*measured\.md[^) ]* \"([^\"]+)\"\))")
+PAGE = "reference/benchmarks.md"
+_HEADINGS = ("Measurement", "Value", "Note")
+_NOTE = "note of "
+_QUOTE = re.compile(r"\[[^]]*\](\([^) ]*(?:measured|benchmarks)\.md[^) ]* \"([^\"]+)\"\))")
 
 
 def measurements(runs: Sequence[Run]) -> str:
     """Return the page that has every figure."""
+    usual_host = statistics.mode(run.host for run in runs)
     parts = [
-        "Each table gives its command and its host. Guests run in QEMU without KVM, so a real"
-        " machine is faster. With `--record`, a benchmark stores its results in"
-        " `tests/bench/results.json`, from which this page is made."
+        "[Measurements](../start/measured.md) has a summary. Unless a table names another host,"
+        f" it had {usual_host}. Guests run in QEMU without KVM, so a real machine is faster."
     ]
     for run in runs:
-        rows = [(each.name, each.value, each.goal, each.note) for each in run.figures]
+        rows = [(each.name, each.value, _without_goal(each.note)) for each in run.figures]
         used = [any(column) for column in zip(*rows, strict=True)]
+        host = "" if run.host == usual_host else f" Host: {run.host}."
         parts += [
             f"## {run.title}",
-            f"{code(run.command)}. Host: {run.host}. Source: {run.source}. {run.method}",
+            f"{code(run.command)}.{host} Source: {run.source}. {run.method}",
             table(tuple(compress(_HEADINGS, used)), (tuple(compress(row, used)) for row in rows)),
         ]
-    return page("Measurements", *parts)
+    return page("Benchmark results", *parts)
+
+
+def _without_goal(note: str) -> str:
+    """Leave out the parts of a note that are about the developers' limits and targets."""
+    return "; ".join(
+        part for part in note.split("; ") if not re.search(r"\b(limit|target)\b", part)
+    )
 
 
 def with_current_figures(path: str, text: str, runs: Sequence[Run]) -> str:
@@ -44,13 +57,25 @@ def with_current_figures(path: str, text: str, runs: Sequence[Run]) -> str:
         GenerateError: no run, or more than one, has a quoted figure.
     """
 
-    def current(quote: re.Match[str]) -> str:
-        values = [each.value for run in runs for each in run.figures if each.name == quote[2]]
-        if len(values) != 1:
+    def named(name: str) -> Figure:
+        found = [figure for run in runs for figure in run.figures if figure.name == name]
+        if len(found) != 1:
             raise GenerateError(
-                f'{path} quotes "{quote[2]}", which is recorded {len(values)} times',
+                f'{path} quotes "{name}", which is recorded {len(found)} times',
                 "use a name that is once in tests/bench/results.json",
             )
-        return f"[{values[0]}]{quote[1]}"
+        return found[0]
+
+    def current(quote: re.Match[str]) -> str:
+        link, title = quote.groups()
+        if title.startswith(_NOTE):
+            return f"[{named(title.removeprefix(_NOTE)).note}]{link}"
+        values = [named(name).value for name in title.split(" + ")]
+        if len(values) == 1:
+            return f"[{values[0]}]{link}"
+        if not all(value.endswith(" kB") for value in values):
+            raise GenerateError(f'{path} quotes "{title}", but only sizes in kB can be added')
+        kilobytes = sum(float(value.removesuffix(" kB")) for value in values)
+        return f"[{format_size(round(kilobytes * 1000))}]{link}"
 
     return _QUOTE.sub(current, text)

@@ -69,16 +69,24 @@ def test_a_recorded_result_replaces_its_run_and_reaches_the_pages(tmp_path):
         figures.with_current_figures("a.md", quote.format("1 MB", "invented"), runs)
 
 
-def test_the_page_says_whether_limits_and_targets_are_met(tmp_path):
+@pytest.mark.parametrize(("title", "shown"), [("a + b", "2.3 MB"), ("note of b", "theirs: 9 kB")])
+def test_a_page_can_quote_a_sum_or_a_note(title, shown):
+    rows = (results.Figure("a", "1532.7 kB"), results.Figure("b", "789.3 kB", "theirs: 9 kB"))
+    link = f'(benchmarks.md "{title}")'
+    runs = [results.Run("", "", "", "", rows)]
+    assert figures.with_current_figures("a.md", f"[]{link}", runs) == f"[{shown}]{link}"
+
+
+def test_the_page_has_no_limits_or_targets(tmp_path):
     file = tmp_path / "results.json"
     file.write_text("[]")
-    rows = [Row("memory", 85, "MiB", 95, target=80), Row("time", 3, "s")]
+    rows = [Row("memory", 85, "MiB", 95, target=80), Row("time", 3, "s", note="a; limit 4 s")]
     results.record(file, "Image", "bench image", "commit a", rows)
     assert figures.measurements(results.load(file)).splitlines()[-4:] == [
-        "| Measurement | Value | Goal |",
+        "| Measurement | Value | Note |",
         "| --- | --- | --- |",
-        "| memory | 85.0 MiB | limit 95 MiB: met; target 80 MiB: missed |",
-        "| time | 3.0 s |  |",
+        "| memory | 85.0 MiB |  |",
+        "| time | 3.0 s | a |",
     ]
 
 

@@ -81,6 +81,7 @@ def artifact_list(root: Path) -> str:
         "`ID` is the brand's `id`. `manifest.json` lists each of these files with its kind and its"
         " digest, and the release notes too. A brand's own extension is `ID_VERSION-NAME.raw`, of"
         " the kind `sysext`. The manual needs `manual = true` in [brand.toml](brand-toml.md).",
+        "The targets named `papers` build the SBOMs and the lists of packages and files.",
         "## System, images and SBOMs",
         listed([each for each in usual if each.address != artifacts.PACKAGES]),
         "## With the metal flavor",

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from release.manual.pages import GROUP_PREFIX
 from tools.brand import BASE_HOME
 
 _BASE_NAME = re.compile(r"\bStrake\b")
@@ -23,7 +24,8 @@ def setup(app: Any) -> None:
     sections: dict[str, list[dict[str, str]]] = {}
 
     def collect(_: Any, document: Any, name: str) -> None:
-        sections[name] = list(_sections(document, name))
+        if f"/{GROUP_PREFIX}" not in name:
+            sections[name] = list(_sections(document, name))
 
     def write_index(_: Any, error: Exception | None) -> None:
         if error is None:

@@ -16,6 +16,8 @@ from services.lib.text import textfile, toml
 INDEX = "README.md"
 """The page that introduces a folder. The order of its links is the order of the navigation."""
 MOVED = "moved.toml"
+GROUP_PREFIX = "group-"
+"""Begins the name of a page that the site makes from a section of an index, for its sidebar."""
 
 _FENCE = re.compile(r"^( *)(`{3,})([^`\n]*)\n(.*?)^\1\2 *$", re.MULTILINE | re.DOTALL)
 _CODE_SPAN = re.compile(r"`[^`]+`")

@@ -69,8 +69,16 @@ def test_a_link_that_leaves_the_manual_is_an_error(docs, tmp_path, target):
 def test_the_front_page_and_the_title_have_the_version(docs, tmp_path):
     project.write(docs, Theme("Acme"), Version(400, 2, 1), tmp_path / "source")
     front = (tmp_path / "source/index.md").read_text()
-    assert front.startswith("# Top\n\nThis manual describes version 400.2.1.\n")
+    assert front.startswith("# Top\n\nThis manual describes version 400.2.1. ")
     assert "'Acme 400.2.1 manual'" in (tmp_path / "source/conf.py").read_text()
+
+
+def test_the_sections_of_an_index_are_groups_in_the_sidebar(docs, tmp_path):
+    (docs / "a/README.md").write_text("# A\n[two](two.md)\n## Day one\n[one](one.md)\n## Empty\n")
+    project.write(docs, Theme("Acme"), Version(400, 0, 0), tmp_path / "source")
+    index = (tmp_path / "source/a/index.md").read_text()
+    assert index.endswith("\n\n/a/two\n/a/group-day-one\n```\n")
+    assert (tmp_path / "source/a/group-day-one.md").read_text().endswith("\n\n/a/one\n```\n")
 
 
 def test_a_redirect_needs_its_page_and_replaces_no_index(tmp_path):

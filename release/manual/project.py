@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 import shutil
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from html import escape
 from pathlib import Path
 
@@ -44,16 +44,14 @@ def write(docs: Path, theme: Theme, version: Version, directory: Path) -> None:
                 target.startswith("images/") and (docs / target).is_file()
             ):
                 raise ManualError(f"docs/{path} links to {target}, which is not in the manual")
-        text = _INDEX_LINK.sub(r"\1index.md", page.text)
+        text = page.text
         if path == INDEX:
             title, _, rest = text.partition("\n")
-            text = f"{title}\n\nThis manual describes version {version}.\n{rest}"
+            about = f"This manual describes version {version}. Its examples use 400.0.0 and up."
+            text = f"{title}\n\n{about}\n{rest}"
         if path in children:
-            entries = "".join(f"/{_document(child)}\n" for child in children[path])
-            text += f"\n```{{toctree}}\n:hidden:\n\n{entries}```\n"
-        file = directory / f"{_document(path)}.md"
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(text, "utf-8")
+            text += _toctree(_write_groups(page, children[path], directory))
+        _write_page(directory, path, text)
     if (docs / "images").is_dir():
         shutil.copytree(docs / "images", directory / "images")
     (directory / "logo.svg").write_bytes(theme.logo)
@@ -61,6 +59,36 @@ def write(docs: Path, theme: Theme, version: Version, directory: Path) -> None:
     (directory / "static/brand.css").write_text(theme.rules, "utf-8")
     lines = (f"{key} = {value!r}\n" for key, value in _settings(theme, version).items())
     (directory / "conf.py").write_text("".join(lines), "utf-8")
+
+
+def _write_groups(index: pages.Page, children: Sequence[str], directory: Path) -> list[str]:
+    """Make a page of each section of an index, so that the sidebar has the same groups.
+
+    Returns:
+        the pages that are directly below the index: those in no group, and the groups.
+    """
+    ungrouped = list(children)
+    groups = []
+    for section in index.text.split("\n## ")[1:]:
+        name = re.sub(r"\W+", "-", section.partition("\n")[0].lower())
+        path = posixpath.join(posixpath.dirname(index.path), f"{pages.GROUP_PREFIX}{name}.md")
+        linked = {target for target, _ in pages.Page(path, section).links()}
+        if members := [child for child in ungrouped if child in linked]:
+            _write_page(directory, path, f"# {section}\n{_toctree(members)}")
+            ungrouped = [child for child in ungrouped if child not in linked]
+            groups.append(path)
+    return ungrouped + groups
+
+
+def _toctree(paths: Sequence[str]) -> str:
+    entries = "".join(f"/{_document(path)}\n" for path in paths)
+    return f"\n```{{toctree}}\n:hidden:\n\n{entries}```\n"
+
+
+def _write_page(directory: Path, path: str, text: str) -> None:
+    file = directory / f"{_document(path)}.md"
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(_INDEX_LINK.sub(r"\1index.md", text), "utf-8")
 
 
 def _document(path: str) -> str:

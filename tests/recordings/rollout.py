@@ -23,6 +23,7 @@ from tests.updates.rollouts.update_server import UpdateServer
 from tools.buildsystem.interpreter import same_python
 
 _MACHINES = 300
+_WIDTH = 1100
 _TIMEOUT_S = 300
 
 
@@ -41,27 +42,27 @@ def record(context: Context, root: Path) -> None:
     with chromium() as browser, rollouts.started(_MACHINES, "127.0.0.1:0") as server:
         scene = partial(record_scene, context, root, shell=partial(_type, server))
 
-        def picture(name: str, page: str, text: str, width: int, height: int) -> None:
-            browser.open(f"{server.url}/#/{page}", width=width)
-            browser.wait_for_text("main", text)
-            write(root / f"docs/images/{name}.png", _top_of_page(browser, width, height))
+        def picture(name: str, page: str, height: int) -> None:
+            browser.open(f"{server.url}/#/{page}", width=_WIDTH)
+            browser.wait_for_text("main", "Versions over time")
+            write(root / f"docs/images/{name}.png", _top_of_page(browser, height))
 
         _log_in(browser, server)
-        server.set_policy(max_concurrent=40)
+        server.set_policy(max_concurrent=60)
         route = rollouts.start(server, GOOD)
         wait_until(
             lambda: server.api.get(route)["succeeded"] >= _MACHINES / 2,
             "half of the machines have updated",
             _TIMEOUT_S,
         )
-        picture("rollout", group, "Versions over time", 1000, 520)
+        picture("rollout", group, 520)
         scene(RolloutScene.RUNNING)
         rollouts.follow(server, route, "finished")
 
         rollouts.follow(server, rollouts.start(server, BAD), "stopped")
         scene(RolloutScene.STOPPED)
-        picture("update-server-group", group, "Versions over time", 1000, 1300)
-        picture("update-server-overview", "", "Versions over time", 1000, 900)
+        picture("update-server-group", group, 1310)
+        picture("update-server-overview", "", 925)
 
 
 def _type(server: UpdateServer, script: str) -> Completed:
@@ -72,14 +73,13 @@ def _type(server: UpdateServer, script: str) -> Completed:
 
 
 def _log_in(browser: Browser, server: UpdateServer) -> None:
-    browser.call("Emulation.setScrollbarsHidden", hidden=True)
     browser.open(f"{server.url}/")
     browser.type("form input", server.token)
     browser.evaluate("document.querySelector('form').requestSubmit()")
     browser.wait_for_text("h1", "Overview")
 
 
-def _top_of_page(browser: Browser, width: int, height: int) -> bytes:
-    clip = {"x": 0, "y": 0, "width": width, "height": height, "scale": 1}
+def _top_of_page(browser: Browser, height: int) -> bytes:
+    clip = {"x": 0, "y": 0, "width": _WIDTH, "height": height, "scale": 1}
     taken = browser.call("Page.captureScreenshot", clip=clip, captureBeyondViewport=True)
     return b64decode(taken["data"])

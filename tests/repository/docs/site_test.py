@@ -28,7 +28,7 @@ QUESTIONS = {
     "pull containers from a private registry": "containers/registries",
     "enrol the Secure Boot key": "install/secure-boot",
     "hotfix": "release/hotfix",
-    "respond to a vulnerability": "release/security-fixes",
+    "respond to a vulnerability": "release/hotfix",
     "release from GitHub Actions": "release/ci",
     "rotate signing keys": "release/keys",
     "canary rollout": "update-server/rollouts",
@@ -36,6 +36,8 @@ QUESTIONS = {
     "DOWNLOAD_RATE_LIMIT": "reference/update-conf",
     "factory reset": "operate/state",
     "decommission wipe disk": "operate/state",
+    "can I use Ansible": "start/questions",
+    "keyboard layout": "start/questions",
     "firewal": "configure/network",
     "hotf": "release/hotfix",
 }

@@ -23,7 +23,7 @@ def test_the_generated_pages_are_current(tmp_path):
 
 @pytest.mark.parametrize("page", [README, *WRITTEN.values()], ids=lambda page: page.path)
 def test_a_figure_that_links_to_the_measurements_names_its_result(page):
-    assert re.findall(r"\[[0-9][^]]*\]\([^) ]*measured\.md[^) ]*\)", page.text) == []
+    assert re.findall(r"\[[0-9][^]]*\]\([^) ]*(?:measured|benchmarks)\.md[^) ]*\)", page.text) == []
 
 
 def test_the_pages_that_units_and_messages_name_exist():

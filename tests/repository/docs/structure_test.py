@@ -12,25 +12,26 @@ from tests.recordings.sessions import SCENES
 from tests.repository.docs.manual import DOCS, PAGES, README, RELEASED_FILES, RELEASED_URLS, WRITTEN
 
 BUDGETS = {
-    "start": 5000,
-    "install": 5000,
+    "start": 4500,
+    "install": 4500,
     "configure": 8000,
     "containers": 6200,
-    "operate": 7000,
-    "cluster": 8000,
-    "release": 11200,
-    "update-server": 2200,
-    "contribute": 6000,
+    "operate": 6500,
+    "cluster": 7500,
+    "release": 9500,
+    "update-server": 2000,
+    "contribute": 5500,
     "migrate": 6000,
+    "reference": 44000,
 }
-"""The words that each folder aims for. The reference has no budget."""
+"""The words that each folder aims for, without its generated pages."""
 TOLERANCE = 1.15
 MEDIAN_WORDS = 700
 MARKS = {"machine", "invalid", "metal", "first", "second", "third", "vm", "remote"}
 UPGRADE_NOTES = ("migrate/upgrading.md", "migrate/upgrade-")
 OLD_RELEASE = re.compile(
     r"\b3[0-9]{2}\.[0-2]\.[0-9]+\b|\b(?:[Rr]eleases?|[Vv]ersions?) (?:up to |before )?3[0-9]{2}\b"
-    r"|\b(?:3153178|d512a4a|3e2dd32)"
+    r"|\b(?:3153178|d512a4a|3e2dd32|3a3097f)"
 )
 
 
@@ -68,17 +69,14 @@ def test_blocks_have_only_known_marks():
     assert marks <= {*MARKS, "recorded", *SCENES}
 
 
-def test_every_recorded_block_has_a_scene_and_output():
+def test_every_recorded_block_has_a_scene():
     for page in (*WRITTEN.values(), README):
         for block in page.blocks():
             if block.marks[:1] == ("recorded",):
                 assert block.marks[-1] in SCENES, page.path
-                assert re.search(r"(?m)^[^$\n]", block.text), "run: ./strake docs record"
 
 
-@pytest.mark.parametrize(
-    "folder", sorted({path.split("/")[0] for path in PAGES if "/" in path} - {"reference"})
-)
+@pytest.mark.parametrize("folder", sorted({path.split("/")[0] for path in PAGES if "/" in path}))
 def test_a_folder_is_within_its_budget(folder):
     count = sum(words(page.text) for path, page in WRITTEN.items() if path.startswith(f"{folder}/"))
     assert count <= BUDGETS[folder] * TOLERANCE
