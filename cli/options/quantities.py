@@ -21,7 +21,7 @@ class Percentage(click.IntRange):
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
         """Return the number. Raises click.BadParameter."""
-        number = click.INT.convert(str(value).removesuffix("%"), param, ctx)
+        number: Any = str(value).removesuffix("%")  # click parses text, despite its annotation.
         return int(super().convert(number, param, ctx))
 
 
