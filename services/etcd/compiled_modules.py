@@ -72,7 +72,7 @@ MODULES: Final = (
     "services.etcd.raft.unstable",
     "services.etcd.rpc.batched",
     "services.etcd.rpc.kv",
-    "services.etcd.rpc.large_ranges",
+    "services.etcd.rpc.range_responses",
     "services.etcd.rpc.service_base",
     "services.etcd.state.keys",
     "services.etcd.state.results",

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ctypes
 import logging
 import math
 import time
@@ -14,6 +13,7 @@ from typing import Any
 
 from services.etcd.api import membership_pb2, rpc_pb2
 from services.etcd.api.errors import ErrorCode, EtcdError
+from services.etcd.daemon import heap
 from services.etcd.daemon.config import Config
 from services.etcd.daemon.errors import ServerError
 from services.etcd.member import backup, corruption, peer_rpc
@@ -375,8 +375,7 @@ class Node:
         store = self.machine.store
         while store.sweeping and store.sweep():
             await asyncio.sleep(0)
-        with contextlib.suppress(OSError, AttributeError):
-            ctypes.CDLL(None).malloc_trim(0)  # only the GNU C library has it
+        heap.release_free_memory()
 
     async def snapshot(self) -> SnapshotStream:
         """Return a snapshot in upstream's bbolt format, backed by a temporary file."""

@@ -8,7 +8,7 @@ The parts, from top to bottom:
     kv, watch, lease, cluster, auth, maintenance
                                 etcd's core services
     health, reflection          gRPC health checking and server reflection
-    large_ranges                encodes large responses in steps
+    range_responses             answers Range calls, and large ones in steps
     batched                     helpers for the methods whose calls arrive in batches
     calls, require_leader       the interface of streaming calls, and their `hasleader` option
     service_base                authentication, admission checks, proposals and response headers

@@ -15,26 +15,19 @@ from typing import Protocol
 from services.etcd.api import rpc_pb2
 from services.etcd.api.errors import ErrorCode, EtcdError
 from services.etcd.rpc.batched import Call, guard, has_space, propose, resume
-from services.etcd.rpc.large_ranges import LargeRanges
+from services.etcd.rpc.range_responses import RangeCall, RangeResponder
 from services.etcd.rpc.service_base import KV_OVERHEAD, Caller, ServiceBase
-from services.etcd.state.keys import range_body
 from services.etcd.state.state_machine import RequestField
 from services.etcd.state.transactions import is_read_only, is_serializable, max_growth
 from services.etcd.state.txn_request import Txn
 from services.etcd.state.validation import check_key, check_put, check_txn
-from services.etcd.state.wire import Put, Range
+from services.etcd.state.wire import Put
 
 
 class PutCall(Call, Protocol):
     """A Put call."""
 
     request: Put
-
-
-class RangeCall(Call, Protocol):
-    """A Range call."""
-
-    request: Range
 
 
 class TxnCall(Call, Protocol):
@@ -54,7 +47,7 @@ class KvService:
 
     def __init__(self, base: ServiceBase) -> None:
         self._base = base
-        self._large_ranges = LargeRanges()
+        self._ranges = RangeResponder(base)
 
     # --- writing
 
@@ -97,7 +90,7 @@ class KvService:
                 call.fail(error.status, error.message)
                 continue
             if serializable:
-                guard(self._base, call, self._range)
+                guard(self._base, call, self._ranges.answer)
             else:
                 waiting.append(call)
         if waiting:
@@ -105,16 +98,7 @@ class KvService:
 
     def _after_barrier(self, calls: list[RangeCall], error_code: ErrorCode | None) -> None:
         for call in calls:
-            resume(self._base, call, self._range, error_code)
-
-    def _range(self, call: RangeCall) -> None:
-        base = self._base
-        result = base.machine.select(base.identify_nowait(call), call.request)
-        header = base.header(result.revision)
-        if self._large_ranges.accepts(result):
-            self._large_ranges.reply(call, header, result)
-        else:
-            call.reply(range_body(result, base.machine.store.keyspace.pause, header))
+            resume(self._base, call, self._ranges.answer, error_code)
 
     # --- transactions
 

@@ -76,7 +76,7 @@ def _parse(arguments: Sequence[str]) -> ParsedFlags:
 
 def _run(parsed: ParsedFlags) -> int:
     # Imported lazily, because --help and --version do not need these modules.
-    from services.etcd.daemon import logs
+    from services.etcd.daemon import heap, logs
     from services.etcd.daemon.config import configure
     from services.etcd.daemon.log_rotation import read_rotation
     from services.etcd.daemon.process import run_server
@@ -92,6 +92,7 @@ def _run(parsed: ParsedFlags) -> int:
         log.warning(text, ", ".join(ignored))
     sys.setswitchinterval(_SWITCH_SECONDS)
     gc.set_threshold(*_GC_THRESHOLDS)
+    heap.reuse_large_buffers()
     return run_server(serve(config))
 
 

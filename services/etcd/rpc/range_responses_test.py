@@ -1,6 +1,7 @@
 import asyncio
 import base64
 import json
+import random
 from types import SimpleNamespace
 from urllib.request import urlopen
 
@@ -9,7 +10,7 @@ import pytest
 
 from services.etcd.api import rpc_pb2, rpc_pb2_grpc
 from services.etcd.rpc.kv import KvService
-from services.etcd.rpc.large_ranges import MAX_WAITING, STEP_RECORDS
+from services.etcd.rpc.range_responses import MAX_WAITING, STEP_RECORDS
 from services.etcd.rpc.service_base import ServiceBase
 from services.etcd.rpc.testkit import SingleNode, serve
 from services.etcd.state.wire import read_range
@@ -56,6 +57,49 @@ def test_writes_and_compactions_between_the_steps_do_not_show():
     asyncio.run(read_beside_a_writer())
     assert responses == responses[:1] * (MAX_WAITING + 1)
     check(rpc_pb2.RangeResponse.FromString(responses[0]))
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_whole_list_shows_the_store_at_the_revision_in_its_header(seed):
+    rng = random.Random(seed)
+    request = rpc_pb2.RangeRequest(key=b"k", range_end=rng.choice([b"l", b"\0"]), serializable=True)
+    responses = []
+    call = SimpleNamespace(
+        request=read_range(request.SerializeToString()),
+        metadata=(),
+        reply=responses.append,
+        reply_in_parts=lambda parts: responses.append(b"".join(parts)),
+    )
+    contents = {key: key * 10 for key in KEYS}
+    history = {2: sorted(contents.items())}
+
+    def write(store):
+        txn = store.begin()
+        for key in rng.sample(KEYS, 20):
+            txn.delete_range(key, b"")
+            contents.pop(key, None)
+            contents[key + b"+"] = rng.randbytes(4)
+            txn.put(key + b"+", contents[key + b"+"])
+        revision = txn.end()
+        history[revision] = sorted(contents.items())
+        if rng.random() < 0.2:
+            store.compact(revision)
+            store.sweep()
+
+    async def list_beside_a_writer():
+        node = SingleNode()
+        fill(node.machine.store)
+        KvService(ServiceBase(node)).range([call] * 2)
+        assert not responses
+        for _ in range(16):
+            write(node.machine.store)
+            await asyncio.sleep(0)
+
+    asyncio.run(list_beside_a_writer())
+    assert len(responses) == 2
+    for response in map(rpc_pb2.RangeResponse.FromString, responses):
+        assert [(kv.key, kv.value) for kv in response.kvs] == history[response.header.revision]
+        assert (response.count, response.more) == (len(response.kvs), False)
 
 
 @pytest.fixture(scope="module")

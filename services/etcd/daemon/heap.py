@@ -1,0 +1,26 @@
+"""When the GNU C library returns free memory to the kernel. Other libraries are left alone."""
+
+from __future__ import annotations
+
+import ctypes
+from contextlib import suppress
+
+_M_TRIM_THRESHOLD = -1
+_M_MMAP_THRESHOLD = -3
+
+_KEPT_BYTES = 16 << 20
+_LARGEST_BUFFER_BYTES = 4 << 20
+
+
+def reuse_large_buffers() -> None:
+    """Keep some freed memory. Otherwise, page faults are half the cost of a large response."""
+    with suppress(OSError, AttributeError):
+        mallopt = ctypes.CDLL(None).mallopt
+        mallopt(_M_MMAP_THRESHOLD, _LARGEST_BUFFER_BYTES)
+        mallopt(_M_TRIM_THRESHOLD, _KEPT_BYTES)
+
+
+def release_free_memory() -> None:
+    """Return all free memory now."""
+    with suppress(OSError, AttributeError):
+        ctypes.CDLL(None).malloc_trim(0)

@@ -1,0 +1,106 @@
+"""Answers Range calls, and large ones in steps, so that other requests are served in between.
+
+Records never change, so a response shows one revision, whatever is written or compacted meanwhile.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Iterator
+from typing import Final, Protocol
+
+from services.etcd.mvcc.errors import CompactedError
+from services.etcd.mvcc.query import RangeQuery, RangeResult
+from services.etcd.mvcc.record import key_of
+from services.etcd.rpc.batched import Call, guard
+from services.etcd.rpc.service_base import ServiceBase
+from services.etcd.state.keys import range_body, range_ending
+from services.etcd.state.wire import Range, record_fields
+
+STEP_RECORDS: Final = 1000
+MAX_WAITING: Final = 16
+"""Limits the memory of responses that no connection accounts for yet."""
+
+
+class RangeCall(Call, Protocol):
+    """A Range call."""
+
+    request: Range
+
+
+class RangeResponder:
+    """Builds the responses of a member. Large ones wait in a queue for their steps."""
+
+    def __init__(self, base: ServiceBase) -> None:
+        self._base = base
+        self._waiting: deque[Iterator[bool]] = deque()
+
+    def answer(self, call: RangeCall) -> None:
+        """Answer a call now, or in the next iterations of the event loop. Call it with `guard`."""
+        query = call.request.query
+        if not _is_plain_list(query) or len(self._waiting) >= MAX_WAITING:
+            self._select_at_once(call)
+            return
+        first = self._select(call, Range(RangeQuery(query.key, query.end, STEP_RECORDS)))
+        if first.more:
+            self._enqueue(self._listing_steps(call, first))
+        else:
+            self._reply(call, first)
+
+    def _select(self, call: RangeCall, request: Range) -> RangeResult:
+        return self._base.machine.select(self._base.identify_nowait(call), request)
+
+    def _select_at_once(self, call: RangeCall) -> None:
+        self._reply(call, self._select(call, call.request))
+
+    def _reply(self, call: Call, result: RangeResult) -> None:
+        header = self._base.header(result.revision)
+        if len(result.records) > STEP_RECORDS and len(self._waiting) < MAX_WAITING:
+            self._enqueue(_encoding_steps(call, header, result))
+        else:
+            call.reply(range_body(result, self._base.machine.store.keyspace.pause, header))
+
+    def _listing_steps(self, call: RangeCall, first: RangeResult) -> Iterator[bool]:
+        """Select and encode the rest of a list, page by page, at the revision of the first."""
+        parts = [self._base.header(first.revision), record_fields(b"\x12", first.records)]
+        page = first
+        while page.more:
+            yield True
+            start = key_of(page.records[-1]) + b"\0"
+            query = RangeQuery(start, call.request.query.end, STEP_RECORDS, first.revision)
+            try:
+                page = self._base.machine.store.range(query)
+            except CompactedError:  # The caller named no revision, so a later one serves too.
+                guard(self._base, call, self._select_at_once)
+                return
+            parts.append(record_fields(b"\x12", page.records))
+        parts.append(range_ending(RangeResult([], first.count, False, first.revision)))
+        call.reply_in_parts(parts)
+
+    def _enqueue(self, steps: Iterator[bool]) -> None:
+        if not self._waiting:
+            asyncio.get_running_loop().call_soon(self._step)
+        self._waiting.append(steps)
+
+    def _step(self) -> None:
+        try:
+            if not next(self._waiting[0], False):
+                self._waiting.popleft()
+        finally:
+            if self._waiting:
+                asyncio.get_running_loop().call_soon(self._step)
+
+
+def _is_plain_list(query: RangeQuery) -> bool:
+    """Return whether a query asks for a range without a limit or any other option."""
+    return bool(query.end) and query == RangeQuery(query.key, query.end)
+
+
+def _encoding_steps(call: Call, header: bytes, result: RangeResult) -> Iterator[bool]:
+    parts = [header]
+    for at in range(0, len(result.records), STEP_RECORDS):
+        parts.append(record_fields(b"\x12", result.records[at : at + STEP_RECORDS]))
+        yield True
+    parts.append(range_ending(result))
+    call.reply_in_parts(parts)
