@@ -13,6 +13,7 @@ import sys
 import urllib.error
 import urllib.request
 from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -68,6 +69,15 @@ def from_checkout(root: Path) -> Program:
     """Return the server of another checkout, for example an older version."""
     env = _inherited_env("HOME", "XDG_CACHE_HOME", "STRAKE_COMPILED", "PATH")
     return Program("other checkout", (str(root / "strake"), "run", "etcd"), env)
+
+
+def prepare(program: Program) -> None:
+    """Let a server install packages and compile, which takes minutes at its first use.
+
+    It skips that for `--version`, but not for a flag that it then rejects.
+    """
+    env = {"PATH": os.defpath, **program.env}
+    subprocess.run([*program.argv, "--no-such-flag"], capture_output=True, env=env, check=False)
 
 
 def _inherited_env(*names: str) -> dict[str, str]:
@@ -210,8 +220,11 @@ class LocalCluster:
         )
 
     def __enter__(self) -> LocalCluster:
-        for member in self.members:
-            self.start(member)
+        with ExitStack() as on_failure:
+            on_failure.push(self)
+            for member in self.members:
+                self.start(member)
+            on_failure.pop_all()
         return self
 
     def __exit__(self, *exc: object) -> None:

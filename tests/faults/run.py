@@ -19,7 +19,7 @@ from tests.faults import namespaces, shifted_clock, volatile_disks
 from tests.faults.clients import Clients
 from tests.faults.inject.injection import Testbed, retry
 from tests.faults.nemesis import FAULTS, Needs, Nemesis
-from tests.faults.processes import LocalCluster, Program, traceable
+from tests.faults.processes import LocalCluster, Program, prepare, traceable
 from tests.faults.stubs import Stub, channel
 from tests.faults.workload import PREFIX
 from tests.harness.scenario import ScenarioError
@@ -84,6 +84,10 @@ def torture(program: Program, plan: Plan, progress: Callable[[str], None]) -> Re
     has_namespaces = namespaces.available()
     has_disks = has_namespaces and volatile_disks.available()
     plan = replace(plan, faults=_choose_faults(program, plan, has_namespaces, progress))
+    progress("preparing the servers")
+    prepare(program)
+    if plan.other_release:
+        prepare(plan.other_release)
     cluster = _new_cluster(program, plan)
     with ExitStack() as stack:
         if has_disks:

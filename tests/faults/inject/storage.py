@@ -10,6 +10,9 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from random import Random
 
+from services.etcd.storage.layout import DataDir
+from services.etcd.storage.snapshots import SnapshotStore
+from services.etcd.storage.wal import scan_wal
 from services.lib import files
 from tests.faults.inject.injection import Injection, until_healthy
 from tests.faults.processes import Member
@@ -80,8 +83,17 @@ async def damage_log(fault: Injection) -> None:
 async def damage_snapshot(fault: Injection) -> None:
     """Damage the newest snapshot. The member must name it, and use an older one or not start."""
     fault.victim.kill()
-    path = max(fault.victim.data_dir.glob("member/snap/*.snap"))
-    await _start_damaged(fault, path, may_recover=True)
+    if path := _snapshot_in_use(DataDir(fault.victim.data_dir)):
+        await _start_damaged(fault, path, may_recover=True)
+    else:
+        await damage_log(fault)
+
+
+def _snapshot_in_use(data: DataDir) -> Path | None:
+    """Return the newest snapshot that the WAL records. A kill can leave a newer, unused file."""
+    found = scan_wal(data.wal())
+    marks = SnapshotStore(data.snap()).newest(found.marks) if found else []
+    return Path(data.snap().path(marks[0].name)) if marks else None
 
 
 async def _start_damaged(fault: Injection, path: Path, may_recover: bool) -> None:
