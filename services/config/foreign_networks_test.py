@@ -122,3 +122,16 @@ def test_a_name_that_udev_has_kept_stays(tmp_path):
     (tmp_path / "run/udev/data").mkdir(parents=True)
     (tmp_path / "run/udev/data/n2").write_text("I:1")
     assert System(str(tmp_path)).renamed_macs == ()
+
+
+def test_the_address_with_the_lowest_number_is_the_first():
+    text = f"{ETHERNET} [ipv4] method=manual address10=192.0.2.1/24 address2=192.0.2.2/24"
+    profile = File(f"{KEY_FILES}/a.nmconnection", text.replace(" ", "\n").encode(), 0o600)
+    desired, _ = foreign_networks.adapt(DesiredState(files=(profile,)), ())
+    translated = desired.files[-1].content
+    assert translated.index(b"192.0.2.2") < translated.index(b"192.0.2.1")
+
+
+def test_routes_get_the_default_metrics_of_networkmanager():
+    files, _ = translate(STATIC, "[connection] type=bond interface-name=b0")
+    assert "Metric=100" in files["ens2.network"] and "RouteMetric=300" in files["b0.network"]

@@ -126,6 +126,8 @@ class LocalMachine:
         """Return whether `path` is read-only, after resolving symlinks in its parents."""
         real = os.path.realpath(os.path.dirname(self._resolve(path)))
         inside = os.path.relpath(os.path.join(real, os.path.basename(path)), self._root.resolve())
+        if inside.startswith("usr/local/"):  # It is no link while an extension has files there.
+            return False
         return f"/{inside}/".startswith((f"{SYSTEM}/", "/proc/", "/sys/", "/oem/"))
 
     def uid(self, name: str) -> int | None:

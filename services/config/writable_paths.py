@@ -65,7 +65,7 @@ _IGNORED_PATHS = {
     "/etc/zypp": _NO_PACKAGES,
 }
 """Paths that only other distributions read, with the reason why they have no effect here."""
-_MODULE_PATHS = ("/etc/modprobe.d", "/etc/modules", "/etc/modules-load.d")
+_MODULE_PATHS = ("/etc/modprobe.d", "/etc/modules")
 
 
 def within(path: str, directory: str) -> bool:

@@ -52,6 +52,12 @@ _LOGGING_UNITS = re.compile(
     r"|etcd|fleet|flanneld|ssh|dbus(-broker)?)\.service"
 )
 """Whole names, because the owner's `update-dns` and an nspawn container may log secrets."""
+_LOGGING_PROGRAMS = re.compile(
+    r"(systemd|sshd|dbus|strake)[\w.-]*|etcd2?|etcd-wrapper|fleetd?|fleet-joined|flanneld|locksmithd"
+    r"|update-engine|chrt|busctl|run-module|health|grow|boot-count|upload-journal|\(udev-worker\)"
+    r"|(apply|select)-extensions"
+)
+"""The programs of those units. A drop-in can add the owner's commands, whose output stays out."""
 _VERDICTS = ("healthy: /", "UNHEALTHY: /", "skipped: /")
 """The other lines of strake-health.service may be the output of the owner's checks."""
 _FIELDS = "MESSAGE,MESSAGE_ID,SYSLOG_IDENTIFIER,UNIT,JOB_RESULT,_PID,_TRANSPORT,_SYSTEMD_UNIT"
@@ -99,6 +105,10 @@ def _message(entry: Mapping[str, object]) -> str:
             return f"{entry['UNIT']}: {entry.get('JOB_RESULT', 'job started')}"
         return secrets.without_quotations(message)
     if not _LOGGING_UNITS.fullmatch(unit):
+        return ""
+    if (program := entry.get("SYSLOG_IDENTIFIER")) and not _LOGGING_PROGRAMS.fullmatch(
+        str(program)
+    ):
         return ""
     if unit == "strake-health.service" and not message.startswith(_VERDICTS):
         return ""

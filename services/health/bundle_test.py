@@ -88,6 +88,7 @@ def bundled(source, message):
         ({"_SYSTEMD_UNIT": "systemd-udevd.service"}, "sda: Process 'a hush' failed"),
         ({"_SYSTEMD_UNIT": "systemd-networkd.service"}, "/etc/a.netdev:4: Bad key hush"),
         ({"_SYSTEMD_UNIT": "strake-health.service"}, "+ mysql -phush"),
+        ({"_SYSTEMD_UNIT": "etcd.service", "SYSLOG_IDENTIFIER": "sh"}, "+ curl -u a:hush"),
         ({"_SYSTEMD_UNIT": "ssh.service"}, "Invalid user hush from 192.0.2.1 port 4"),
         (KERNEL | {"SYSLOG_IDENTIFIER": "quadlet-generator"}, 'file contains line 3: "hush"'),
         (KERNEL, "Command line: ro ignition.config.url=data:;base64,hush"),

@@ -6,7 +6,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from services.health import clock, containers, network, report, shares, sshd, storage, system
+from services.health import (
+    clock,
+    containers,
+    docker,
+    firewall,
+    network,
+    report,
+    shares,
+    sshd,
+    storage,
+    system,
+)
 
 BUILT = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
 
@@ -26,6 +37,7 @@ def write(root, path, text=""):
         ("died:1 restart " * 3, 70, False),
         ("died:1 restart " * 3 + "remove", 10, False),
         ("died:0 restart " * 5, 10, False),
+        ("died:0 restart " * 6, 10, True),
         ("died:1 " * 5, 10, False),
     ],
 )
@@ -107,3 +119,54 @@ def test_units_that_did_not_start_are_one_problem(tmp_path, monkeypatch):
     monkeypatch.setattr(system.systemctl, "run", lambda *_, **__: listing)
     (problem,) = report.collect(list, tmp_path)
     assert problem.message == "Not started: a failed; Not started: b failed"
+
+
+@pytest.mark.parametrize(
+    ("status", "actions", "kinds"),
+    [
+        ("Restarting (1) 9 seconds ago", "", ["container-restarting"]),
+        ("Up 5 hours", "", []),
+        ("Up 5 seconds", "die start " * 3, ["container-restarting"]),
+        ("Up 5 seconds", "die stop start restart " * 3, []),
+        ("Up 5 hours (unhealthy)", "", ["container-unhealthy"]),
+    ],
+)
+def test_the_containers_of_docker_engine(status, actions, kinds):
+    actor = {"ID": "a" * 64, "Attributes": {"exitCode": "1"}}
+    common = {"Type": "container", "Actor": actor, "timeNano": 0}
+    events = [common | {"Action": action} for action in actions.split()]
+    found = docker.judge([{"Id": actor["ID"], "Status": status}], events, 10)
+    assert [problem.kind for problem in found] == kinds
+
+
+@pytest.mark.parametrize(
+    ("rules", "tables", "is_gone"),
+    [
+        ("-A INPUT -j DROP", "", True),
+        ("-A INPUT -j DROP", "\t\ttype filter hook input priority 0;", True),
+        ("-A INPUT -j DROP", "\t\tdrop", False),
+        (":INPUT ACCEPT", "", False),
+    ],
+)
+def test_saved_iptables_rules_that_are_gone(tmp_path, monkeypatch, rules, tables, is_gone):
+    write(tmp_path, "etc/systemd/system/basic.target.wants/iptables-restore.service")
+    write(tmp_path, "var/lib/iptables/rules-save", f"*filter\n{rules}\nCOMMIT\n")
+    monkeypatch.setattr(
+        firewall.proc, "run", lambda *_, **__: SimpleNamespace(text=tables, returncode=0)
+    )
+    assert firewall.is_needed(tmp_path) and any(firewall.collect(tmp_path)) == is_gone
+
+
+@pytest.mark.parametrize(("emptied", "is_gone"), [("own input", True), ("other input", False)])
+def test_each_of_the_owners_chains_counts(tmp_path, monkeypatch, emptied, is_gone):
+    chains = "\tchain helper {\n\t\tdrop\n\t}\n\tchain input {\n\t\tdrop\n\t}\n"
+    own = f"table inet own {{\n{chains}}}\n"
+    write(tmp_path, "etc/nftables.conf", 'include "rules/*"')
+    write(tmp_path, "etc/rules/a", own)
+    write(tmp_path, "run/strake/firewall-rules", own + own.replace("own", "other"))
+
+    def run(argv, **_):
+        return SimpleNamespace(text="" if emptied in " ".join(argv) else "\t\tdrop")
+
+    monkeypatch.setattr(firewall.proc, "run", run)
+    assert any(firewall.collect(tmp_path)) == is_gone

@@ -14,6 +14,8 @@ from services.lib.machine.problems import Problem
 
 Event = Mapping[str, Any]
 
+_MIN_QUICK_RESTARTS = 6
+"""So many in a minute are no periodic job, even if each run ends with status 0."""
 _EVENTS = (
     *("journalctl", "--boot", "--quiet", "--since=-10min", "--lines=1000", "--output=json"),
     "--output-fields=PODMAN_EVENT,PODMAN_ID,PODMAN_EXIT_CODE,_UID",
@@ -49,9 +51,15 @@ def looping(events: Iterable[Event], now: float) -> Iterator[Problem]:
             histories.setdefault(key, []).append(event)
     for (uid, container), history in histories.items():
         restarts = _restarts_after_failure(history)
-        if len(restarts) < system.MIN_RESTARTS or now - restarts[-1] >= system.STABLE_S:
+        fails = len(restarts) >= system.MIN_RESTARTS and now - restarts[-1] < system.STABLE_S
+        recent = [
+            event
+            for event in history
+            if event["PODMAN_EVENT"] == "restart" and now - _time(event) < system.STABLE_S
+        ]
+        if not fails and len(recent) < _MIN_QUICK_RESTARTS:
             continue
-        message = f"the container {container} keeps failing, and podman keeps restarting it"
+        message = f"the container {container} keeps exiting, and podman keeps restarting it"
         hint = f"see why: sudo podman logs --tail=20 {container}"
         if uid != "0":
             hint = f"log in as the user with UID {uid}, and {hint.replace('sudo ', '')}"
@@ -68,5 +76,9 @@ def _restarts_after_failure(history: Iterable[Event]) -> list[float]:
             if not has_failed:
                 times.clear()
         elif has_failed:
-            times.append(int(event["__REALTIME_TIMESTAMP"]) / 1e6)
+            times.append(_time(event))
     return times
+
+
+def _time(event: Event) -> float:
+    return int(event["__REALTIME_TIMESTAMP"]) / 1e6

@@ -12,7 +12,16 @@ import socket
 from collections.abc import Iterator
 from pathlib import Path
 
-from services.health import containers, network, sshd, system, user_units
+from services.health import (
+    containers,
+    docker,
+    essential_units,
+    firewall,
+    network,
+    sshd,
+    system,
+    user_units,
+)
 from services.lib import proc
 from services.lib.errors import StrakeError
 from services.lib.machine.problems import Problem
@@ -22,6 +31,9 @@ _HINT = "see: systemctl status strake-user-units.socket"
 _CHECKS = {
     "users' units": user_units,
     "the containers": containers,
+    "Docker's containers": docker,
+    "the essential units": essential_units,
+    "the firewall": firewall,
     "the network": network,
     "the settings of sshd": sshd,
 }

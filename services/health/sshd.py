@@ -10,6 +10,7 @@ from pathlib import Path
 from services.health import system
 from services.lib import proc
 from services.lib.machine.problems import Problem
+from services.lib.systemd import systemctl
 
 _TEST = ("/usr/sbin/sshd", "-G", "-f", "/usr/lib/strake/sshd_config")
 
@@ -18,6 +19,8 @@ def is_needed(root: Path) -> bool:
     """Return whether the owner has changed the settings. The image's files all have one date."""
     directory = root / "etc/ssh/sshd_config.d"
     try:
+        if _is_alias_masked(root) or any(map(_is_unusable, root.glob("etc/ssh/ssh_host_*_key"))):
+            return True
         paths = [root / "etc/ssh/sshd_config", *directory.iterdir()]
         return any(os.lstat(path).st_mtime != system.build_time(root) for path in paths)
     except FileNotFoundError:
@@ -28,8 +31,18 @@ def is_needed(root: Path) -> bool:
 
 def collect(root: Path) -> Iterator[Problem]:
     """Yield a problem if sshd rejects its settings."""
+    if _is_alias_masked(root) and systemctl.is_active("ssh.socket"):
+        hint = "to turn it off: sudo systemctl mask --now ssh.socket ssh.service"
+        yield Problem("ssh-settings", "only an alias is masked, so SSH is still on", hint)
     done = proc.run(_TEST, check=False, timeout=2 * system.TIMEOUT_S)
     if not done.returncode:
+        if not all(map(os.path.isfile, re.findall(r"(?m)^revokedkeys (/.*)", done.text))):
+            message = "the file of RevokedKeys does not exist, so sshd refuses every key"
+            yield Problem("ssh-settings", message, "create it; it may be empty", "critical")
+        keys = [key for key in re.findall(r"(?m)^hostkey (.*)", done.text) if os.path.exists(key)]
+        if keys and "\nhostkeyagent /" not in done.text and all(map(_is_unusable, keys)):
+            message = "sshd has no usable host key, so nobody can log in with SSH once it restarts"
+            yield Problem("ssh-settings", message, "see why: sudo sshd -t", "critical")
         return
     place = ""
     for line in done.stderr.decode(errors="replace").splitlines():
@@ -38,3 +51,14 @@ def collect(root: Path) -> Iterator[Problem]:
             break
     message = f"sshd rejects its settings{place}, so nobody can log in with SSH once it restarts"
     yield Problem("ssh-settings", message, "correct them, and test: sudo sshd -G", "critical")
+
+
+def _is_unusable(key: Path | str) -> bool:
+    status = os.stat(key)
+    return status.st_size == 0 or (status.st_uid == 0 and bool(status.st_mode & 0o077))
+
+
+def _is_alias_masked(root: Path) -> bool:
+    units = root / "etc/systemd/system"
+    masked = {path.stem for path in units.glob("ssh*.s*") if path.is_char_device()}
+    return masked == {"sshd"}

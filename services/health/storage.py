@@ -62,13 +62,25 @@ def space(root: Path) -> Iterator[Problem]:
 
 
 def hidden_local_files(root: Path) -> Iterator[Problem]:
-    """Yield a problem if an extension has replaced the link /usr/local, and so hides files."""
+    """Yield a problem if the files of the owner and of extensions in /usr/local hide each other."""
     if (root / "usr/local").is_symlink() or not (root / "usr/.systemd-sysext").exists():
         return
-    if any(names for _, _, names in os.walk(root / "var/local")):
+    if any(mount.path == "/usr/local" for mount in _host_mounts(root)):
+        yield from _replaced_local_files(root)
+    elif any(names for _, _, names in os.walk(root / "var/local")):
         message = "an extension has files in /usr/local, so it is read-only and yours are hidden"
-        hint = "your files are in /var/local: move programs to /opt/bin, or remove the extension"
+        hint = "your files are in /var/local; to see why, run: sudo systemd-sysext refresh"
         yield Problem("files-hidden", message, hint, "critical", "/usr/local")
+
+
+def _replaced_local_files(root: Path) -> Iterator[Problem]:
+    """The image's `systemd-sysext` lists these files whenever it merges extensions."""
+    listing = root / "run/strake/extensions/replaced"
+    names = listing.read_text(errors="replace").splitlines() if listing.exists() else []
+    for path in (f"/usr/local/{name}" for name in names):
+        message = f"your {path} hides that of an extension, which therefore cannot update it"
+        hint = "delete or rename yours, and run: sudo systemd-sysext refresh"
+        yield Problem("files-hidden", message, hint, subject=path)
 
 
 def fat32_usage(header: bytes) -> os.statvfs_result | None:

@@ -350,7 +350,7 @@ STEPS = (
     Step("look up a PID", "pidof systemd", r"\b1$"),
     Step("become root with run0", "run0 id -u", r"^0\b"),
     Step("Kubernetes prerequisites", _KUBERNETES, r"^loaded$(?s:.*)^net\.ipv4\.ip_forward = 1$"),
-    Step("a missing tool suggests toolbox", "bash -ic 'jq .'", "toolbox jq"),
+    Step("a missing tool suggests toolbox", "bash -ic 'dig .'", "toolbox dig"),
     Step(
         "a missing tool under sudo suggests toolbox",
         "bash -lic 'sudo tcpdump -i any'",

@@ -8,6 +8,7 @@ lab_tests(
         "config_check_test.py",
         "config_test.py",
         "health_test.py",
+        "local_files_test.py",
         "manuals_test.py",
         "migration_test.py",
         "modules_test.py",
@@ -18,7 +19,7 @@ lab_tests(
     ],
 )
 
-lab_tests(name="privileged-labs", sources=["privileged_test.py"], privileged=True)
+lab_tests(name="privileged-labs", sources=["privileged_test.py", "sandboxes_test.py"], privileged=True)
 
 machine_tests(
     name="machines",
@@ -26,6 +27,7 @@ machine_tests(
         "bios_test.py",
         "clouds_test.py",
         "install_test.py",
+        "migrated_machine_test.py",
         "restart_test.py",
         "screen_test.py",
         "secure_boot_test.py",

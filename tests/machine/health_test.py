@@ -50,8 +50,10 @@ def test_a_new_machine_has_no_problem_and_asks_root_nothing(system):
 def test_ssh_must_listen_unless_it_is_masked(system):
     undo = "systemctl unmask ssh.socket; systemctl start ssh.socket"
     with changed(system, "systemctl stop ssh.socket", undo):
+        assert "ssh.socket" in problems(system)["unit-stopped"]
         assert "ssh.socket is not active" in fail(system, CHECKS)
         succeed(system, f"systemctl mask ssh.socket; {CHECKS}")
+        assert "unit-stopped" not in problems(system)
 
 
 def test_a_typo_in_the_settings_of_sshd_is_named_and_correcting_it_is_enough(system):
@@ -133,11 +135,71 @@ def test_the_sandbox_of_the_metrics_hides_nothing_from_them(system):
         assert series("curl -fsS http://127.0.0.1:9101/metrics") == series("strakectl metrics")
 
 
-def test_an_extension_that_hides_local_programs(system):
-    script = """touch /usr/local/bin/mine; top=/var/lib/extensions/x/usr
-    mkdir -p $top/local/bin $top/lib/extension-release.d
-    echo ID=_any >$top/lib/extension-release.d/extension-release.x
-    systemctl restart systemd-sysext"""
-    with changed(system, script, "systemctl stop systemd-sysext; rm -r /var/lib/extensions/x"):
-        assert "files-hidden" in problems(system)
-    assert "files-hidden" not in problems(system)
+def test_rules_that_were_flushed_by_hand(system):
+    script = f"""echo 'table inet own {{ chain a {{ drop; }}; }}' >/etc/nftables.conf
+    systemctl restart nftables
+    {PODMAN_RUN} --publish 8123:80 localhost/tiny sleep 600; systemctl start podman-firewall"""
+    with changed(system, script, "podman rm --force --time 0 app; systemctl stop nftables"):
+        for table, unit in (("netavark", "podman-firewall"), ("own", "nftables")):
+            assert "firewall" not in problems(system)
+            hint = f"systemctl reload-or-restart {unit}"
+            assert hint in fail(system, f"nft flush table inet {table}; strakectl health")
+            succeed(system, hint)
+    assert "firewall" not in problems(system)
+
+
+def test_rules_that_will_not_load_at_the_next_boot(system):
+    with changed(system, "systemctl enable nftables", "systemctl disable --now nftables"):
+        assert "not active" in problems(system)["firewall"]
+        succeed(system, "systemctl start nftables")
+        assert "firewall" not in problems(system)
+        succeed(system, "echo typo >>/etc/nftables.conf")
+        assert "next boot" in problems(system)["firewall"]
+
+
+def test_a_host_key_that_sshd_will_refuse(system):
+    with changed(system, "chmod 644 /etc/ssh/*_key", "chmod 600 /etc/ssh/*_key"):
+        assert "host key" in problems(system)["ssh-settings"]
+
+
+@pytest.mark.parametrize(
+    "program", ["/usr/bin/bash", "/usr/lib/openssh/sshd-auth", "/usr/lib/*/security/pam_unix.so"]
+)
+def test_after_an_update_sshd_must_serve_a_client(system, program):
+    script = f"touch /run/strake/boot-count; {CHECKS}; mount --bind /usr/bin/false {program}"
+    with changed(system, script, f"rm /run/strake/boot-count; umount {program}"):
+        assert "sshd serves no client" in fail(system, CHECKS)
+
+
+def test_logins_that_are_off_on_purpose_or_by_accident(system):
+    with changed(system, "touch /etc/nologin", "rm /etc/nologin"):
+        succeed(system, "/usr/lib/strake/try-ssh-login")
+    with changed(system, "touch /run/nologin", "rm /run/nologin"):
+        fail(system, "/usr/lib/strake/try-ssh-login", reason="serves no client")
+        assert "/run/nologin" in problems(system)["unit-stopped"]
+    with changed(system, "systemctl mask sshd.service", "systemctl unmask sshd.service"):
+        assert "SSH is still on" in problems(system)["ssh-settings"]
+
+
+def test_after_an_update_sshd_must_see_the_keys(system):
+    script = """install -D -o core /dev/null ~core/.ssh/authorized_keys
+    printf '[Service]\\nProtectHome=yes\\n' | systemctl edit --runtime --stdin ssh.service
+    systemctl restart ssh.service"""
+    with changed(system, script, "systemctl revert ssh.service; systemctl stop ssh.service"):
+        assert "its unit hides" in fail(system, "/usr/lib/strake/try-ssh-login")
+
+
+def test_a_missing_list_of_revoked_keys(system):
+    with changed(system, f"echo RevokedKeys /etc/gone >{TYPO}", f"rm {TYPO}"):
+        assert "RevokedKeys" in problems(system)["ssh-settings"]
+
+
+def test_iptables_rules_that_will_not_load_at_the_next_boot(system):
+    rules = "/var/lib/iptables/rules-save"
+    script = f"""mkdir -p /var/lib/iptables
+    printf '*filter\\n-A INPUT -p tcp --dport 9 -m state --state NEW -j DROP\\nCOMMIT\\n' >{rules}
+    systemctl enable --now iptables-restore"""
+    with changed(system, script, "systemctl disable iptables-restore"):
+        assert "firewall" not in problems(system)
+        succeed(system, f"sed -i s/dport/dprot/ {rules}")
+        assert "next boot" in problems(system)["firewall"]

@@ -43,7 +43,7 @@ def load(brand: str, flavor: str = flavors.DEFAULT) -> Inventory:
     own_kernel = (repo_root() / "os/kernel/fragments", directory / "kernel.d")
     for fragments in own_kernel if flavor == flavors.DEFAULT else ():
         for fragment in sorted(fragments.glob("*.config")):
-            scan.add_file_systems(inventory, textfile.read(fragment))
+            scan.add_kernel_features(inventory, textfile.read(fragment))
     return inventory
 
 

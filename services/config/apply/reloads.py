@@ -13,6 +13,7 @@ from services.lib.release import extension_names
 from services.lib.systemd import systemctl
 
 EXTENSION_DIRECTORIES = ("/etc/extensions/", "/var/lib/extensions/")
+_ZRAM = ("/etc/systemd/zram-generator.conf", "/run/systemd/zram-generator.conf")
 
 UNIT_SOURCES = (
     "/etc/systemd/system",
@@ -20,6 +21,7 @@ UNIT_SOURCES = (
     "/etc/containers/systemd/",
     "/run/containers/systemd/",
     "/etc/fstab",
+    *_ZRAM,
     *EXTENSION_DIRECTORIES,
 )
 """Path prefixes from which systemd and its generators load units."""
@@ -32,12 +34,13 @@ _COMMANDS = {
     " ".join(MERGE_EXTENSIONS.argv): EXTENSION_DIRECTORIES,
     "ldconfig -X": ("/etc/ld.so.conf",),
     "systemd-sysusers": ("/etc/sysusers.d/", "/run/sysusers.d/", *EXTENSION_DIRECTORIES),
-    "systemd-tmpfiles --create": ("/etc/tmpfiles.d/", "/run/tmpfiles.d/"),
+    "systemd-tmpfiles --create": ("/etc/tmpfiles.d/", "/run/tmpfiles.d/", *EXTENSION_DIRECTORIES),
     # The pattern matches nothing in the default flavor, which has no modules.
     "systemctl restart --state=loaded systemd-modules-load.*": (
         "/etc/modules-load.d/",
         "/run/modules-load.d/",
     ),
+    "systemctl start strake-zram.service": ("/etc/modules-load.d/",),
     "systemctl restart systemd-sysctl.service": ("/etc/sysctl.", "/run/sysctl.d/"),
     "update-ca-certificates": (
         "/etc/ca-certificates.conf",
@@ -46,6 +49,7 @@ _COMMANDS = {
         "/usr/local/share/ca-certificates/",
     ),
     "systemctl daemon-reload": UNIT_SOURCES,
+    "systemctl --no-block start swap.target": _ZRAM,
     "systemctl restart strake-extensions-apply.service": EXTENSION_DIRECTORIES,
     "systemctl restart strake-extensions-select.service": extension_names.LISTS,
     "systemctl --no-block start strake-extensions.service": extension_names.LISTS,

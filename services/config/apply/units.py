@@ -64,7 +64,11 @@ def plan(
     selected = presets.selection("system", (*before, *steps), machine)
     services += [Unit(name, enabled=on) for name, on in selected.items() if name not in decided]
     generated = {_quadlet_unit(file) for file in desired.files}
-    provided = generated | {path.rpartition("/")[2] for path in paths if "/systemd/system/" in path}
+    provided = generated | {
+        path.rpartition("/")[2]
+        for path in paths
+        if "/systemd/system/" in path and not path.startswith(reloads.EXTENSION_DIRECTORIES)
+    }
     usable = [unit for unit in services if _will_exist(unit, machine, provided)]
     missing = [unit for unit in services if not _will_exist(unit, machine, provided)]
     enablement = list(_enablement([u for u in usable if u.name not in generated], machine))

@@ -81,4 +81,4 @@ def test_a_changed_file_is_reloaded(path, command):
 def test_modules_are_loaded_before_their_settings_are_applied():
     files = (File("/etc/sysctl.d/a.conf", b"a"), File("/etc/modules-load.d/a.conf", b"a"))
     units = [command.split()[-1] for command in planned(files=files)[0]]
-    assert units == ["'systemd-modules-load.*'", "systemd-sysctl.service"]
+    assert units == ["'systemd-modules-load.*'", "strake-zram.service", "systemd-sysctl.service"]

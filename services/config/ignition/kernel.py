@@ -10,6 +10,7 @@ from services.config.ignition.content import ContentError, content_of
 from services.config.ignition.report import Path, Report
 from services.config.kernel import arguments
 from services.lib.disk import addon
+from services.lib.release import flavors
 
 Object = Mapping[str, Any]
 
@@ -26,7 +27,7 @@ def check(tree: Object, cmdline: str, report: Report) -> None:
     wanted = _words(section, "shouldExist")
     for index, entry in enumerate(section.get("shouldExist", ())):
         path: Path = ("kernelArguments", "shouldExist", index)
-        _check_new([word for word in entry.split() if word not in fixed], path, report)
+        _check_new([word for word in entry.split() if word not in fixed], cmdline, path, report)
     if len(" ".join(wanted)) > arguments.MAX_BYTES:
         report.error(("kernelArguments",), f"the arguments exceed {arguments.MAX_BYTES} bytes")
     for index, entry in enumerate(section.get("shouldNotExist", ())):
@@ -39,7 +40,7 @@ def check(tree: Object, cmdline: str, report: Report) -> None:
     for file in addon_files(tree):
         path = ("storage", "files", tree["storage"]["files"].index(file))
         try:
-            _check_new(addon.arguments_of(_addon(file)).split(), path, report)
+            _check_new(addon.arguments_of(_addon(file)).split(), cmdline, path, report)
         except ValueError as error:
             report.error(path, f"{file['path']} cannot be used: {error}")
 
@@ -55,12 +56,15 @@ def convert(tree: Object) -> KernelArguments | None:
     return None if result == KernelArguments() else result
 
 
-def _check_new(words: list[str], path: Path, report: Report) -> None:
+def _check_new(words: list[str], cmdline: str, path: Path, report: Report) -> None:
+    is_metal = flavors.of_command_line(cmdline) == flavors.METAL
     for word in words:
         if reason := arguments.problem(word):
             report.error(path, f"{word} cannot be added to the kernel command line: {reason}")
         elif reason := arguments.why_ignored(word):
             report.warn(path, f"the kernel argument {word} has no effect: {reason}")
+        elif effect := arguments.security_warning(word, is_metal=is_metal):
+            report.warn(path, f"the kernel argument {word} {effect}")
 
 
 def _words(section: Object, key: str) -> tuple[str, ...]:

@@ -76,7 +76,7 @@ def test_supported_features_have_no_findings(tree):
     ("tree", "text"),
     [
         (path("/etc/NetworkManager/conf.d/a.conf"), "systemd-networkd manages"),
-        (path("/etc/modules-load.d/a.conf"), "the kernel has no modules"),
+        (path("/etc/modprobe.d/a.conf"), "the kernel has no modules"),
         (
             {"passwd": {"users": [{"name": "a", "sshAuthorizedKeys": ["ssh-rsa {{KEY}}", KEY]}]}},
             '"ssh-rsa {{KEY}}" is not a public key',

@@ -16,16 +16,23 @@ ADDON = re.compile(r"/boot/loader/addons/(\w[\w.-]{0,99}\.addon\.efi)", re.ASCII
 
 _PLAIN = re.compile(r"[!#-&(-\[\]-~]+")
 _RESERVED = re.compile(
-    r"(--|r[ow]|(rd)?init|root(fstype|flags)?|lockdown|dm[-_]mod\.\w+|strake\.[\w.-]+)(=|$)"
+    r"(--|r[ow]|(rd)?init|root(fstype|flags)?|dm[-_]mod\.\w+|strake\.[\w.-]+)(=|$)"
 )
 _FOREIGN = re.compile(r"(coreos|flatcar|ignition|ostree|rd)\.(?!config\.url=)")
 _CGROUP_V1 = re.compile(r"systemd\.(unified_cgroup_hierarchy=(0|false|no)|legacy_systemd_cgroup)")
+_SECURITY_MODULES = ("landlock", "lockdown", "yama", "selinux")
+_NO_SELINUX = "can turn off SELinux, which keeps containers from the host's files and secrets"
 
 
 def problem(word: str) -> str:
     """Return why an argument cannot be added, or ""."""
     if not _PLAIN.fullmatch(word):
         return "it must be ASCII text without quotes or backslashes"
+    name, _, value = word.partition("=")
+    if name == "lockdown" and value not in ("integrity", "confidentiality"):
+        return "lockdown can only be made stricter, with lockdown=confidentiality"
+    if name == "lsm" and "lockdown" not in value.split(","):
+        return f"lockdown cannot be turned off: keep {','.join(_SECURITY_MODULES)} in the list"
     return "it belongs to the verified boot" if _RESERVED.match(word) else ""
 
 
@@ -34,6 +41,23 @@ def why_ignored(word: str) -> str:
     if _CGROUP_V1.match(word):
         return "there is only cgroup v2"
     return "only other distributions read it" if _FOREIGN.match(word) else ""
+
+
+def security_warning(word: str, *, is_metal: bool) -> str:
+    """Return what an argument for the security modules does, if its author may not expect that."""
+    name, _, value = word.partition("=")
+    if name == "lsm":
+        listed = value.split(",")
+        if lost := [module for module in _SECURITY_MODULES if module not in listed]:
+            return f"turns off {', '.join(lost)}: it replaces the kernel's whole list"
+        added = [module for module in listed if module not in (*_SECURITY_MODULES, "capability")]
+        if added and not is_metal:
+            return f"names {', '.join(added)}, which the default kernel lacks"
+    if name in ("enforcing", "selinux") and value != "1":
+        return _NO_SELINUX if is_metal else "has no effect: SELinux is always enforcing"
+    if name == "security" and value != "selinux":
+        return "has no effect: the built-in lsm= overrides it" if is_metal else _NO_SELINUX
+    return ""
 
 
 def fixed(cmdline: str) -> list[str]:

@@ -16,6 +16,9 @@ The parts, from top to bottom:
                             the checks of units, scripts and files
     shell_code, network, foreign_settings
                             the checks of commands, interface names and files of other systems
+    script_operands         the checks of the files, units and accounts that commands name
+    bakery, kernel_features
+                            the checks of Flatcar's extensions, and of modules and zram
     rebuilders, settings    the checks of the settings of updates, etcd and fleet
     setup                   what the checks examine
     scan                    generates the inventory of an image

@@ -70,11 +70,6 @@ _READERS = {
     "systemd-rc-local-generator": ("/etc/rc.local /etc/rc.d", _UNIT),
     "systemd-sysv-generator": ("/etc/init.d /etc/init", _UNIT),
     "ufw": ("/etc/ufw /etc/default/ufw", _FIREWALL),
-    "wg-quick": ("/etc/wireguard", "use a .netdev file in /etc/systemd/network"),
-    "zram-generator": (
-        "/etc/systemd/zram-generator.conf /etc/systemd/zram-generator.conf.d",
-        "use a unit that runs `zramctl --find`",
-    ),
 }
 """Programs of other distributions, each with the paths that only it reads, and an alternative."""
 _READER_OF = {path: name for name, (paths, _) in _READERS.items() for path in paths.split()}
@@ -96,6 +91,7 @@ _SUFFIXES = (
     (r"/(?:etc|run)/systemd/network", (".network", ".netdev", ".link")),
     (r"/(?:etc|run)/containers/systemd", tuple(f".{kind}" for kind in quadlets.SUFFIXES)),
     (r"/(?:etc|run)/udev/rules\.d", (".rules",)),
+    (r"/etc/sysupdate(?:\.[^/]+)?\.d", (".conf", ".transfer", ".feature")),
     (r"/etc/profile\.d", (".sh",)),
     (r"/etc/ssl/certs", (".pem", ".crt", ".cer", ".0")),
     (r"/usr/local/share/ca-certificates|/etc/pki/ca-trust/source/\w+", _CERTIFICATES),
@@ -109,7 +105,8 @@ _DAEMON_USERS = {
 }
 _SECRET = re.compile(
     r"""^[ \t]*(Environment=(?:.*[ "'])??|)((?:FLEET|LOCKSMITHD|FLANNELD)_ETCD_PASSWORD"""
-    r"""|etcd_password|UPDATE_SERVER_TOKEN|DOWNLOAD_PASSWORD)[ \t]*=[ \t]*["']?[^\s"'$]""",
+    r"""|etcd_password|UPDATE_SERVER_TOKEN|DOWNLOAD_PASSWORD|PrivateKey|PresharedKey)"""
+    r"""[ \t]*=[ \t]*["']?[^\s"'$]""",
     re.MULTILINE,
 )
 _USER_DIRECTORIES = (".cache", ".config", ".local")
@@ -130,7 +127,6 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     yield from _secrets(setup)
     yield from _homes(setup)
     yield from foreign_settings.check(setup)
-    yield from _hidden_by_extensions(setup)
     yield from _extensions(setup)
     yield from rebuilders.check(setup)
     if not setup.has_docker:
@@ -179,16 +175,18 @@ def _link(path: str, setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _secrets(setup: ProvisionedMachine) -> Iterator[Notice]:
-    """Name the passwords of etcd and of updates that every local user can read."""
+    """Name the secrets of etcd, updates and WireGuard that every local user can read."""
     for path, text in setup.texts.items():
         node = setup.machine.node(path)
         for match in islice(_SECRET.finditer(text), 1):
             if match[1] and "/systemd/" in path:
                 advice = "`systemctl show` prints it: use EnvironmentFile= with a file of mode 0600"
-            elif node and node.mode & 0o004 and not path.startswith("/root/"):
-                advice = "give the file the mode 0600"
-            else:
+            elif not (node and node.mode & 0o004) or path.startswith(("/root/", "/etc/wireguard/")):
                 continue
+            elif "/systemd/network/" in path:
+                advice = "give the file the mode 0640 and the group systemd-network"
+            else:
+                advice = "give the file the mode 0600"
             yield about_file(path, f"every user can read {match[2]} in {path}; {advice}", match[2])
 
 
@@ -236,14 +234,6 @@ def _extensions(setup: ProvisionedMachine) -> Iterator[Notice]:
         settings = setup.machine.text("/etc/coreos/update.conf")
         if setup.extensions and re.search(r"(?m)^SERVER=\W?disabled", settings):
             yield about_file(path, f"{path} has no effect: SERVER=disabled prevents the download")
-
-
-def _hidden_by_extensions(setup: ProvisionedMachine) -> Iterator[Notice]:
-    is_merged = setup.machine.node("/usr/.systemd-sysext")  # then `strakectl health` knows
-    paths = [path for path in setup.intent.paths if path.startswith("/usr/local/")]
-    if paths and setup.has_unknown_extension and not is_merged:
-        text = f"{paths[0]} is hidden if an extension has files in /usr/local too: use /opt"
-        yield about_file(paths[0], text)
 
 
 def _docker(setup: ProvisionedMachine) -> Iterator[Notice]:

@@ -32,7 +32,10 @@ _PLACES = {
     r"/etc/etcd/etcd\.conf|/etc/default/etcd": "set the variables in a drop-in for etcd.service",
     r"/etc/flatcar-cgroupv1": "there is only cgroup v2",
     r"/etc/(?:ostree|torcx)/.*": "releases and extensions come from the release repository",
-    r"/etc/sysupdate(?:\.[^/]+)?\.d/.*": "the image has no systemd-sysupdate",
+    r"/etc/(?:sysconfig/qemu-ga|qemu-ga/.*|default/qemu-guest-agent)": (
+        "set ALLOW_RPCS in a drop-in for qemu-guest-agent.service, and the rest in "
+        "/etc/qemu/qemu-ga.conf"
+    ),
     r"/etc/udev/hwdb\.d/.*": "there is no hardware database: use /etc/udev/rules.d",
 }
 _UNIT_SETTINGS = re.compile(r"/etc/(?:sysconfig|conf\.d)/([^/]+)")
@@ -49,6 +52,8 @@ def why_unread(path: str, setup: ProvisionedMachine) -> str:
     if pam := _PAM_SETTINGS.fullmatch(path):
         module = f"pam_{pam[1]}.so"
         return "" if module in setup.everything else f"add {module} to the files in /etc/pam.d"
+    if "/.bashrc.d/" in path and ".bashrc.d" not in setup.everything:
+        return "the default .bashrc does not read this directory: use /etc/profile.d"
     if path.startswith("/etc/binfmt.d/"):
         is_started = "systemd-binfmt" in setup.everything + " ".join(setup.intent.started)
         return "" if is_started else "add Wants=systemd-binfmt.service to a unit that needs it"

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from services.config.errors import ConfigError
 from services.config.machine import Node, Volume
 
+ZRAM_COMPRESSORS = "/sys/block/zram0/comp_algorithm"
 UNLISTED = "*"
 UNKNOWN = b"\0unknown\0"
 """The content of a file that is not in the inventory, may not be read, or is not downloaded."""

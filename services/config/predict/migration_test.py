@@ -1,17 +1,20 @@
 """Configs for Flatcar and Fedora CoreOS either work, or the check says why they do not."""
 
 import json
+from pathlib import Path
 
 import pytest
 
 from services.config import ctl
 from services.config.desired import Context
 from services.config.machine import Node
+from services.config.predict import kernel_features
 from services.config.predict.inventory import Inventory
 from services.config.predict.testkit import KEY, butane, check, cloud, file, image, messages, unit
 
 EXTENSION = {"path": "/etc/extensions/k.raw", "contents": {"source": "https://example.org/k"}}
 FEDORA_FIREWALL = "/etc/sysconfig/nftables.conf"
+TRANSFER = "/etc/sysupdate.k.d/k.conf"
 ANN = {"name": "ann", "uid": 1000, "ssh_authorized_keys": [KEY]}
 
 
@@ -27,6 +30,10 @@ def writing(path, text="x", *others):
     return butane(files=[file(path, text), *others])
 
 
+def booting(argument):
+    return script("true") + f"kernel_arguments: {{should_exist: ['{argument}']}}"
+
+
 def flatcar(config):
     return config.replace("fcos\nversion: 1.5.0", "flatcar\nversion: 1.0.0")
 
@@ -38,7 +45,35 @@ def check_with(path, config, *others):
     return ctl.check(config.encode(), machine, Context())
 
 
+SSHD = "/etc/ssh/sshd_config.d/a.conf"
 NAMED = {
+    "use internal-sftp": writing(SSHD, "Subsystem sftp /usr/libexec/openssh/sftp-server"),
+    "misc/sftp-server does not": writing(SSHD, "Subsystem sftp /usr/lib64/misc/sftp-server"),
+    "refuses every key": writing(SSHD, "RevokedKeys /etc/gone"),
+    "editing /etc/login.defs": script("sed -Ei 's/a/b/; s/c/d/' /etc/login.defs"),
+    "editing /etc/ssh/sshd_config": script("echo PermitRootLogin no >>/etc/ssh/sshd_config"),
+    "sysctl is in /usr/sbin": script("/usr/bin/sysctl -a"),
+    "US/Eastern does not exist": script("timedatectl set-timezone US/Eastern"),
+    "chronyd.service does not exist": script("systemctl restart chronyd"),
+    "creates no home": script("useradd bob"),
+    "named nogroup": script("chown nobody:nobody /srv/a"),
+    "use try-restart": script("systemctl reload sshd"),
+    "default .bashrc": writing("/home/core/.bashrc.d/a.sh"),
+    "uses `==`": script('grep bash /etc/shells; [ "$R" == prod ]'),
+    "uses `{a,b}`": script("mkdir -p x/{a,b}"),
+    "uses `echo -e`": script("echo -e a"),
+    "uses `$RANDOM`": script("sleep $RANDOM"),
+    "awk is mawk": script("awk '{print gensub(1, 2, 3)}'"),
+    "the CA bundle is": script("cp /etc/pki/tls/certs/ca-bundle.crt /opt"),
+    "get a from": running("/usr/bin/flock /run/x /usr/bin/rpm-ostree install a"),
+    "get b from": script("retry 3 timeout 300 rpm-ostree install b"),
+    "has no wget: use curl": running("/usr/bin/sudo -u core env A=b wget x"),
+    "has no uuidgen": script("echo id=$(uuidgen)"),
+    "tar needs xz": script("tar -xJf a"),
+    "the image lacks them: rare, rarer": script(
+        'own() { rare; }\nown "a; b $(rarer)"\ncat <<END\nc d\nEND\ncase $1 in\ne|f) cd /;;\nesac'
+    ),
+    "disabling sshd.service": butane(units=[{"name": "sshd.service", "enabled": False}]),
     "get tmux, htop from a container": running("/usr/bin/rpm-ostree install -y \\\n tmux htop"),
     "`rpm-ostree override` fails": running("sh -c 'true && rpm-ostree override remove a'"),
     "`rpm-ostree rebase` fails": script("sudo rpm-ostree rebase ostree-unverified-registry:a.io/b"),
@@ -48,7 +83,18 @@ NAMED = {
         "kubelet --endpoint=unix:///run/containerd/containerd.sock"
     ),
     "needs the program docker-compose": running("docker compose up"),
-    "until `zramctl --find`": script("modprobe zram; echo 1G >/sys/block/zram0/disksize"),
+    "uses zstd, but this kernel's zram lacks it: use lz4": writing(
+        "/etc/systemd/zram-generator.conf", "[zram0]\ncompression-algorithm = zstd(level=3)"
+    ),
+    "uses lzo-rle": script("modprobe zram; echo lzo-rle >/sys/block/zram0/comp_algorithm"),
+    "cannot load zfs:": writing("/etc/modules-load.d/a.conf", "overlay\nzfs"),
+    "needs /etc/wireguard/a.conf": butane(units=[{"name": "wg-quick@a.service", "enabled": True}]),
+    "every user can read PrivateKey": writing("/etc/systemd/network/a.netdev", "PrivateKey=a"),
+    "set ALLOW_RPCS": writing("/etc/sysconfig/qemu-ga"),
+    "enforcing=0 has no effect": booting("enforcing=0"),
+    "turns off landlock, selinux": booting("lsm=lockdown,yama"),
+    "names bpf": booting("lsm=landlock,lockdown,yama,selinux,bpf"),
+    "can turn off SELinux": booting("security=apparmor"),
     "the image has no nmcli": script("a=$(nmcli -t device)"),
     "the image has no wget": running("bash -c 'wget a'"),
     "sh is dash": running("/bin/sh -c 'if [[ -e /a ]]; then true; fi'"),
@@ -74,9 +120,16 @@ NAMED = {
         "/etc/containers/systemd/a.container", "[Container]\nImage=a.build"
     ),
     "Volume= names v.volume": writing("/etc/containers/systemd/a.pod", "[Pod]\nVolume=v.volume:/v"),
-    "is hidden if an extension": writing("/usr/local/bin/a", "x", EXTENSION),
-    "warning: systemd-sysupdate.timer does not exist": butane(
-        files=[EXTENSION], units=[{"name": "systemd-sysupdate.timer", "enabled": True}]
+    "has Verify=No": writing(TRANSFER, "[Transfer]\nVerify = No"),
+    "has --verify=no": running("/usr/lib/systemd/systemd-sysupdate --verify=no update"),
+    "if it has Verify=false": butane(files=[EXTENSION | {"path": TRANSFER}]),
+    "may not open disks": writing(TRANSFER, "[Target]\nType=partition"),
+    "needs containerd": butane(files=[EXTENSION | {"path": "/etc/extensions/kubernetes.raw"}]),
+    "podman has no `docker stack`": running(
+        "docker stack ls", files=[EXTENSION | {"path": "/etc/extensions/docker-compose.raw"}]
+    ),
+    "warning: systemd-oomd.service does not exist": butane(
+        files=[EXTENSION], units=[{"name": "systemd-oomd.service", "enabled": True}]
     ),
     "may provide it: the image has no k3s": running("/usr/local/bin/k3s", files=[EXTENSION]),
     "may provide it: the image has no kubelet.service": butane(
@@ -86,6 +139,15 @@ NAMED = {
     "as on Flatcar": flatcar(butane(files=[file("/etc/a", user={"id": 500})])),
 }
 WORKING = [
+    script("useradd -m bob; sed 1q /etc/passwd; systemctl restart sshd"),
+    script("bash -c '[[ a ]]'; echo $((1 + 2)) ${a:-1} | grep -E 'a{1,3}$'"),
+    booting("lockdown=confidentiality"),
+    script("modprobe zram; echo 1G >/sys/block/zram0/disksize; wg genkey | jq -R; rsync a b"),
+    writing("/etc/systemd/zram-generator.conf", "[zram0]\n# zstd\ncompression-algorithm=lz4"),
+    writing("/etc/modules-load.d/k8s.conf", "# for pods\noverlay\nbr_netfilter\n"),
+    writing("/usr/local/bin/a", "x", EXTENSION),
+    butane(units=[{"name": "systemd-sysupdate.timer", "enabled": True}]),
+    butane(units=[{"name": "qemu-guest-agent.service", "enabled": True}]),
     running("rpm-ostree rebase beta"),
     running("podman run --rm tools sh -c 'apt-get update && wget a'"),
     script("# wget a\necho use wget; ip link set veth0 up"),
@@ -149,3 +211,15 @@ def test_a_file_of_a_tree_has_the_line_of_its_tree(tmp_path):
     config = butane(trees=[{"local": "etc", "path": "/etc"}])
     (finding,) = ctl.check(config.encode(), image(), Context(), tmp_path).findings
     assert finding.line == 3
+
+
+@pytest.mark.parametrize("argument", ["lockdown", "lockdown=none", "lsm=selinux"])
+def test_lockdown_cannot_be_weakened(argument):
+    assert check(booting(argument)).exit_status == 1
+
+
+def test_the_kernel_has_the_modules_that_count_as_built_in():
+    config = "".join(path.read_text() for path in Path("os/kernel/fragments").glob("*.config"))
+    assert [
+        name for name in kernel_features.BUILT_IN.values() if f"CONFIG_{name}=y" not in config
+    ] == []

@@ -29,8 +29,13 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     for path, text in setup.texts.items():
         if path.endswith((".link", ".netdev", ".rules")):
             names.update(_GIVES_NAME.findall(text))
+        if present and path.startswith(KEY_FILES):
+            for name in re.findall(r"(?m)^interface-name=(?!eth\d)(\S+)", text):
+                if name not in present:
+                    yield about_file(path, f"{path}: this machine has no interface {name}", name)
         if path.startswith(_NETWORKD):
             yield from _key_files(path, text, setup)
+    yield from _tunnels(setup)
     if "net.ifnames=0" in setup.kernel_arguments or "eth0" in names:
         return
     for path, text in (*setup.texts.items(), ("", setup.scripts)):
@@ -50,6 +55,13 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
             yield about_file(path, message, name, level)
         else:
             yield about_file(path, f"{path or 'the script'} names {name}, but {_ADVICE}", name)
+
+
+def _tunnels(setup: ProvisionedMachine) -> Iterator[Notice]:
+    for unit in (*setup.intent.enabled, *setup.intent.started):
+        found = re.fullmatch(r"wg-quick@(.+)\.service", unit)
+        if found and setup.lacks(path := f"/etc/wireguard/{found[1]}.conf"):
+            yield Notice(f"{unit} needs {path}, which this config does not write", (unit,))
 
 
 def _key_files(path: str, text: str, setup: ProvisionedMachine) -> Iterator[Notice]:

@@ -6,9 +6,11 @@ from itertools import chain, islice
 
 from services.config.notice import Notice
 from services.config.predict import (
+    bakery,
     commands,
     etcdctl,
     files,
+    kernel_features,
     logins,
     mounts,
     network,
@@ -25,7 +27,19 @@ MAX_PER_CHECK = 50
 """A config with more problems of one kind is generated, and they have one cause."""
 
 _ACCESS = (logins, sshd, sudoers)
-_EFFECT = (units, commands, shell_code, mounts, network, files, placeholders, settings, etcdctl)
+_EFFECT = (
+    units,
+    commands,
+    shell_code,
+    mounts,
+    network,
+    files,
+    placeholders,
+    settings,
+    etcdctl,
+    bakery,
+    kernel_features,
+)
 
 
 def review(setup: ProvisionedMachine, *, access_only: bool = False) -> list[Notice]:

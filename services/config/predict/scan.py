@@ -13,7 +13,7 @@ from pathlib import Path, PurePosixPath
 from services.config.machine import Node
 from services.config.predict import directives
 from services.config.predict.accounts import Accounts
-from services.config.predict.inventory import UNLISTED, Inventory
+from services.config.predict.inventory import UNLISTED, ZRAM_COMPRESSORS, Inventory
 from services.lib.release import extension_names
 from services.lib.systemd import unit_file
 
@@ -51,6 +51,10 @@ _FILE_SYSTEMS = {
 }  # fmt: skip
 """The names in /proc/filesystems that each kernel option provides."""
 
+_COMPRESSORS = {
+    "ZRAM_BACKEND_842": "842", "ZRAM_BACKEND_DEFLATE": "deflate", "ZRAM_BACKEND_LZ4": "lz4",
+    "ZRAM_BACKEND_LZ4HC": "lz4hc", "ZRAM_BACKEND_LZO": "lzo lzo-rle", "ZRAM_BACKEND_ZSTD": "zstd",
+}  # fmt: skip
 _PROC_FILESYSTEMS = "/proc/filesystems"
 _DIRECTORY = Node("directory", 0o755)
 
@@ -108,16 +112,21 @@ def add_modules(inventory: Inventory, root_tar: Path) -> None:
             if PurePosixPath("/", member.name).match("/usr/lib/modules/*/config"):
                 stream = archive.extractfile(member)
                 config = stream.read().decode() if stream else ""
-                add_file_systems(inventory, config.replace("=m\n", "=y\n"))
+                add_kernel_features(inventory, config.replace("=m\n", "=y\n"))
 
 
-def add_file_systems(inventory: Inventory, kernel_config: str) -> None:
-    """Apply the options of a kernel configuration or fragment to /proc/filesystems."""
-    names = set(inventory.contents.get(_PROC_FILESYSTEMS, b"").decode().split())
-    for option, value in re.findall(r"^CONFIG_(\w+)=([yn])", kernel_config, re.MULTILINE):
-        provided = set(_FILE_SYSTEMS.get(option, "").split())
-        names = names | provided if value == "y" else names - provided
-    inventory.add(_PROC_FILESYSTEMS, Node("file", 0o444), content=_lines(sorted(names)))
+def add_kernel_features(inventory: Inventory, kernel_config: str) -> None:
+    """Apply a kernel configuration or fragment to the lists of file systems and compressors."""
+    options = re.findall(r"^CONFIG_(\w+)=([yn])", kernel_config, re.MULTILINE)
+    for path, table in ((_PROC_FILESYSTEMS, _FILE_SYSTEMS), (ZRAM_COMPRESSORS, _COMPRESSORS)):
+        names = set(inventory.contents.get(path, b"").decode().split())
+        for option, value in options:
+            provided = set(table.get(option, "").split())
+            names = names | provided if value == "y" else names - provided
+        inventory.add(path, Node("file", 0o444), content=_lines(sorted(names)))
+    for directory in ("/sys/block", "/sys/block/zram0"):
+        inventory.add(directory, _DIRECTORY)
+        inventory.add(f"{directory}/{UNLISTED}", Node("file"))
 
 
 def _relevant(path: str, data: bytes) -> bytes | None:

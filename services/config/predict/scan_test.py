@@ -52,8 +52,8 @@ def test_a_brand_adds_files_accounts_and_file_systems(inventory, tmp_path):
     sysusers.parent.mkdir(parents=True)
     sysusers.write_text("u acme 200\n")
     scan.add_overlay(inventory, tmp_path / "overlay")
-    scan.add_file_systems(inventory, "CONFIG_NFS_FS=n\nCONFIG_XFS_FS=y\n")
-    scan.add_file_systems(inventory, "CONFIG_NFS_FS=y  # shares\nCONFIG_XFS_FS=n\n")
+    scan.add_kernel_features(inventory, "CONFIG_NFS_FS=n\nCONFIG_XFS_FS=y\n")
+    scan.add_kernel_features(inventory, "CONFIG_NFS_FS=y  # shares\nCONFIG_XFS_FS=n\n")
     difference = inventory.without(before)
     assert "/usr/bin/cat" not in difference.nodes
     before.update(difference)

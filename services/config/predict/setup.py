@@ -150,7 +150,7 @@ class ProvisionedMachine:
     def has_docker(self) -> bool:
         """Whether Docker Engine runs the containers, and not podman."""
         names = (*self.extensions, *self._images)
-        return any(name.startswith("docker") for name in names) or any(
+        return any(re.match("docker(?![-_](?:buildx|compose))", name) for name in names) or any(
             self.machine.stat(f"{directory}/dockerd")
             for directory in ("/usr/sbin", "/usr/bin", "/opt/bin", "/usr/local/bin")
         )

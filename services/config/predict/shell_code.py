@@ -1,6 +1,7 @@
 """Finds commands in units and scripts that work on Flatcar or Fedora CoreOS, but not here.
 
-Shell code is not parsed. Only well-known programs are looked for, where a command can begin.
+Shell code is not parsed. Where a command can begin, a well-known program that the image lacks gets
+a warning. Any other word that is no program of the image gets a note.
 """
 
 from __future__ import annotations
@@ -10,11 +11,16 @@ from collections.abc import Iterator
 
 from services.config.desired import Level
 from services.config.notice import Notice, about_file
+from services.config.predict import kernel_features, script_operands
 from services.config.predict.setup import ProvisionedMachine
 
 _COMMAND = re.compile(
     r"""(?:^[ \t]*+(?P<unit>Exec(?:Condition|Reload|St\w+)=[-@:+!]*)?|[;&|(`]|(?<=sh)\ -\w*c\ +["'])
-    [ \t]*+(?:(?:sudo|exec|if|then|else|do|while|until|!|\w+=[\w./:-]*+)[ \t]++){0,8}
+    [ \t]*+(?P<prefixes>(?:(?:exec|if|elif|then|else|do|while|until|time|!|\{|\w+=[\w./:-]*+
+        |(?:(?:/usr)?/s?bin/)?
+        (?:sudo|env|timeout|xargs|nice|ionice|nohup|setsid|stdbuf|runuser|retry\w*+
+            |systemd-(?:run|inhibit|cat)|flock(?:[ \t]++[-\d]\S*+){0,4}[ \t]++\S++)
+        (?:[ \t]++(?:-[ugpt][ \t]++\S++|[-\d]\S*+)){0,8}+)[ \t]++){0,8})
     (?:(?:/usr)?/s?bin/)?(?P<program>[a-z][\w.-]*+)(?=(?P<rest>[ \t][^;&|\n]{0,1000}|$|[;)"']))""",
     re.MULTILINE | re.VERBOSE,
 )
@@ -32,22 +38,52 @@ _PROGRAMS = {
     "btrfs iscsiadm lvcreate mdadm mkfs.btrfs mkfs.xfs pvcreate vgcreate": "use the metal flavor",
     "containerd crictl ctr dockerd runc": "see the extensions docker and kubernetes",
     "firewall-cmd": "use nft or iptables",
-    "nmcli nmstatectl wg wg-quick": "use files in /etc/systemd/network",
+    "nmcli nmstatectl": "use files in /etc/systemd/network",
     "restorecon semanage semodule setenforce setsebool": "the SELinux policy is fixed",
     "wget": "use curl",
-    "alternatives bzip2 chronyc dig ethtool gpg ifconfig ipset ipvsadm jq lsof nc ncat netstat "
-    "parted rsync sgdisk skopeo socat unzip xz zstd": _ELSEWHERE,
+    "alternatives bzip2 chronyc dig ethtool gpg ifconfig ipset ipvsadm lsof nc ncat netstat "
+    "afterburn arping bc brctl conntrack envsubst gawk growpart killall lspci lsusb nslookup nvme "
+    "strace tcpdump traceroute uuidgen xfs_growfs "
+    "parted sgdisk skopeo socat unzip xz zstd": _ELSEWHERE,
 }
 _ADVICE = {name: advice for names, advice in _PROGRAMS.items() for name in names.split()}
-_BUILT_IN = frozenset({"br_netfilter", "nf_conntrack", "overlay", "wireguard", "zram"})
 _LAYERING = ("install", "uninstall", "remove", "override", "apply-live", "ex", "usroverlay")
 _ENGINE_ONLY = ("swarm", "service", "stack", "node", "config", "plugin", "trust")
 _DOCKER = "enable the docker extension, by listing docker in /etc/strake/extensions.conf"
 _BASH_ONLY = re.compile(
-    r"\[\[ |<<<|<\(|&>|(?:^|(?<=[;&'\"]))[ \t]*+(?:source|declare|function) ", re.MULTILINE
+    r"""\[\[\ |<<<|[<>]\(|&>|\|&|(?<!\$)\(\(\ ?\w|(?<=[\s=])\$'|\becho\ -n?e\w?\ |\bprintf\ -v
+    |(?:\[|\btest)\ [^]\n;]{0,200}\ ==\ |\bread\ (?:-r\ )?-r?[adnst]
+    |\btrap\ [^\n]{0,200}\ (?:ERR|SIG\w+)
+    |(?<!\$)\{[\w./-]*+(?:,[\w./-]*+)+\}(?<![\d,]\})|\{\w+\.\.\w+\}
+    |\$\{(?:!|\w++(?:[/^,[]|:\d|:\ -))|\$\{?(?:RANDOM|E?UID|HOSTNAME|SECONDS|PIPESTATUS|BASH_\w+)\b
+    |(?:^|(?<=[;&'"]))[ \t]*+
+    (?:(?:source|declare|function|let|mapfile|pushd|shopt|typeset)\ |\w++(?:=\(|\+=))""",
+    re.MULTILINE | re.VERBOSE,
+)
+_RUN_BY_BASH = re.compile(r"""\bbash -\w*c +(?:'[^']*+'|"[^"]*+")|\bexec \S*bash "?\$0[\s\S]*""")
+_GAWK_ONLY = re.compile(r"\b(?:gensub|asorti?|patsplit|strtonum)\(|\b(?:FPAT|IGNORECASE)\b")
+_FEDORA_BUNDLE = re.compile(
+    r"(?<![:\w])/etc/(?:(?:pki/tls|ssl)/certs/ca-bundle\.crt|pki/tls/cert\.pem"
+    r"|pki/ca-trust/extracted/[\w./-]+)"
 )
 _SH_SCRIPT = re.compile(r"#! ?\S*/(?:env )?sh\b")
 _SH_COMMAND = re.compile(r"^Exec\w+=[-+!]*(?:\S*/)?sh -\w*c (.*)", re.MULTILINE)
+_SHELL_SCRIPT = re.compile(r"#! ?\S*/(?:env )?(?:ba)?sh\b")
+_NO_CODE = re.compile(r"""\\.|'[^']*+'|"(?:[^"\\]|\\.)*+"|\(\([^\n]*| \#[^\n]*""")
+_HERE_DOCUMENT = re.compile(
+    r"""(?<!<)<<-? ?['"\\]?(\w+).*?(?:^\s*\1$|\Z)""", re.MULTILINE | re.DOTALL
+)
+_SHELL_WORDS = frozenset(
+    """alias break builtin case cd command continue declare disown do done elif else esac eval exec
+    exit export fi for function getopts hash if let local mapfile popd pushd read readarray readonly
+    return set shift shopt source then time trap type typeset ulimit umask unset until wait
+    while""".split()
+)
+_TAR_HELPERS = {
+    "xz": r" -?[a-z]*J|--xz|\.t?xz\b",
+    "bzip2": r" -?[ctxvf]*j[ctxvf]*\b|--bzip2|\.t?bz2\b",
+    "zstd": r"--zstd|\.t?zst\b",
+}
 
 
 def check(setup: ProvisionedMachine) -> Iterator[Notice]:
@@ -63,14 +99,38 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
         for command in _COMMAND.finditer(code):
             if reason := _problem(command, setup):
                 yield about_file(path, f"{where}: {reason}", command["program"])
-            elif command["program"] == "modprobe" and _may_lack_module(command["rest"], setup):
-                note = f"{where}: not checked: modprobe fails unless the feature is built in"
-                yield about_file(path, note, "modprobe", Level.INFO)
+            elif command["program"] == "modprobe":
+                yield from kernel_features.check_modprobe(path, command["rest"], setup)
+        yield from script_operands.check(path, code, setup)
+        if unknown := _unknown_programs(path, code, setup):
+            note = f"{where}: not checked: if these are commands, the image lacks them: "
+            yield about_file(path, note + ", ".join(unknown[:20]), unknown[0], Level.INFO)
         is_sh = _SH_SCRIPT.match(setup.texts.get(path, setup.scripts))
         for_sh = code if is_sh else "\n".join(_SH_COMMAND.findall(code))
-        if "bash" not in for_sh and (found := _BASH_ONLY.search(for_sh)):
-            syntax = found[0].strip()
+        for_sh = _RUN_BY_BASH.sub("", _HERE_DOCUMENT.sub("", for_sh))
+        for found in _BASH_ONLY.finditer(for_sh):
+            syntax = "==" if found[0].endswith(" == ") else found[0].strip()
+            if syntax.startswith("$") and f"{syntax.lstrip('${')}=" in setup.everything:
+                continue  # The config sets this variable itself.
             yield about_file(path, f"{where} uses `{syntax}`, but sh is dash: use bash", syntax)
+
+
+def _unknown_programs(path: str, code: str, setup: ProvisionedMachine) -> list[str]:
+    """Return the words that look like commands, and that are neither programs nor functions."""
+    if path and not _SHELL_SCRIPT.match(setup.texts[path]):
+        code = "\n".join(re.findall(r"""(?m)^Exec\w+=\S*sh -\w*c +["'](.*)["']""", code))
+    code = _HERE_DOCUMENT.sub("", code).replace("() {", "=;")  # the body of a function begins
+    substitutions = re.findall(r"\$\(([a-z][\w.-]*+)[ )]", code)
+    code = re.sub(r"(?m)^[^()\n]*\)|=\([^()]*\)", "", _NO_CODE.sub("_", code))  # cases and arrays
+    words = {command["program"] for command in _COMMAND.finditer(code)}.union(substitutions)
+    return [
+        word
+        for word in sorted(words - _SHELL_WORDS - _ADVICE.keys())[:200]
+        if not any(
+            form in setup.everything for form in (f"{word}()", f"{word} ()", f"function {word}")
+        )
+        and _lacks(word, setup)
+    ]
 
 
 def _problem(command: re.Match[str], setup: ProvisionedMachine) -> str:
@@ -83,15 +143,14 @@ def _problem(command: re.Match[str], setup: ProvisionedMachine) -> str:
         return f"podman has no `docker {verb}`: {_DOCKER}"
     if program == "docker" and verb == "compose" and _lacks_compose(setup):
         return "`docker compose` needs the program docker-compose: install it in /opt/bin"
+    for helper, pattern in _TAR_HELPERS.items() if program == "tar" else ():
+        if re.search(pattern, command["rest"]) and _lacks(helper, setup):
+            return f"tar needs {helper}, which the image lacks: {_ELSEWHERE}"
     # `commands` reports the program of an Exec line.
-    if program in _ADVICE and not command["unit"] and _lacks(program, setup):
+    is_main_program = command["unit"] and not command["prefixes"]
+    if program in _ADVICE and not is_main_program and _lacks(program, setup):
         return f"the image has no {program}: {_ADVICE[program]}"
     return ""
-
-
-def _may_lack_module(arguments: str, setup: ProvisionedMachine) -> bool:
-    names = set(re.findall(r"(?<=\s)\w[\w-]*", arguments))
-    return not names <= _BUILT_IN and not setup.machine.listdir("/usr/lib/modules")
 
 
 def _lacks(program: str, setup: ProvisionedMachine) -> bool:
@@ -127,12 +186,11 @@ def _rpm_ostree(verb: str, operands: list[str]) -> str:
 
 
 def _missing_features(text: str, setup: ProvisionedMachine) -> Iterator[tuple[str, str]]:
-    """Yield the devices and sockets that the code takes for granted, with the reason."""
+    """Yield the files and features that the code takes for granted, with the reason."""
     if re.search(r"/run/(?:docker/lib)?containerd/\S*\.sock", text) and _lacks("containerd", setup):
         yield "containerd.sock", f"the image has no containerd: {_DOCKER}"
-    if "zram" not in text or setup.machine.listdir("/usr/lib/modules"):
-        return
-    if "/zram0" in text and not re.search(r"zramctl .*(?:--find|-f)\b|hot_add", setup.everything):
-        yield "zram0", "that device does not exist until `zramctl --find` creates it"
-    if re.search(r"zstd.*comp_algorithm|zramctl .*zstd", text):
-        yield "zstd", "this kernel's zram lacks it: use lz4"
+    if "awk" in text and (found := _GAWK_ONLY.search(text)) and _lacks("gawk", setup):
+        yield found[0].rstrip("("), "awk is mawk, which lacks gawk's extensions"
+    for bundle in _FEDORA_BUNDLE.findall(text):
+        if not setup.machine.stat(bundle):
+            yield bundle, "the CA bundle is /etc/ssl/certs/ca-certificates.crt"

@@ -18,7 +18,18 @@ from services.config.writable_paths import within
 MAX_TEXT = 256 << 10
 """Larger files are data, not settings, and are not examined."""
 
-_WRITABLE = ("/etc", "/var", "/run", "/tmp", "/media", "/mnt", "/dev", "/boot", "/state")
+_WRITABLE = (
+    "/etc",
+    "/var",
+    "/run",
+    "/tmp",
+    "/media",
+    "/mnt",
+    "/dev",
+    "/boot",
+    "/state",
+    "/usr/local",
+)
 """The mount points of writable file systems."""
 _BIND_MOUNTS = ("/media", "/mnt")
 """These show the directory of the same name in /var."""

@@ -70,6 +70,11 @@ _GLOBAL_ONLY = frozenset(
 )
 _HOST_KEY = "/etc/ssh/ssh_host_ed25519_key"
 """The only host key that the machine generates."""
+_NEEDS_FILE = {
+    "forcecommand": "logins run nothing",
+    "revokedkeys": "sshd refuses every key",
+    "subsystem": "its clients fail: for scp and sftp, use internal-sftp",
+}
 _NO_SSH = "nobody can log in over SSH"
 
 
@@ -80,6 +85,8 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
         if problem := _syntax_problem(setting):
             text = f"sshd does not start, so {_NO_SSH}: {setting} {problem}"
             yield about_file(setting.path, text, setting.keyword)
+        else:
+            yield from _missing_file(setting, setup)
     yield from _host_keys(setup, config)
     yield from _listener(setup, config)
     yield from _switches(setup)
@@ -102,6 +109,17 @@ def _syntax_problem(setting: Setting) -> str:
             if name and not re.fullmatch(_ALGORITHMS[keyword], name, re.VERBOSE):
                 return f"names {name}, which OpenSSH does not support"
     return ""
+
+
+def _missing_file(setting: Setting, setup: ProvisionedMachine) -> Iterator[Notice]:
+    words = setting.words[1:] if setting.key == "subsystem" else setting.words
+    if setting.key not in _NEEDS_FILE or not words or not words[0].startswith("/"):
+        return
+    # The inventory does not list what is in /usr/lib64, where Flatcar has its sftp-server.
+    is_foreign = words[0].startswith("/usr/lib64/") and not setup.machine.stat(words[0])
+    if is_foreign or setup.lacks(words[0]):
+        text = f"{setting}: {words[0]} does not exist, so {_NEEDS_FILE[setting.key]}"
+        yield about_file(setting.path, text, setting.keyword)
 
 
 def _host_keys(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]:
@@ -153,6 +171,9 @@ def _listener(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]
         yield Notice(f"{_NO_SSH}: ssh.service is masked", clues)
     elif sockets and units.is_masked("sshd.service"):
         text = "masking sshd.service does not turn SSH off: mask sshd.socket, which listens for it"
+        yield Notice(text, clues)
+    elif sockets and {"ssh.service", "sshd.service"}.intersection(clues):
+        text = "disabling sshd.service does not turn SSH off: mask sshd.socket, which starts it"
         yield Notice(text, clues)
     if not listens:
         return

@@ -26,7 +26,7 @@ def image() -> Inventory:
     """Return the inventory of the default image."""
     inventory = Inventory.loads(INVENTORY.read_text())
     for fragment in sorted((ROOT / "os/kernel/fragments").glob("*.config")):
-        scan.add_file_systems(inventory, fragment.read_text())
+        scan.add_kernel_features(inventory, fragment.read_text())
     return inventory
 
 

@@ -42,7 +42,7 @@ _ALTERNATIVES = {
     "iscsi": "open-iscsi.service of the metal flavor logs in at boot",
     "ntpd": "systemd-timesyncd sets the time",
     "rpm-ostreed": "there is no package manager",
-    "systemd-sysupdate": "your own extensions are not updated automatically",
+    "rsyncd": "use rsync.service",
 }
 
 

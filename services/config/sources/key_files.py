@@ -25,6 +25,9 @@ _ETHERNET: link_values.Table = {
     "mtu": ("Link.MTUBytes", link_values.mtu),
     "cloned-mac-address": ("Link.MACAddress", mac_address),
 }
+_ETHERNET_METRIC = "100"
+_METRICS = {"bond": "300", "vlan": "400", "bridge": "425", "dummy": "550"}
+"""NetworkManager's default metrics of routes, which decide between several uplinks."""
 _DHCP4: link_values.Table = {
     "dhcp-hostname": ("DHCPv4.Hostname", link_values.domain),
     "dhcp-send-hostname": ("DHCPv4.SendHostname", link_values.boolean),
@@ -209,9 +212,10 @@ def _add_ipv6(link: Link, settings: Entry) -> None:
 
 def _add_addressing(link: Link, settings: Entry, *, automatic: str, prefix_length: str) -> None:
     """Add what both families share. `automatic` is networkd's section for learned routes."""
-    metric = settings.get("route-metric", link_values.metric)
-    if metric:
-        link.options[f"{automatic}.RouteMetric"] = metric
+    metric = settings.get("route-metric", link_values.metric) or _METRICS.get(
+        link.kind, _ETHERNET_METRIC
+    )
+    link.options[f"{automatic}.RouteMetric"] = metric
     gateway = settings.text("gateway")
     addresses = []
     for key in _numbered(settings, "address(?:es)?"):
@@ -244,6 +248,7 @@ def _add_addressing(link: Link, settings: Entry, *, automatic: str, prefix_lengt
 
 
 def _numbered(settings: Entry, pattern: str) -> list[str]:
-    """Return the keys such as address1 and address2 that have a value."""
+    """Return the keys such as address1 and address2 that have a value, by their numbers."""
     keys = (key for key in settings.names() if re.fullmatch(rf"{pattern}\d*", key))
-    return [key for key in keys if settings.words(key, str)]
+    in_order = sorted(keys, key=lambda key: (len(key), key))
+    return [key for key in in_order if settings.words(key, str)]

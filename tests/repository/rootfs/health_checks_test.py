@@ -8,6 +8,7 @@ import pytest
 from services.lib.proc import run
 
 SCRIPTS = Path("os/rootfs/overlay/usr/lib/strake")
+CARRIED = Path("os/image/carried/usr/lib/strake")
 UNITS = ("dbus.service", "systemd-networkd.service", "systemd-logind.service", "ssh.socket")
 SYSTEMCTL = """[ "$1" != --quiet ] || shift
 verb=$1; shift
@@ -25,8 +26,10 @@ UPDATED = ON_TRIAL | {"boot/EFI/Linux/a.efi": ""}
 def passes(root, check, files):
     """Run a check. down/UNIT makes a unit inactive, and has the output of `is-enabled`."""
     programs = {"bin/systemctl": SYSTEMCTL, "bin/sleep": "", "bin/sshd": "[ ! -e typo ]"}
+    programs["usr/lib/strake/try-ssh-login"] = "[ ! -e refused ]"
+    programs["bin/ssh"] = "cat handshake"
     for name in (f"health.d/{check}", "boot-count"):
-        text = (SCRIPTS / name).read_text()
+        text = ((CARRIED if name.endswith("40-images") else SCRIPTS) / name).read_text()
         programs[f"usr/lib/strake/{name}"] = re.sub(
             r"(?<=[\s=])/(?=boot|etc|run|sys|usr)", "./", text
         )
@@ -69,9 +72,22 @@ def test_the_ways_to_turn_ssh_off_and_to_run_it(tmp_path, files, is_healthy):
         (UPDATED, True),
         ({"typo": ""}, False),
         (UPDATED | {"broken": ""}, False),
+        (UPDATED | {"handshake": "Connection reset by 127.0.0.1"}, False),
+        (UPDATED | {"handshake": "Connection closed by ::1", "down/ssh.socket": "masked"}, False),
+        (UPDATED | {"handshake": "Connection closed by ::1", "etc/hosts.deny": "sshd: ALL"}, True),
+        (UPDATED | {"handshake": "connect to host 127.0.0.1 port 22: Connection refused"}, True),
+        (UPDATED | {"handshake": "Connection reset", "etc/hosts.deny": "sshd: 192.0.2.7"}, False),
+        (UPDATED | {"refused": "", "etc/hosts.deny": "ALL: ALL"}, False),
         (ON_TRIAL | {"broken": ""}, True),
         (UPDATED | NO_SSH | {"typo": "", "broken": ""}, True),
     ],
 )
 def test_sshd_must_accept_its_settings_and_start_after_an_update(tmp_path, files, is_healthy):
     assert passes(tmp_path, "25-sshd", files) == is_healthy
+
+
+@pytest.mark.parametrize("state", ["enabled", "masked", "disabled"])
+def test_carried_images_must_be_loaded_unless_that_is_turned_off(tmp_path, state):
+    assert passes(tmp_path, "40-images", {})
+    files = {"down/carried-images.service": state}
+    assert passes(tmp_path, "40-images", files) == (state != "enabled")

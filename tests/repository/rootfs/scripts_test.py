@@ -758,7 +758,7 @@ esac""",
 @pytest.mark.parametrize(
     ("name", "expected"),
     [
-        ("jq", "jq: command not found; it is in the toolbox: toolbox jq …\n"),
+        ("dig", "dig: command not found; it is in the toolbox: toolbox dig …\n"),
         ("crontab", "crontab: command not found; see systemd.timer"),
         ("xyz", "xyz: command not found\n"),
     ],

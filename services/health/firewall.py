@@ -1,0 +1,103 @@
+"""Firewall rules that were loaded and are gone, as after `nft flush ruleset`, or will not load."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from services.health import system
+from services.lib import proc
+from services.lib.machine.problems import Problem
+from services.lib.systemd import systemctl
+
+_LOADED = "run/strake/firewall-rules"
+"""The ruleset just after nftables.service last loaded or flushed it."""
+_ENABLED = "etc/systemd/system/sysinit.target.wants/nftables.service"
+_HIDES_USER_DATA = "run/systemd/units/invocation:fleet-hide-user-data.service"
+_PODMAN = "run/containers/networks/firewall"
+_TABLE = re.compile(r"^table (\w+ \S+) \{(.*?)^\}", re.MULTILINE | re.DOTALL)
+_CHAIN = re.compile(r"^\tchain (\S+) \{(.*?)^\t\}", re.MULTILINE | re.DOTALL)
+_HAS_RULE = re.compile(r"^\t\t(?!type \w+ hook )\S", re.MULTILINE)
+_INCLUDE = re.compile(r'^\s*include\s+"([^"]+)"', re.MULTILINE)
+_MAX_CHAINS = 20
+"""Of each table. They are listed one by one, because a whole ruleset can be huge."""
+
+
+def is_needed(root: Path) -> bool:
+    """Return whether a unit has loaded rules, or one of root's containers has a network."""
+    return (
+        any(os.path.lexists(root / path) for path in (_LOADED, _ENABLED, _HIDES_USER_DATA))
+        or any(_iptables_families(root))
+        or any(root.glob("run/netns/netns-*"))
+    )
+
+
+def collect(root: Path) -> Iterator[Problem]:
+    """Yield a problem if a chain that had rules is empty or missing."""
+    for unit, what, chain in _expected(root):
+        argv = ("nft", "--terse", "list", "chain", *chain.split())
+        if not _HAS_RULE.search(proc.run(argv, check=False, timeout=system.TIMEOUT_S).text):
+            hint = f"load them again: sudo systemctl reload-or-restart {unit}"
+            yield Problem("firewall", f"the firewall rules {what} are gone", hint, "critical", unit)
+    if os.path.lexists(root / _ENABLED):
+        if not systemctl.is_active("nftables.service"):
+            hint = "start it, or disable it if you do not want it: sudo systemctl start nftables"
+            yield Problem("firewall", "nftables.service is enabled, but not active", hint)
+        yield from _rejected("nftables.service", "/usr/lib/strake/firewall check")
+    for family in _iptables_families(root):
+        program = f"{family}tables-restore"
+        test = f"{program} --test /var/lib/{family}tables/rules-save"
+        yield from _rejected(f"{program}.service", test)
+
+
+def _rejected(unit: str, test: str) -> Iterator[Problem]:
+    if proc.run(test.split(), check=False, timeout=system.TIMEOUT_S).returncode in (1, 2):
+        message = f"the rules of {unit} are invalid, so the next boot has no firewall"
+        yield Problem("firewall", message, f"see why: sudo {test}", "critical")
+
+
+def _expected(root: Path) -> Iterator[tuple[str, str, str]]:
+    """Yield the unit that restores some rules, their description, and a chain that has some."""
+    own = _words_of_rule_files(root)
+    for table, body in _TABLE.findall(_text(root / _LOADED)):
+        hooked_first = sorted(_CHAIN.findall(body), key=lambda chain: " hook " not in chain[1])
+        for name, rules in hooked_first[:_MAX_CHAINS]:
+            if {table.split()[1], name} <= own and _HAS_RULE.search(rules):
+                yield "nftables.service", "of nftables.service", f"{table} {name}"
+    for family in _iptables_families(root):
+        unit = f"{family}tables-restore.service"
+        for section in re.split(r"(?m)^\*", _text(root / f"var/lib/{family}tables/rules-save"))[1:]:
+            chains = dict.fromkeys(re.findall(r"(?m)^[^#\n]*?-A (\S+)", section))
+            for name in list(chains)[:_MAX_CHAINS]:
+                yield unit, f"of {unit}", f"{family} {section.split()[0]} {name}"
+    if os.path.lexists(root / _HIDES_USER_DATA):
+        yield "fleet-hide-user-data.service", "for the user data", "inet fleet-user-data metadata"
+    uses_nftables = _text(root / _PODMAN / "firewall-driver") == "nftables"
+    if uses_nftables and any(root.glob(f"{_PODMAN}/ports/*")):
+        yield "podman-firewall.service", "of podman's containers", "inet netavark POSTROUTING"
+
+
+def _words_of_rule_files(root: Path) -> set[str]:
+    """Return the words in the owner's files. The loaded ruleset also has other programs' tables."""
+    words: set[str] = set()
+    paths = [root / "etc/nftables.conf", root / "etc/sysconfig/nftables.conf"]
+    for path in paths:  # The list grows by the included files.
+        text = _text(path)
+        words.update(re.findall(r"[A-Za-z_][\w.-]*", text))
+        for pattern in _INCLUDE.findall(text):
+            included = root.glob(os.path.join("/etc", pattern).lstrip("/"))
+            paths += [found for found in included if found not in paths]
+    return words
+
+
+def _iptables_families(root: Path) -> Iterator[str]:
+    for family in ("ip", "ip6"):
+        link = f"etc/systemd/system/basic.target.wants/{family}tables-restore.service"
+        if os.path.lexists(root / link):
+            yield family
+
+
+def _text(path: Path) -> str:
+    return path.read_text(errors="replace").strip() if path.is_file() else ""
