@@ -52,7 +52,7 @@ def note(place: str, *, is_written: bool) -> None:
         mounts.fingerprint(path),
         str(mounts.mount_point_of(path)),
         is_written or bool(earlier and earlier.may_have_files) or size > 0,
-        path.is_dir() and mounts.is_in_memory(str(path)),
+        path.is_dir() and _is_cleared_at_boot(path),
         size if is_written else 0,
     )
     if sighting != earlier:
@@ -117,6 +117,12 @@ def loss(place: str) -> str:
     if not (size := _size(path)):
         return f"{place} is now another, empty directory"
     return f"{place} is now another, much smaller directory" if size < sighting.size / 2 else ""
+
+
+def _is_cleared_at_boot(path: Path) -> bool:
+    """Where gear's own state is in memory, the directories beside it last as long as that does."""
+    state = mounts.mount_point_of(_target(str(paths.STATE)))
+    return path.stat().st_dev != state.stat().st_dev and mounts.is_in_memory(str(path))
 
 
 def _size(path: Path) -> int:

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from services.containers.cli.__main__ import main
-from services.containers.host import mounts
+from services.containers.host import sightings
 from services.containers.lifecycle.testkit_histories import HostHistory
 
 
@@ -241,7 +241,7 @@ def test_a_service_may_empty_its_own_directory(host, deploy):
 
 
 def test_a_directory_in_memory_is_made_again_at_boot(host, deploy, monkeypatch):
-    monkeypatch.setattr(mounts, "is_in_memory", lambda path: True)
+    monkeypatch.setattr(sightings, "_is_cleared_at_boot", lambda path: True)
     deploy("/cache:/data")
     (host.root / "cache").rmdir()
     host.reboot()
