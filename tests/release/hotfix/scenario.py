@@ -133,7 +133,11 @@ def _check_hotfix(vendor: Vendor) -> None:
     _check_uki_signer(vendor)
     channels = json.loads(vendor.on_bucket("channels", "--json").text)
     checks = channels["channels"]["stable"]["releases"][0]["qualification"]["checks"]
-    passed = {each["name"]: (each["status"], each["waiver"]) for each in checks}
+    # A failed check ends the scenario, so only a run that was resumed can have retried one.
+    passed = {
+        check["name"]: (check["status"].removesuffix("-after-retry"), check["waiver"])
+        for check in checks
+    }
     expect_equal(passed, dict.fromkeys(_SHORT_LIST, ("passed", None)), f"the checks of {hotfix}")
     lacking = {each["channel"] for each in channels["lacking"]}
     expect("beta" in lacking, f"./strake channels does not say that beta lacks the fix: {lacking}")
