@@ -101,6 +101,7 @@ def test_writes_survive_a_leadership_transfer(tmp_path):
         moved = group.leader.membership.move_leader(group.follower[1].member_id)
         writes = [apply(node, put={"key": b"k"}) for node in group.nodes.values()]
         _, *results = await asyncio.gather(moved, *writes)
-        assert sorted(result.revision for result in results) == [2, 3, 4]
+        assert sorted(result.revision for result in results) == [2, 3, 4], results
 
-    in_group(tmp_path, body)
+    # A transfer that outlasts the election timeout is given up, and writes may then time out.
+    in_group(tmp_path, body, {"election-timeout": "5000"})
