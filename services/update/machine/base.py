@@ -1,4 +1,4 @@
-"""The date of the base: the Strake sources that a release is built from.
+"""The date of the base: the upstream sources that a release is built from.
 
 Each vendor numbers its own releases, so a version does not tell which upgrade notes apply.
 """
