@@ -45,4 +45,5 @@ def test_the_same_layer_gives_the_same_image(tmp_path: Path) -> None:
 
 def test_command_not_found_lists_the_toolbox_commands() -> None:
     hinted = HINTS.read_text().partition('hint="it is in the toolbox')[0]
-    assert all(f" {name} " in hinted.replace("\n", " ") for name in TOOLS if name != "strace")
+    exempt = ("strace", "jq", "rsync")  # The first starts the list, and the host has the others.
+    assert all(f" {name} " in hinted.replace("\n", " ") for name in TOOLS if name not in exempt)
