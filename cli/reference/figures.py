@@ -32,7 +32,7 @@ def measurements(runs: Sequence[Run]) -> str:
         f" it had {usual_host}. Guests run in QEMU without KVM, so a real machine is faster."
     ]
     for run in runs:
-        rows = [(each.name, each.value, _without_goal(each.note)) for each in run.figures]
+        rows = [(figure.name, figure.value, _without_goal(figure.note)) for figure in run.figures]
         used = [any(column) for column in zip(*rows, strict=True)]
         host = "" if run.host == usual_host else f" Host: {run.host}."
         parts += [
