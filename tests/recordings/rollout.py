@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import os
 import shlex
-from base64 import b64decode
 from enum import StrEnum
 from functools import partial
 from pathlib import Path
 
-from services.lib.files import write
 from services.lib.omaha import OS_APP_ID
 from services.lib.proc import Completed, run
 from services.programs import PROGRAMS
@@ -17,13 +15,13 @@ from tests.harness.browser import Browser, chromium
 from tests.harness.releases.repository import CHANNEL
 from tests.harness.scenario import wait_until
 from tests.harness.scenario.context import Context
+from tests.recordings import pictures
 from tests.recordings.transcripts import record_scene
 from tests.updates.rollouts.simulated import BAD, GOOD, SimulatedRollouts
 from tests.updates.rollouts.update_server import UpdateServer
 from tools.buildsystem.interpreter import same_python
 
 _MACHINES = 300
-_WIDTH = 1100
 _TIMEOUT_S = 300
 
 
@@ -43,9 +41,9 @@ def record(context: Context, root: Path) -> None:
         scene = partial(record_scene, context, root, shell=partial(_type, server))
 
         def picture(name: str, page: str, height: int) -> None:
-            browser.open(f"{server.url}/#/{page}", width=_WIDTH)
+            browser.open(f"{server.url}/#/{page}", width=pictures.WIDTH)
             browser.wait_for_text("main", "Versions over time")
-            write(root / f"docs/images/{name}.png", _top_of_page(browser, height))
+            pictures.save(browser, root, name, height)
 
         _log_in(browser, server)
         server.set_policy(max_concurrent=60)
@@ -77,9 +75,3 @@ def _log_in(browser: Browser, server: UpdateServer) -> None:
     browser.type("form input", server.token)
     browser.evaluate("document.querySelector('form').requestSubmit()")
     browser.wait_for_text("h1", "Overview")
-
-
-def _top_of_page(browser: Browser, height: int) -> bytes:
-    clip = {"x": 0, "y": 0, "width": _WIDTH, "height": height, "scale": 1}
-    taken = browser.call("Page.captureScreenshot", clip=clip, captureBeyondViewport=True)
-    return b64decode(taken["data"])

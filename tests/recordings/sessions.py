@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from tests.recordings import cluster, machine, rollout
+from tests.recordings import cluster, downloads, machine, rollout
 
-SESSIONS = {"rollout": rollout.record, "cluster": cluster.record, "machine": machine.record}
+SESSIONS = {
+    "rollout": rollout.record,
+    "cluster": cluster.record,
+    "machine": machine.record,
+    "downloads": downloads.record,
+}
 SCENES = (*rollout.RolloutScene, *cluster.ClusterScene, *machine.MachineScene)

@@ -76,6 +76,17 @@ def test_every_recorded_block_has_a_scene():
                 assert block.marks[-1] in SCENES, page.path
 
 
+def test_a_scene_reboots_only_once():
+    """Blocks with equal commands run once. A second update and reboot would show something else."""
+    rebooting = {
+        (block.marks[-1], tuple(re.findall(r"(?m)^\$ .*", block.text)))
+        for page in (*WRITTEN.values(), README)
+        for block in page.blocks()
+        if block.marks[:1] == ("recorded",) and "$ sudo systemctl reboot" in block.text
+    }
+    assert sorted(scene for scene, _ in rebooting) == ["bad-update", "update"]
+
+
 @pytest.mark.parametrize("folder", sorted({path.split("/")[0] for path in PAGES if "/" in path}))
 def test_a_folder_is_within_its_budget(folder):
     count = sum(words(page.text) for path, page in WRITTEN.items() if path.startswith(f"{folder}/"))
