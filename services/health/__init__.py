@@ -11,6 +11,7 @@ The layers, from top to bottom:
     report                 the list, and its formats
     privileged             the socket of the checks that need root
     user_units, containers, docker, essential_units, firewall, network, sshd   those checks
+    blocked_units          the check of enabled services that a dependency blocks
     clock, shares          the checks of the date and of network file systems
     storage, system, certificates   the checks of disks, units and certificates
     kernel_modules         the check of a vendor's kernel modules

@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from services.health import (
+    blocked_units,
     certificates,
     clock,
     kernel_modules,
@@ -49,6 +50,7 @@ def _find(of_updates: Callable[[], Iterable[Problem]], root: Path) -> Iterator[P
         "the free space": lambda: storage.space(root),
         "the disks": lambda: storage.volumes(root),
         "the units": lambda: system.units(root),
+        "the enabled services": lambda: blocked_units.collect(root),
         "/usr/local": lambda: storage.hidden_local_files(root),
         "the network interfaces": lambda: network.failed_interfaces(root),
         "the clock": lambda: clock.implausible(root, now),

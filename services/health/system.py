@@ -105,7 +105,7 @@ def failing(
     for name, values in show(names).items():
         if is_looping(values, time.monotonic()):
             what = f"keeps failing: it was restarted {values['NRestarts']} times"
-            command = f"journalctl {'--user ' if user else ''}-e -u {_quoted(name)}"
+            command = f"journalctl {'--user ' if user else ''}-e -u {quoted(name)}"
             yield _problem("unit-restarting", f"unit {name}", what, f"why: {command}", user)
 
 
@@ -128,7 +128,7 @@ def _failure(unit: str, user: str) -> Problem:
         command = f"{'' if user else 'sudo '}podman ps --all --filter id={found[1]}"
         what, see = "has failed its health check", f"its name and status: {command}"
         return _problem("container-unhealthy", f"container {found[1]}", what, see, user)
-    command = f"systemctl {'--user ' if user else ''}status {_quoted(unit)}"
+    command = f"systemctl {'--user ' if user else ''}status {quoted(unit)}"
     return _problem(FAILED_UNIT, f"unit {unit}", "has failed", f"why: {command}", user)
 
 
@@ -150,7 +150,8 @@ def _started_long_ago(root: Path) -> Iterator[str]:
                     yield name
 
 
-def _quoted(unit: str) -> str:
+def quoted(unit: str) -> str:
+    """Return the name of a unit as a word for the shell."""
     return f"'{unit}'" if "\\" in unit else unit
 
 
