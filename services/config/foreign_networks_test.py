@@ -135,3 +135,8 @@ def test_the_address_with_the_lowest_number_is_the_first():
 def test_routes_get_the_default_metrics_of_networkmanager():
     files, _ = translate(STATIC, "[connection] type=bond interface-name=b0")
     assert "Metric=100" in files["ens2.network"] and "RouteMetric=300" in files["b0.network"]
+
+
+def test_a_second_uplink_gets_the_next_metric():
+    files, _ = translate(STATIC, STATIC.replace("ens2", "ens3"))
+    assert "Metric=100" in files["ens2.network"] and "Metric=101" in files["ens3.network"]

@@ -6,8 +6,9 @@ A note names each key that is not translated, but never its value, which may be 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from itertools import count
 
 from services.config.sources import link_parameters, link_values
 from services.config.sources.link_values import Entry, interface_name, mac_address
@@ -25,8 +26,7 @@ _ETHERNET: link_values.Table = {
     "mtu": ("Link.MTUBytes", link_values.mtu),
     "cloned-mac-address": ("Link.MACAddress", mac_address),
 }
-_ETHERNET_METRIC = "100"
-_METRICS = {"bond": "300", "vlan": "400", "bridge": "425", "dummy": "550"}
+_METRICS = {"ethernet": 100, "bond": 300, "vlan": 400, "bridge": 425, "dummy": 550}
 """NetworkManager's default metrics of routes, which decide between several uplinks."""
 _DHCP4: link_values.Table = {
     "dhcp-hostname": ("DHCPv4.Hostname", link_values.domain),
@@ -50,9 +50,12 @@ def read(texts: Mapping[str, str]) -> tuple[list[Link], dict[str, list[str]]]:
     """Return the links of the key files, which are given by path, and the notes on each file."""
     notes: dict[str, list[str]] = {path: [] for path in texts}
     profiles = []
+    # As in NetworkManager, a second interface of a kind gets the next metric. With equal ones, IPv6
+    # would spread the traffic over both uplinks.
+    metrics = {kind: count(first) for kind, first in _METRICS.items()}
     for path, text in texts.items():
         try:
-            profiles.append(_profile(text, notes[path]))
+            profiles.append(_profile(text, metrics, notes[path]))
         except ValueError as error:
             notes[path] = [f"it has no effect: {error}"]
     chosen: dict[str, _ConnectionProfile] = {}
@@ -106,7 +109,9 @@ def _sections(text: str) -> dict[str, dict[str, str]]:
     return sections
 
 
-def _profile(text: str, notes: list[str]) -> _ConnectionProfile:
+def _profile(
+    text: str, metrics: Mapping[str, Iterator[int]], notes: list[str]
+) -> _ConnectionProfile:
     root = Entry(_sections(text), "", notes)
     sections = {name: root.child(name) for name in (*_KINDS, *_METHODS, "connection")}
     for name in root.names():
@@ -128,8 +133,9 @@ def _profile(text: str, notes: list[str]) -> _ConnectionProfile:
     link.options |= sections["ethernet"].options(_ETHERNET)
     controller = connection.text("controller", "master")
     if not controller:
-        _add_ipv4(link, sections["ipv4"])
-        _add_ipv6(link, sections["ipv6"])
+        default_metric = str(next(metrics[kind]))
+        _add_ipv4(link, sections["ipv4"], default_metric)
+        _add_ipv6(link, sections["ipv6"], default_metric)
     connection.accept(
         "timestamp", "slave-type", "port-type", "autoconnect-slaves", "autoconnect-ports"
     )
@@ -174,7 +180,7 @@ def _method(settings: Entry) -> str:
     )
 
 
-def _add_ipv4(link: Link, settings: Entry) -> None:
+def _add_ipv4(link: Link, settings: Entry, default_metric: str) -> None:
     method = _method(settings)
     link.dhcp4 = method == "auto"
     link.options |= settings.options(_DHCP4)
@@ -185,10 +191,10 @@ def _add_ipv4(link: Link, settings: Entry) -> None:
     if settings.flag("ignore-auto-routes"):
         link.options["DHCPv4.UseRoutes"] = "no"
     if method != "disabled":
-        _add_addressing(link, settings, automatic="DHCPv4", prefix_length="24")
+        _add_addressing(link, settings, default_metric, automatic="DHCPv4", prefix_length="24")
 
 
-def _add_ipv6(link: Link, settings: Entry) -> None:
+def _add_ipv6(link: Link, settings: Entry, default_metric: str) -> None:
     method = _method(settings)
     link.dhcp6 = method == "dhcp"
     if link.dhcp6:
@@ -207,14 +213,16 @@ def _add_ipv6(link: Link, settings: Entry) -> None:
     if method == "disabled":
         link.options["Network.LinkLocalAddressing"] = "no"
     else:
-        _add_addressing(link, settings, automatic="IPv6AcceptRA", prefix_length="64")
+        _add_addressing(
+            link, settings, default_metric, automatic="IPv6AcceptRA", prefix_length="64"
+        )
 
 
-def _add_addressing(link: Link, settings: Entry, *, automatic: str, prefix_length: str) -> None:
+def _add_addressing(
+    link: Link, settings: Entry, default_metric: str, *, automatic: str, prefix_length: str
+) -> None:
     """Add what both families share. `automatic` is networkd's section for learned routes."""
-    metric = settings.get("route-metric", link_values.metric) or _METRICS.get(
-        link.kind, _ETHERNET_METRIC
-    )
+    metric = settings.get("route-metric", link_values.metric) or default_metric
     link.options[f"{automatic}.RouteMetric"] = metric
     gateway = settings.text("gateway")
     addresses = []
