@@ -54,6 +54,14 @@ def test_gear_runs_a_container_over_tls(system):
     assert "ctr-idle" in retry(system, "podman ps | grep idle", 60)
 
 
+def test_gear_builds_an_image_over_tls(system):
+    script = f"""export HOME=/root; git init -q /root/source; cd /root/source; cat >Containerfile
+    git add .; git -c user.name=test -c user.email=test@example.org commit -qm Add
+    gear build --host https://{system.address} file:///root/source built:1 --test 'cat /made'"""
+    succeed(system, script, "FROM localhost/tiny\nRUN echo in a step >/made\n")
+    assert output(system, "podman run --rm localhost/built:1 cat /made") == "in a step"
+
+
 def test_the_docker_socket_reaches_podman(system):
     ping = "curl -fsS --unix-socket /run/podman/docker.sock http://docker/_ping"
     assert output(system, f"systemctl start docker.socket; {ping}") == "OK"
