@@ -223,3 +223,20 @@ def test_the_kernel_has_the_modules_that_count_as_built_in():
     assert [
         name for name in kernel_features.BUILT_IN.values() if f"CONFIG_{name}=y" not in config
     ] == []
+
+
+@pytest.mark.parametrize(
+    ("service", "name", "line", "is_cleared"),
+    [
+        ("sshd", "10-own.conf", "ExecStartPre=/bin/true", True),
+        ("ssh", "override.conf", "ExecStartPre=/bin/true", True),
+        ("sshd@", "10-own.conf", "ExecStart=-/usr/sbin/sshd -i -e", True),
+        ("sshd@", "10-own.conf", "ExecStartPre=/bin/true", False),
+        ("sshd", "zz-own.conf", "ExecStartPre=/bin/true", False),
+        ("sshd", "10-own.conf", "Nice=-5", False),
+    ],
+)
+def test_a_command_of_sshd_that_the_image_clears(service, name, line, is_cleared):
+    drop_in = {"name": name, "contents": f"[Service]\n{line}\n"}
+    found = messages(butane(units=[{"name": f"{service}.service", "dropins": [drop_in]}]))
+    assert (f"name yours zz-{name}" in found) == is_cleared

@@ -9,6 +9,7 @@ from services.config.notice import Notice, about_file, did_you_mean, misspelling
 from services.config.predict.accounts import is_number
 from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.sshd_config import Setting, SshdConfig, matches
+from services.lib.systemd import unit_file
 
 _FLAGS = """AllowAgentForwarding ChallengeResponseAuthentication DisableForwarding ExposeAuthInfo
     GSSAPIAuthentication GSSAPICleanupCredentials HostbasedAuthentication IgnoreUserKnownHosts
@@ -76,6 +77,8 @@ _NEEDS_FILE = {
     "subsystem": "its clients fail: for scp and sftp, use internal-sftp",
 }
 _NO_SSH = "nobody can log in over SSH"
+_DROP_IN = re.compile(r"/(?:etc|run)/systemd/system/sshd?(@?)\.service\.d/([^/]+\.conf)")
+_IMAGE_DROP_IN = "/strake.conf"
 
 
 def check(setup: ProvisionedMachine) -> Iterator[Notice]:
@@ -90,6 +93,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     yield from _host_keys(setup, config)
     yield from _listener(setup, config)
     yield from _switches(setup)
+    yield from _cleared_commands(setup)
 
 
 def _syntax_problem(setting: Setting) -> str:
@@ -209,6 +213,22 @@ def _is_listening(name: str, setup: ProvisionedMachine) -> bool:
 def _stopped_now(setup: ProvisionedMachine) -> tuple[str, ...]:
     """Return the units that are stopped on every boot, although they may be enabled."""
     return () if setup.intent.first_boot_only else setup.intent.stopped
+
+
+def _cleared_commands(setup: ProvisionedMachine) -> Iterator[Notice]:
+    """Yield the commands in drop-ins that the image's drop-in clears, because it sorts later."""
+    for path, text in setup.texts.items():
+        found = _DROP_IN.fullmatch(path)
+        if not found or f"/{found[2]}" >= _IMAGE_DROP_IN:
+            continue
+        cleared = ("ExecStart",) if found[1] else ("ExecStart", "ExecStartPre")
+        for entry in unit_file.entries(text):
+            if entry.key in cleared and entry.value:
+                message = (
+                    f"{path}: {entry.key}= has no effect, because a later drop-in of the image "
+                    f"clears it: name yours zz-{found[2]}"
+                )
+                yield about_file(path, message, entry.key)
 
 
 def _switches(setup: ProvisionedMachine) -> Iterator[Notice]:
