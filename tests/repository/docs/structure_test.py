@@ -99,6 +99,16 @@ def test_pages_and_the_readme_are_short():
     assert words(README.text) <= 600
 
 
+def test_a_reference_page_begins_with_an_example():
+    late = [
+        path
+        for path, page in WRITTEN.items()
+        if path.startswith("reference/") and not path.endswith(pages.INDEX)
+        if words(page.text.partition("```")[0]) > 100
+    ]
+    assert late == []
+
+
 def test_only_the_upgrade_notes_name_old_releases():
     others = (
         page for page in (*WRITTEN.values(), README) if not page.path.startswith(UPGRADE_NOTES)
