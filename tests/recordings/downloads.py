@@ -25,7 +25,7 @@ def record(context: Context, root: Path) -> None:
         raise CannotRun(
             f"there is no download page in {_REPOSITORY}", "follow docs/release/first-release.md"
         )
-    files = partial(SimpleHTTPRequestHandler, directory=root / _REPOSITORY)
+    files = partial(SimpleHTTPRequestHandler, directory=str(root / _REPOSITORY))
     server = ThreadingHTTPServer(("127.0.0.1", 0), files)
     with server, in_thread(server), chromium() as browser:
         browser.open(f"http://127.0.0.1:{server.server_port}/", width=pictures.WIDTH)

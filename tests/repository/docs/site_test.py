@@ -38,6 +38,10 @@ QUESTIONS = {
     "decommission wipe disk": "operate/state",
     "can I use Ansible": "start/questions",
     "keyboard layout": "start/questions",
+    "enable kdump": "start/questions",
+    "virtual IP": "configure/network",
+    "btrfs for /var/lib/docker": "configure/disks",
+    "VLAN kernel argument": "configure/network",
     "firewal": "configure/network",
     "hotf": "release/hotfix",
 }
