@@ -80,7 +80,9 @@ def _render_usage(error: click.ClickException) -> str:
     message = error.format_message().rstrip(".")
     context = error.ctx if isinstance(error, click.UsageError) else None
     hint = f"\nhint: {context.command_path} --help" if context else ""
-    return f"error: {message[:1].lower()}{message[1:]}{hint}"
+    if not message[:2].isupper():  # An argument's name, such as VERSION, keeps its case.
+        message = message[:1].lower() + message[1:]
+    return f"error: {message}{hint}"
 
 
 def _render_os_error(error: OSError) -> str:

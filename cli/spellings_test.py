@@ -59,7 +59,7 @@ def test_a_value_is_understood(typed, name, value):
         ("rollout stable 50", "missing argument 'VERSION'"),
         ("rollout 400.0.0 stable 101%", "not in the range"),
         ("qualify 400.0.0 beta --for stable", "different channels"),
-        ("verify beta", "--channel beta"),
+        ("verify beta", "LOCATION is a repository; for a channel, use --channel beta"),
         ("boot --memory 2K", "less than 64 MiB"),
         ("boot --memory much", "such as 512M or 2G"),
     ],
