@@ -10,4 +10,4 @@ python_requirements(
 files(name="files", sources=["*.lock", "*.sh", "*.py", "!*macros.py"])
 
 # The macros for BUILD files. A test checks them against the data files that they mirror.
-file(name="macros", source="macros.py")
+files(name="macros", sources=["*macros.py"])

@@ -92,9 +92,6 @@ SBOM_OUTPUTS = (
 PARTS = ("cockpit", "docker", "kubernetes", "toolbox")
 """The package sets that a release offers as downloads of their own."""
 
-MACHINES = (("arm64", "aarch64"),)
-"""The architectures besides x86-64, each with its name in the tags of wheels."""
-
 PIP_SETTINGS = (
     "PIP_INDEX_URL",
     "PIP_EXTRA_INDEX_URL",
@@ -140,14 +137,20 @@ def kernel_step():
     )
 
 
-def image_formats(image, uki, slot, tree, brand, version="release:version"):
-    """Define the targets `initrd` and `live`, and one per format. The arguments are addresses."""
+def image_formats(image, uki, slot, tree, brand, version="release:version", *, metal_kernel=None):
+    """Define the targets `initrd` and `live`, and one per format. The arguments are addresses.
+
+    An image of the metal flavor needs its `metal_kernel`, whose modules go into the initrd.
+    """
     data = ["os/image/formats:formats.toml", "os/image/formats:templates"]
+    kernel = [metal_kernel] if metal_kernel else []
+    flavor = {"flavor": "metal"} if metal_kernel else {}
     strake_step(  # noqa: F821
         name="initrd",
         program="tools.formats.initrd_step",
         tools="os/packages:mkimage",
-        dependencies=[tree, slot, "os/image/formats:templates"],
+        dependencies=[tree, slot, *kernel, "os/image/formats:templates"],
+        params=flavor,
         outputs=["root.cpio.zst"],
     )
     strake_step(  # noqa: F821
@@ -155,6 +158,7 @@ def image_formats(image, uki, slot, tree, brand, version="release:version"):
         program="tools.formats.live_step",
         tools="os/packages:mkimage",
         dependencies=[tree, slot, uki, brand, version, "os/image/formats:templates"],
+        params=flavor,
         outputs=list(LIVE_OUTPUTS),
     )
     for name, outputs, tools, extra_inputs in (
@@ -175,7 +179,7 @@ def image_formats(image, uki, slot, tree, brand, version="release:version"):
             program="tools.formats.step",
             tools=f"os/packages:{tools}",
             dependencies=[image, brand, version, *data, *extra_inputs],
-            params={"format": name},
+            params={"format": name, **flavor},
             outputs=outputs,
         )
 
@@ -198,6 +202,11 @@ def release_sbom(
         params={"shipped": dict(SHIPPED_WHEELS), "images": list(images)},
         outputs=[*SBOM_OUTPUTS, *sbom_files(f"container-{name}" for name in images)],
     )
+    parts_sbom(brand, version, extensions, drivers)
+
+
+def parts_sbom(brand, version="release:version", extensions=(), drivers=()):
+    """Define the target `parts-sbom`. See `release_sbom`."""
     strake_step(  # noqa: F821
         name="parts-sbom",
         program="release.sbom.parts_step",
@@ -254,6 +263,7 @@ def brand_image(
     architectures=(),
     modules=False,
     module_packages=False,
+    metal_only=False,
 ):
     """Define all targets of a brand in the current directory.
 
@@ -271,6 +281,8 @@ def brand_image(
         architectures: the architectures to build for besides x86-64. There is only `arm64`.
         modules: whether the brand has kernel modules of its own, for the metal flavor on x86-64.
         module_packages: whether those need the Debian packages in modules/packages.lock.
+        metal_only: whether the brand has the metal flavor in place of the default one. `image`,
+            `qcow2` and the other targets are then of that flavor, and none compiles a kernel.
     """
     # A brand needs no overlay. The steps report a required file that is missing.
     optional_files(  # noqa: F821
@@ -319,11 +331,20 @@ def brand_image(
         )
         kernel_step()
     drivers = module_steps(debs, module_packages) if modules else []  # noqa: F821
-    inputs, params = image_steps(base, own_kernel, debs, containerfile, images, extensions, drivers)
-    if "metal" in flavors:
-        metal_steps(":brand", debs, [*inputs, *drivers], params)
+    flavor = {"flavor": "metal"} if metal_only else {}
+    if metal_only:
+        inputs, params = container_steps(base, containerfile, images)
+        base = metal_base(debs)  # noqa: F821
+        part_steps(base, ":brand", params=flavor)
+        parts_sbom(":brand", extensions=extensions, drivers=drivers)
+    else:
+        inputs, params = image_steps(
+            base, own_kernel, debs, containerfile, images, extensions, drivers
+        )
+    if metal_only or "metal" in flavors:
+        metal_steps(":brand", debs, [*inputs, *drivers], params, is_only=metal_only)  # noqa: F821
     for name in architectures:
-        architecture_steps(name, ":brand", packages=packages, extensions=extensions)
+        architecture_steps(name, ":brand", packages=packages, extensions=extensions)  # noqa: F821
     if extensions:
         files(name="extensions", sources=["extensions/**", "!extensions/**/BUILD"])  # noqa: F821
     for name in extensions:
@@ -340,23 +361,29 @@ def brand_image(
                 *PACKAGE_INPUTS,
                 *drivers,
             ],
-            params={"name": name, "archive": True},
+            params={"name": name, "archive": True, **flavor},
             outputs=[f"{name}.raw", f"{name}.json", f"{name}.tar"],
         )
 
 
 def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
-    """Define a step that builds a brand's root tree, with further `inputs`."""
-    architecture = (params or {}).get("architecture")
+    """Define the steps that build a brand's root tree, with further `inputs`.
+
+    `NAME-layer` has what the tree changes in the base. `NAME` writes both as root.tar, which the
+    disk image does not need.
+    """
+    params = params or {}
+    prefix = f"{params['architecture']}-" if "architecture" in params else ""
     strake_step(  # noqa: F821
-        name=name,
+        name=f"{name}-layer",
         program="tools.image.tree_step",
         tools="os/packages:mkimage",
         dependencies=[
             base,
             brand,
             "release:version",
-            f"os/rootfs:{architecture}-compiled" if architecture else "os/rootfs:compiled",
+            f"os/rootfs:{prefix}compiled",
+            f"os/rootfs:{prefix}payload",
             "os/rootfs:overlay",
             "os/rootfs:setuid.toml",
             "os/rootfs:tree.toml",
@@ -365,11 +392,29 @@ def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
         ],
         # A cut adds signatures twice, and each time the tree would be built again.
         exclude_inputs=["brand/keys/secure-boot.json"],
+        params=params,
+        outputs=sorted({*outputs, "layer.json", "layer.tar", "tree.json"} - {"root.tar"}),
+    )
+    strake_step(  # noqa: F821
+        name=name,
+        program="tools.image.root_step",
+        tools="os/packages:mkimage",
+        dependencies=[base, f":{name}-layer"],
+        params=params,
+        outputs=outputs,
+    )
+
+
+def payload_step(name, machine):
+    """Define the step that packs the Python services, with the wheels for one kind of CPU."""
+    strake_step(  # noqa: F821
+        name=name,
+        program="tools.image.payload_step",
+        tools="os/packages:mkimage",
         payload=IMAGE_SERVICES,
         payload_wheels=IMAGE_WHEELS,
-        payload_machine=dict(MACHINES).get(architecture, "x86_64"),
-        params=params or {},
-        outputs=outputs,
+        payload_machine=machine,
+        outputs=["payload.tar", "payload.json", "notices"],
     )
 
 
@@ -417,169 +462,6 @@ def image_steps(base, kernel, debs, containerfile=False, images=(), extensions=(
     return inputs, params
 
 
-def metal_steps(
-    brand, debs=("os/packages:image",), tree_inputs=(), tree_params=None, *, architecture=None
-):
-    """Define the disk `metal`, and the other targets of that flavor, such as `metal-iso`.
-
-    `tree_inputs` and `tree_params` are what the brand adds to its tree step. For another
-    `architecture` than x86-64, its name takes the place of `metal` in the names of the targets.
-    """
-    disk, own, locked = "metal", {"flavor": "metal"}, "os/packages"
-    bios, boot_debs, sbom = ["os/image:bios"], [], "papers"
-    if architecture:
-        disk, own["architecture"], locked = architecture, architecture, f"{locked}/{architecture}"
-        bios, boot_debs, sbom = [], [f"{locked}:efi", f"{locked}:shim"], "sbom"
-    debs = [*debs, f"{locked}:metal"]
-
-    def step(name, program, dependencies, outputs, tools="mkimage", debs=(), **params):
-        strake_step(  # noqa: F821
-            name=f"{disk}-{name}" if name else disk,
-            program=program,
-            tools=f"os/packages:{tools}",
-            debs=debs,
-            dependencies=dependencies,
-            params={**own, **params},
-            outputs=outputs,
-        )
-
-    base, kernel, tree, slot, uki = (
-        f":{disk}-{name}" for name in ("base", "kernel", "tree", "slot", "uki")
-    )
-    release, layout = [brand, "release:version"], "os/image:layout.toml"
-    drivers = [each for each in tree_inputs if each == ":modules"]
-    step(
-        "base",
-        "tools.image.metal_base_step",
-        ["os/packages:packages.toml", f"{locked}:notices.json", "os/metal:modules.toml"],
-        ["base.tar", "base.json"],
-        debs=debs,
-    )
-    step(
-        "kernel",
-        "tools.image.metal_kernel_step",
-        [base, "os/metal:modules.toml", "os/metal:initrd"],
-        ["bzImage", "config", "initrd", "kernel.json"],
-    )
-    tree_step(
-        f"{disk}-tree",
-        base,
-        ["root.tar", "tree.json", "elf.json"],
-        ["os/metal:changes", *tree_inputs],
-        {**own, **(tree_params or {})},
-        brand,
-    )
-    step(
-        "slot",
-        "tools.image.slot_step",
-        [tree, layout],
-        ["root.slot", "slot.json"],
-        budget=not tree_inputs,
-    )
-    step(
-        "uki",
-        "tools.image.uki_step",
-        [slot, kernel, *release, "os/image:cmdline.toml", "os/metal:arguments.toml"],
-        ["strake.efi", "systemd-boot.efi", "uki.json"],
-        debs=boot_debs or ["os/packages:shim"],
-    )
-    step(
-        "",
-        "tools.image.disk_step",
-        [
-            slot,
-            uki,
-            kernel,
-            layout,
-            *bios,
-            "os/image:loader.conf",
-            "os/image:startup.nsh",
-        ],
-        [*IMAGE_OUTPUTS, "initrd"],
-    )
-    step(
-        sbom,
-        "release.sbom.step",
-        [tree, kernel, *release, "3rdparty/python:locks", f"{locked}:notices.json", *drivers],
-        list(SBOM_OUTPUTS),
-        debs=[*boot_debs, *debs, "os/packages:source"] if architecture else sbom_debs(debs),
-        shipped=dict(SHIPPED_WHEELS),
-    )
-    templates = "os/image/formats:templates"
-    if not architecture:  # Only PXE needs it.
-        parts = [tree, slot, kernel, templates]
-        step("initrd", "tools.formats.initrd_step", parts, ["root.cpio.zst"])
-    live = [tree, slot, uki, *release, templates]
-    step("live", "tools.formats.live_step", live, list(LIVE_OUTPUTS), debs=boot_debs)
-    inputs = [f":{disk}", *release, "os/image/formats:formats.toml", templates]
-    initrd = f":{disk}-initrd"
-    for name, more, outputs in (
-        ("ec2", [], ["register.sh"]),
-        ("iso", [f":{disk}-live", uki, *bios], ["system.iso"]),
-        ("qcow2", [], ["disk.qcow2"])
-        if architecture
-        else ("pxe", [initrd], ["vmlinuz", "root.cpio.zst", "boot.ipxe"]),
-    ):
-        step(name, "tools.formats.step", inputs + more, outputs, "formats", format=name)
-
-
-def architecture_steps(architecture, brand, *, packages=False, extensions=()):
-    """Define all targets of an architecture besides x86-64, such as `arm64` and `arm64-docker`.
-
-    `packages` and `extensions` are those of `brand_image`.
-    """
-    locked = f"os/packages/{architecture}"
-    debs, own = [f"{locked}:image"], {"flavor": "metal", "architecture": architecture}
-    if packages:
-        name, lock = f"{architecture}-packages", f"{architecture}/packages.lock"
-        debian_packages(name=name, lock=lock, set="brand")  # noqa: F821
-        debs.append(f":{name}")
-    metal_steps(brand, debs, architecture=architecture)
-    notices, release = f"{locked}:notices.json", [brand, "release:version"]
-    rules = ["os/packages:packages.toml", notices]
-
-    def step(name, program, sets, dependencies, outputs, params=None, **fields):
-        strake_step(  # noqa: F821
-            name=f"{architecture}-{name}",
-            program=program,
-            tools="os/packages:mkimage",
-            debs=[f"{locked}:{each}" for each in sets],
-            dependencies=dependencies,
-            params={**own, **(params or {})},
-            outputs=outputs,
-            **fields,
-        )
-
-    def extension(target, name, sets, inputs, program="sysext", archive=False, **fields):
-        inputs = [f":{architecture}-base", *release, "os/image:layout.toml", *rules, *inputs]
-        outputs = [f"{name}.raw", f"{name}.json", *([f"{name}.tar"] if archive else [])]
-        params = {"name": name, "archive": archive}
-        step(target, f"tools.image.{program}_step", sets, inputs, outputs, params, **fields)
-
-    for name in ("docker", "kubernetes"):
-        extension(name, name, [name], [f"os/image:{name}"])
-    for name in extensions:
-        extension(f"extension-{name}", name, [], [":extensions"], archive=True)
-    extension(
-        "cockpit",
-        "cockpit",
-        ["cockpit"],
-        ["os/image:cockpit", "services/console:pages", "services/fleet/api:static"],
-        "console",
-        archive=True,
-        payload=CONSOLE_SERVICES,
-    )
-    step("toolbox", "tools.image.toolbox_step", ["toolbox"], rules, ["toolbox.tar"])
-    step(
-        "parts-sbom",
-        "release.sbom.parts_step",
-        PARTS,
-        [*release, f"{locked}:lock", notices, *([":extensions"] if extensions else [])],
-        sbom_files([*PARTS, *(f"extension-{name}" for name in extensions)]),
-        {"sets": list(PARTS), "extensions": list(extensions)},
-    )
-
-
 def disk_steps(
     base,
     tree,
@@ -604,7 +486,7 @@ def disk_steps(
         name="slot",
         program="tools.image.slot_step",
         tools="os/packages:mkimage",
-        dependencies=[tree, "os/image:layout.toml"],
+        dependencies=[base, f"{tree}-layer", "os/image:layout.toml"],
         params={} if budget else {"budget": False},
         outputs=["root.slot", "slot.json"],
     )
@@ -631,6 +513,14 @@ def disk_steps(
         ],
         outputs=list(IMAGE_OUTPUTS),
     )
+    part_steps(base, brand, docker, cockpit, kubernetes)
+
+
+def part_steps(
+    base, brand, docker="docker", cockpit="cockpit", kubernetes="kubernetes", params=None
+):
+    """Define the system extensions that every brand has, and `toolbox`. See `disk_steps`."""
+    params = params or {}
     for name, target in (("docker", docker), ("kubernetes", kubernetes)):
         strake_step(  # noqa: F821
             name=target,
@@ -645,7 +535,7 @@ def disk_steps(
                 "os/image:layout.toml",
                 *PACKAGE_INPUTS,
             ],
-            params={"name": name},
+            params={"name": name, **params},
             outputs=[f"{name}.raw", f"{name}.json"],
         )
     strake_step(  # noqa: F821
@@ -664,7 +554,7 @@ def disk_steps(
             "services/fleet/api:static",
         ],
         payload=CONSOLE_SERVICES,
-        params={"name": "cockpit", "archive": True},
+        params={"name": "cockpit", "archive": True, **params},
         outputs=["cockpit.raw", "cockpit.json", "cockpit.tar"],
     )
     strake_step(  # noqa: F821

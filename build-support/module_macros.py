@@ -33,7 +33,7 @@ def module_steps(debs, packages):
         debs=[*debs, "os/packages:metal"],
         dependencies=[
             ":brand",
-            ":metal-base",
+            metal_base(debs),  # noqa: F821
             ":modules-compiled",
             "os/metal:modules.toml",
             "os/modules:overlay",

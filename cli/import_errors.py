@@ -1,11 +1,13 @@
-"""Error reporting for a damaged package in the virtual environment of `./strake`."""
+"""What happens if a package is missing or damaged in the virtual environment of `./strake`."""
 
 from __future__ import annotations
 
+import os
 import shlex
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 _FIRST_PARTY = ("cli", "release", "services", "tests", "tools")
 
@@ -24,12 +26,25 @@ def report_damaged_packages() -> Iterator[None]:
     except (ImportError, SyntaxError) as error:
         if not _is_third_party(error):
             raise
+        _restart_with_all_packages(Path(sys.prefix))
         print(
             f"error: a Python package that ./strake needs is damaged: {error}\n"
             f"hint: remove the environment to reinstall it: rm -r {shlex.quote(sys.prefix)}",
             file=sys.stderr,
         )
         raise SystemExit(1) from error
+
+
+def _restart_with_all_packages(environment: Path) -> None:
+    """Run the command again, if the launcher has installed only the packages for a first boot."""
+    markers = {name for name in (".few", ".wants-all", ".ok") if (environment / name).exists()}
+    if markers != {".few"}:
+        return
+    (environment / ".wants-all").touch()
+    launcher = Path(__file__).resolve().parents[1] / "strake"
+    os.chdir(os.environ.get("STRAKE_CALLER_DIR", "."))
+    sys.stdout.flush()
+    os.execv(launcher, [launcher, *sys.argv[1:]])
 
 
 def _is_third_party(error: ImportError | SyntaxError) -> bool:

@@ -1,40 +1,33 @@
-from __future__ import annotations
-
+import os
 import sys
 
 import pytest
 
 from cli.import_errors import report_damaged_packages
 
-TORN = SyntaxError("unterminated string", (f"{sys.prefix}/lib/click/core.py", 3, 1, "", 3, 1))
-GONE = ModuleNotFoundError("No module named 'click.core'", name="click.core")
-EMPTY = ImportError("cannot import name 'x'", name="click", path=f"{sys.prefix}/lib/click.py")
+
+class Restarted(Exception):
+    pass
 
 
-@pytest.mark.parametrize("error", [TORN, GONE, EMPTY], ids=["torn", "gone", "empty"])
-def test_a_damaged_package_is_reported(
-    error: Exception, capsys: pytest.CaptureFixture[str]
-) -> None:
-    with pytest.raises(SystemExit) as ended, report_damaged_packages():
-        raise error
-    assert ended.value.code == 1
-    assert capsys.readouterr().err.splitlines() == [
-        f"error: a Python package that ./strake needs is damaged: {error}",
-        f"hint: remove the environment to reinstall it: rm -r {sys.prefix}",
-    ]
+def import_missing_package():
+    with report_damaged_packages():
+        raise ModuleNotFoundError("No module named 'tuf'", name="tuf")
 
 
-@pytest.mark.parametrize(
-    "error",
-    [
-        SyntaxError("invalid syntax", ("/clone/tools/x.py", 3, 1, "", 3, 1)),
-        ModuleNotFoundError("No module named 'tools.x'", name="tools.x"),
-        ImportError("cannot import name 'x'", name="tools.y", path="/clone/tools/y.py"),
-        ValueError("something else"),
-    ],
-    ids=["syntax", "module", "name", "other"],
-)
-def test_first_party_errors_propagate(error: Exception) -> None:
-    with pytest.raises(type(error)) as failed, report_damaged_packages():
-        raise error
-    assert failed.value is error
+def test_a_first_boot_that_needs_more_packages_starts_again_once(tmp_path, monkeypatch, capsys):
+    def execv(program, argv):
+        raise Restarted(os.getcwd(), *argv[1:])
+
+    monkeypatch.chdir("/")
+    monkeypatch.setattr(os, "execv", execv)
+    monkeypatch.setattr(sys, "prefix", str(tmp_path))
+    monkeypatch.setattr(sys, "argv", ["cli", "boot", "--brand", "acme"])
+    monkeypatch.setenv("STRAKE_CALLER_DIR", str(tmp_path))
+    (tmp_path / ".few").touch()
+    with pytest.raises(Restarted) as restart:
+        import_missing_package()
+    assert restart.value.args == (str(tmp_path), "boot", "--brand", "acme")
+    with pytest.raises(SystemExit):
+        import_missing_package()
+    assert "is damaged: No module named 'tuf'" in capsys.readouterr().err

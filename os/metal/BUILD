@@ -1,4 +1,4 @@
-# The data of the metal flavor. `metal_steps` in build-support/macros.py defines its build steps.
+# The data of the metal flavor. `metal_steps` in build-support/variant_macros.py defines its steps.
 
 file(name="modules.toml", source="modules.toml")
 files(name="initrd", sources=["initrd/*"])

@@ -13,6 +13,7 @@ strake_step(
     tools="os/packages:pybuild",
     site_packages="mypyc",
     payload=["services/etcd/compiled_modules.py:package"],
+    payload_generated=False,
     params={"list": "services/etcd/compiled_modules.py"},
     outputs=["modules-3.13.so", "modules.json", "LICENSE.mypyc"],
 )
@@ -24,25 +25,19 @@ strake_step(
     debs=["os/packages/arm64:pyheaders"],
     site_packages="mypyc",
     payload=["services/etcd/compiled_modules.py:package"],
+    payload_generated=False,
     params={"list": "services/etcd/compiled_modules.py", "triplet": "aarch64-linux-gnu"},
     outputs=["modules-3.13.so", "modules.json", "LICENSE.mypyc"],
 )
 
+payload_step("payload", "x86_64")
+
+payload_step("arm64-payload", "aarch64")
+
 # The complete, validated root file system: packages, overlay files, users and units.
-strake_step(
-    name="tree",
-    program="tools.image.tree_step",
-    tools="os/packages:mkimage",
-    dependencies=[
-        ":compiled",
-        "os/image:base",
-        "os/brands/strake:brand",
-        "os/selinux:policy",
-        "release:version",
-    ],
-    payload=IMAGE_SERVICES,
-    payload_wheels=IMAGE_WHEELS,
-    payload_machine="x86_64",
-    sources=["overlay/**", "tree.toml", "setuid.toml"],
-    outputs=["root.tar", "tree.json", "elf.json"],
+tree_step(
+    "tree",
+    "os/image:base",
+    ["root.tar", "tree.json", "elf.json"],
+    brand="os/brands/strake:brand",
 )

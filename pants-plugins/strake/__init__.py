@@ -5,7 +5,7 @@ The rules only declare the inputs and outputs of sandboxes. The work is done in 
 - `step` and `target_types`: `strake_step`, a hermetic build step that runs in a tools tree.
 - `packages`: `debian_packages`, one package set of a Debian lock.
 - `optional_files`: like `files`, for globs that may match nothing.
-- `wheels`: pure-Python dependencies for a step's payload.
+- `wheels`: locked Python packages for steps and for protoc.
 - `protobuf`: Python code generation for `protobuf_source(s)`, with protoc from a locked wheel.
 - `compiled`: `compiled_modules`, a library built with mypyc.
 - `ruff_format`: `ruff format` for the lint and fmt goals.

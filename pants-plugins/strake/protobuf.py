@@ -23,11 +23,7 @@ from pants.backend.codegen.protobuf.target_types import (
 )
 from pants.backend.codegen.protobuf.target_types import rules as protobuf_target_rules
 from pants.backend.python.dependency_inference import module_mapper
-from pants.backend.python.subsystems.python_tool_base import PythonToolRequirementsBase
-from pants.backend.python.target_types import EntryPoint, PythonSourceField
-from pants.backend.python.util_rules import pex
-from pants.backend.python.util_rules.pex import VenvPex, VenvPexProcess, VenvPexRequest
-from pants.backend.python.util_rules.pex_environment import PexEnvironment
+from pants.backend.python.target_types import PythonSourceField
 from pants.core.util_rules import stripped_source_files
 from pants.core.util_rules.source_files import SourceFilesRequest
 from pants.core.util_rules.stripped_source_files import StrippedSourceFiles
@@ -36,11 +32,12 @@ from pants.engine.fs import (
     CreateDigest,
     Digest,
     Directory,
+    FileContent,
     MergeDigests,
     RemovePrefix,
     Snapshot,
 )
-from pants.engine.process import ProcessResult
+from pants.engine.process import Process, ProcessResult
 from pants.engine.rules import Get, MultiGet, Rule, collect_rules, rule
 from pants.engine.target import (
     GeneratedSources,
@@ -53,19 +50,20 @@ from pants.engine.unions import UnionRule
 from pants.source.source_root import SourceRoot, SourceRootRequest
 from pants.util.logging import LogLevel
 
+from strake import layout
+from strake.wheels import SitePackages, SitePackagesRequest
+
 _OUT = "_generated"
-_STUBS, _GRPC_STUBS = "protoc-gen-mypy", "protoc-gen-mypy_grpc"
+_TOOLS = "_tools"
+_PYTHON = (f"{layout.STORE}/bin/python3", "-S", "-B")
+_STUB_PLUGINS = {"mypy": "main", "mypy_grpc": "grpc"}
+"""The plugins that write type stubs, with their functions in `mypy_protobuf.main`."""
 
 
-class GrpcioTools(PythonToolRequirementsBase):
-    options_scope = "grpcio-tools"
-    help = "protoc and its Python plugins."
-    default_version = "grpcio-tools"
-    default_requirements = ["grpcio-tools", "mypy-protobuf"]
-    default_interpreter_constraints = ["CPython==3.11.*"]
-    register_interpreter_constraints = True
-    # Pants requires this attribute but never reads it, because pants.toml sets a resolve.
-    default_lockfile_resource = ("strake", "unused.lock")
+def _plugin(name: str) -> FileContent:
+    code = f"import mypy_protobuf.main as plugin; plugin.{_STUB_PLUGINS[name]}()"
+    script = f"#!/bin/sh\nexec {' '.join(_PYTHON)} -c '{code}'\n"
+    return FileContent(f"protoc-gen-{name}", script.encode(), is_executable=True)
 
 
 class GeneratePythonFromProtobuf(GenerateSourcesRequest):
@@ -74,41 +72,32 @@ class GeneratePythonFromProtobuf(GenerateSourcesRequest):
 
 
 @rule(desc="Generate Python from Protobuf", level=LogLevel.DEBUG)
-async def generate_python(
-    request: GeneratePythonFromProtobuf, tools: GrpcioTools, pex_env: PexEnvironment
-) -> GeneratedSources:
+async def generate_python(request: GeneratePythonFromProtobuf) -> GeneratedSources:
     target = request.protocol_target
     closure = await Get(TransitiveTargets, TransitiveTargetsRequest([target.address]))
     importable = [
         t[ProtobufSourceField] for t in closure.closure if t.has_field(ProtobufSourceField)
     ]
-    all_sources, own, empty, protoc, root = await MultiGet(
+    all_sources, own, plugins, protoc, root = await MultiGet(
         Get(StrippedSourceFiles, SourceFilesRequest(importable)),
         Get(StrippedSourceFiles, SourceFilesRequest([target[ProtobufSourceField]])),
-        Get(Digest, CreateDigest([Directory(_OUT)])),
-        Get(
-            VenvPex,
-            VenvPexRequest(
-                tools.to_pex_request(main=EntryPoint("grpc_tools.protoc")),
-                pex_env.in_sandbox(working_directory=None),
-                bin_names=[_STUBS, _GRPC_STUBS],
-            ),
-        ),
+        Get(Digest, CreateDigest([Directory(_OUT), *map(_plugin, _STUB_PLUGINS)])),
+        Get(SitePackages, SitePackagesRequest("grpcio-tools", "3.11")),
         Get(SourceRoot, SourceRootRequest, SourceRootRequest.for_target(target)),
     )
-    plugins = {"python": "", "mypy": protoc.bin[_STUBS].argv0}
+    outputs = ["python", "mypy"]
     if target.get(ProtobufGrpcToggleField).value:
-        plugins.update({"grpc_python": "", "mypy_grpc": protoc.bin[_GRPC_STUBS].argv0})
-    argv = ["-I."]
-    for name, program in plugins.items():
-        argv += [f"--{name}_out={_OUT}"]
-        argv += [f"--plugin=protoc-gen-{name}={program}"] if program else []
+        outputs += ["grpc_python", "mypy_grpc"]
+    options = [f"--{name}_out={_OUT}" for name in outputs]
+    options += [f"--plugin=protoc-gen-{name}=./protoc-gen-{name}" for name in _STUB_PLUGINS]
     result = await Get(
         ProcessResult,
-        VenvPexProcess(
-            protoc,
-            argv=(*argv, *own.snapshot.files),
-            input_digest=await Get(Digest, MergeDigests([all_sources.snapshot.digest, empty])),
+        Process(
+            argv=(*_PYTHON, "-m", "grpc_tools.protoc", "-I.", *options, *own.snapshot.files),
+            env={"PYTHONPATH": _TOOLS},
+            input_digest=await Get(Digest, MergeDigests([all_sources.snapshot.digest, plugins])),
+            immutable_input_digests={_TOOLS: protoc.digest},
+            append_only_caches={"strake": layout.STORE},
             output_directories=(_OUT,),
             description=f"Generate Python from {target.address}",
             level=LogLevel.DEBUG,
@@ -128,7 +117,6 @@ def rules() -> Iterable[Rule | UnionRule]:
         *collect_rules(),
         *additional_fields.rules(),
         *module_mapper.rules(),
-        *pex.rules(),
         *protobuf_dependency_inference.rules(),
         *protobuf_tailor.rules(),
         *protobuf_target_rules(),

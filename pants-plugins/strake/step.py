@@ -68,6 +68,7 @@ from strake.target_types import (
     StepOutputsField,
     StepParamsField,
     StepPayloadField,
+    StepPayloadGeneratedField,
     StepPayloadMachineField,
     StepPayloadWheelsField,
     StepProgramField,
@@ -90,6 +91,7 @@ class StepFieldSet(PackageFieldSet):
     tools: StepToolsField
     debs: StepDebsField
     payload: StepPayloadField
+    generated: StepPayloadGeneratedField
     wheels: StepPayloadWheelsField
     machine: StepPayloadMachineField
     site_packages: StepResolveField
@@ -142,6 +144,7 @@ class TransitiveSources:
 @dataclass(frozen=True)
 class TransitiveSourcesRequest:
     addresses: Addresses
+    generated: bool = True
 
 
 @dataclass(frozen=True)
@@ -181,7 +184,7 @@ async def collect_python(request: TransitiveSourcesRequest) -> TransitiveSources
         SourceFilesRequest(
             (target.get(SourcesField) for target in closure.closure),
             for_sources_types=(PythonSourceField, ResourceSourceField),
-            enable_codegen=True,
+            enable_codegen=request.generated,
         ),
     )
     return TransitiveSources(sources.snapshot.digest)
@@ -220,17 +223,19 @@ async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
     )
     code = [target.address for target in dependencies if target.has_field(PythonSourceField)]
     others = [target for target in dependencies if not target.has_field(PythonSourceField)]
-    sources, payload, wheels, own_digest, *inputs = await MultiGet(
+    count = len(step.tools.value or ())
+    tools, debs = layout.union(packages.sets[:count]), packages.sets[count:]
+    resolve = step.site_packages.value
+    python = layout.python_version(tools) if resolve else ""
+    sources, payload, wheels, site, own_digest, *inputs = await MultiGet(
         Get(TransitiveSources, TransitiveSourcesRequest(Addresses([driver.address, *code]))),
-        Get(TransitiveSources, TransitiveSourcesRequest(payload_roots)),
+        Get(TransitiveSources, TransitiveSourcesRequest(payload_roots, step.generated.value)),
         Get(WheelSources, WheelSourcesRequest(step.wheels.value, step.machine.value)),
+        Get(SitePackages, SitePackagesRequest(resolve, python, "x86_64")),
         Get(Digest, RemovePrefix(own.snapshot.digest, address.spec_path)),
         *(Get(StepInput, StepInputRequest(target)) for target in others),
     )
-    count = len(step.tools.value or ())
-    tools, debs = layout.union(packages.sets[:count]), packages.sets[count:]
-    if resolve := step.site_packages.value:
-        site = await Get(SitePackages, SitePackagesRequest(resolve, layout.python_version(tools)))
+    if resolve:
         name = layout.SITE_PACKAGES
         inputs.append(StepInput(name, name, await Get(Digest, AddPrefix(site.digest, name))))
     names = layout.merged_inputs(

@@ -9,6 +9,7 @@ from pants.core.goals.package import OutputPathField
 from pants.engine.addresses import Address
 from pants.engine.target import (
     COMMON_TARGET_FIELDS,
+    BoolField,
     Dependencies,
     Field,
     InvalidFieldException,
@@ -55,6 +56,12 @@ class StepPayloadField(SpecialCasedDependencies):
         "Python targets. Their sources and transitive first-party imports, including generated "
         "modules and resources, form the input directory `python`."
     )
+
+
+class StepPayloadGeneratedField(BoolField):
+    alias = "payload_generated"
+    default = True
+    help = "Whether the payload has its generated modules, for which it must wait for protoc."
 
 
 class StepPayloadWheelsField(StringSequenceField):
@@ -148,6 +155,7 @@ class StrakeStep(Target):
         StepToolsField,
         StepDebsField,
         StepPayloadField,
+        StepPayloadGeneratedField,
         StepPayloadWheelsField,
         StepPayloadMachineField,
         StepExcludeField,

@@ -1,21 +1,23 @@
-"""Rules that unpack third-party wheels for a step's `payload_wheels` and `site_packages`."""
+"""Rules that unpack locked wheels: a step's `payload_wheels` and `site_packages`, and protoc."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from pants.backend.python.subsystems.repos import PythonRepos
 from pants.backend.python.subsystems.setup import PythonSetup
 from pants.backend.python.target_types import PexLayout
 from pants.backend.python.util_rules import pex
 from pants.backend.python.util_rules.interpreter_constraints import InterpreterConstraints
-from pants.backend.python.util_rules.pex import Pex, PexPlatforms, PexRequest
+from pants.backend.python.util_rules.pex import Pex, PexRequest
 from pants.backend.python.util_rules.pex_requirements import (
     EntireLockfile,
     Lockfile,
     PexRequirements,
     Resolve,
 )
+from pants.core.util_rules.subprocess_environment import SubprocessEnvironmentVars
 from pants.engine.fs import (
     EMPTY_DIGEST,
     CreateDigest,
@@ -28,12 +30,16 @@ from pants.engine.fs import (
     RemovePrefix,
     Snapshot,
 )
+from pants.engine.process import Process, ProcessResult
 from pants.engine.rules import Get, MultiGet, Rule, collect_rules, rule
 from pants.engine.unions import UnionRule
 from pants.util.logging import LogLevel
 
 from strake import layout
 
+_UNPACK = "build-support/unpack_wheels.py"
+_PIP_PYTHON = f"{layout.STORE}/pants-venv/bin/python"
+"""`./pants` links its own virtual environment into the store."""
 _PINS = "pins.txt"
 _PEX = "wheels.pex"
 _SHIPPED = ("**/*.py", "**/*.abi3.so", "*.dist-info/**")
@@ -59,15 +65,21 @@ class WheelSources:
 
 @dataclass(frozen=True)
 class SitePackagesRequest:
-    """The name of a resolve, and the CPython version to install it for."""
+    """The name of a resolve, and the CPython version and CPU to install it for.
 
-    resolve: str
+    Without a resolve, there are no packages. Without `machine`, they are for the host. `names`
+    selects some of the packages.
+    """
+
+    resolve: str | None
     python: str
+    machine: str = ""
+    names: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
 class SitePackages:
-    """All packages of a resolve, as pip would install them."""
+    """The packages of a resolve, at their import paths."""
 
     digest: Digest
 
@@ -84,24 +96,15 @@ class MergeWheels:
 async def unpack_wheels(request: WheelSourcesRequest, python: PythonSetup) -> WheelSources:
     if not request.names:
         return WheelSources(EMPTY_DIGEST)
+    if request.machine:
+        site = await Get(
+            SitePackages,
+            SitePackagesRequest(python.default_resolve, "3.11", request.machine, request.names),
+        )
+        return WheelSources(await Get(Digest, DigestSubset(site.digest, PathGlobs(_SHIPPED))))
+    # Only PEX finds the dependencies of the named packages.
     interpreters = InterpreterConstraints(python.interpreter_constraints)
     lock = await Get(Lockfile, Resolve(python.default_resolve, use_entire_lockfile=True))
-    if request.machine:
-        (locked,) = await Get(DigestContents, PathGlobs([lock.url]))
-        pins = FileContent(_PINS, layout.pins(locked.content.decode(), request.names).encode())
-        listed = await Get(
-            Pex,
-            PexRequest(
-                output_filename=_PEX,
-                internal_only=False,
-                layout=PexLayout.LOOSE,
-                platforms=PexPlatforms([f"linux_{request.machine}-cp-3.11-cp311"]),
-                additional_inputs=await Get(Digest, CreateDigest([pins])),
-                additional_args=("--requirement", _PINS, "--no-transitive"),
-                description=f"Fetch {', '.join(request.names)} for {request.machine}",
-            ),
-        )
-        return WheelSources(await Get(Digest, MergeWheels(listed.digest, _SHIPPED)))
     everything = await Get(
         Pex,
         PexRequest(
@@ -128,22 +131,50 @@ async def unpack_wheels(request: WheelSourcesRequest, python: PythonSetup) -> Wh
 
 
 @rule(desc="Install Python packages for a step", level=LogLevel.DEBUG)
-async def install_resolve(request: SitePackagesRequest) -> SitePackages:
-    lock = await Get(Lockfile, Resolve(request.resolve, use_entire_lockfile=True))
-    version = request.python.replace(".", "")
-    unpacked = await Get(
-        Pex,
-        PexRequest(
-            output_filename=_PEX,
-            internal_only=False,
-            layout=PexLayout.LOOSE,
-            requirements=EntireLockfile(lock),
-            platforms=PexPlatforms([f"linux_x86_64-cp-{request.python}-cp{version}"]),
-            description=f"Fetch {request.resolve} for Python {request.python}",
+async def install_resolve(
+    request: SitePackagesRequest,
+    python: PythonSetup,
+    repos: PythonRepos,
+    environment: SubprocessEnvironmentVars,
+) -> SitePackages:
+    if request.resolve is None:
+        return SitePackages(EMPTY_DIGEST)
+    if request.resolve not in python.resolves:
+        raise layout.LayoutError(f"[python].resolves has no lock named {request.resolve!r}")
+    (lock,), program = await MultiGet(
+        Get(DigestContents, PathGlobs([python.resolves[request.resolve]])),
+        Get(Digest, PathGlobs([_UNPACK])),
+    )
+    pins = lock.content.decode()
+    if request.names:
+        pins = layout.pins(pins, request.names)
+    listed = await Get(Digest, CreateDigest([FileContent(_PINS, pins.encode())]))
+    target = (request.python, request.machine)
+    result = await Get(
+        ProcessResult,
+        Process(
+            argv=(_PIP_PYTHON, "-I", _UNPACK, _PINS, layout.OUT, *target, *_pip_options(repos)),
+            env=environment.vars,
+            input_digest=await Get(Digest, MergeDigests([program, listed])),
+            # `./pants` writes the user's pip settings into the second.
+            append_only_caches={"strake": layout.STORE, "pex_root": ".cache/pex_root"},
+            output_directories=(layout.OUT,),
+            description=f"Fetch {', '.join(request.names) or request.resolve}",
+            level=LogLevel.INFO,
         ),
     )
-    # Names that start with a dot are PEX's own, and every wheel has them.
-    return SitePackages(await Get(Digest, MergeWheels(unpacked.digest, ("[!.]*", "[!.]*/**"))))
+    return SitePackages(await Get(Digest, RemovePrefix(result.output_digest, layout.OUT)))
+
+
+def _pip_options(repos: PythonRepos) -> list[str]:
+    """Return the options for `[python-repos]`. Its default must not override pip.conf."""
+    options = [f"--find-links={url}" for url in repos.find_links]
+    if not repos.indexes:
+        return [*options, "--no-index"]
+    first, *others = repos.indexes
+    if first != PythonRepos.pypi_index:
+        options.append(f"--index-url={first}")
+    return [*options, *(f"--extra-index-url={url}" for url in others)]
 
 
 @rule

@@ -108,8 +108,10 @@ def built(brand: Brand, tmp_path_factory: pytest.TempPathFactory) -> Path:
     kernel = shared("kernel")
     data = {name: ROOTFS / name for name in ("overlay", "tree.toml", "setuid.toml")}
     data["policy"] = ROOTFS.parent / "selinux/policy"
-    tree = steps.run("tree", "tools.image.tree_step", {"base": shared("base"), **common, **data})
-    slot = steps.run("slot", "tools.image.slot_step", {"tree": tree, **layout})
+    tree = {"base": shared("base")}
+    tree["tree-layer"] = steps.run("layer", "tools.image.tree_step", {**tree, **common, **data})
+    steps.run("tree", "tools.image.root_step", tree)
+    slot = steps.run("slot", "tools.image.slot_step", {**tree, **layout})
     uki = steps.run(
         "uki",
         "tools.image.uki_step",

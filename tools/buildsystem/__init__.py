@@ -7,6 +7,7 @@ The parts, from top to bottom:
     editor_venv, generated_finder
                  a virtual environment for editors; its import hook for protobuf modules
     npm          Node.js and npm packages for tests and linters, pinned by version and digest
+    head_start   unpacks tools trees while Pants starts
     sorted_zip   makes the pex tool reproducible
     cache        keeps generated directories between runs
     conda        downloads packages from conda-forge, which has the test programs that Debian lacks

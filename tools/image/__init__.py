@@ -6,7 +6,10 @@ Each `*_step` module is a build step that runs in the sandbox. The image passes 
 The parts, from top to bottom:
 
     tree_step                           base.tar + overlay, brand, users, presets, services →
-                                        root.tar, checked
+                                        the root tree as a layer on base.tar, checked
+    payload_step                        the services' sources and wheels → payload.tar, with
+                                        bytecode
+    root_step                           base.tar + layer → root.tar
     metal_base_step, metal_kernel_step  the base with Debian's kernel; that kernel's initrd
     base_step                           locked packages → base.tar, merged and trimmed, with
                                         bytecode
@@ -14,8 +17,8 @@ The parts, from top to bottom:
                                         `cockpit`
     sysext_step                         packages → a system extension, as a discoverable disk image
                                         with dm-verity
-    slot_step                           root.tar → root.slot, an EROFS image with its dm-verity hash
-                                        tree appended
+    slot_step                           base.tar + layer → root.slot, an EROFS image with its
+                                        dm-verity hash tree appended
     uki_step                            kernel + root hash → strake.efi, a signed unified kernel
                                         image (UKI)
     disk_step                           slot + UKI + partition layout → disk.raw.zst, image.json

@@ -1,7 +1,8 @@
 """Build step that creates the root slot: an EROFS image followed by its dm-verity hash tree.
 
-Inputs: `tree` (the outputs of tree_step) and `layout.toml`. If the parameter `budget` is false,
-only the size of the partition limits the slot. The parameter `flavor` selects the budget.
+Inputs: `base` and `tree-layer` (the outputs of base_step and tree_step), and `layout.toml`. If the
+parameter `budget` is false, only the size of the partition limits the slot. The parameter `flavor`
+selects the budget.
 
 Outputs: root.slot, and slot.json with the parameters that the kernel command line and the update
 agent need.
@@ -19,6 +20,7 @@ from __future__ import annotations
 
 import json
 import os
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -29,8 +31,10 @@ from services.lib.text.sizes import megabytes
 from tools.image import flavor
 from tools.image.disk import derive, layout
 from tools.image.errors import ImageError
+from tools.image.tree import stack, tarball
+from tools.image.tree.nodes import Kind, Node, content
 from tools.sandbox import guest
-from tools.selinux import archive
+from tools.selinux import archive, labels
 
 COMPRESSION = "lz4hc,6"
 CLUSTER_SIZE = 16384
@@ -50,7 +54,8 @@ def build(step: guest.Step) -> None:
     slot = step.out / "root.slot"
     guest.progress("compress the root file system")
     labelled = step.build / "root.tar"
-    archive.label(step.inputs["tree"] / "root.tar", labelled)
+    tree = stack.load(stack.load_base(step.inputs["base"]), step.inputs["tree-layer"])
+    tarball.write(with_labels(tree), labelled, step.epoch)
     make_erofs(labelled, slot, disk_layout.seed, step.epoch, step.jobs)
     erofs_bytes = slot.stat().st_size
     salt = derive.digest(disk_layout.seed, "verity salt")
@@ -70,6 +75,20 @@ def build(step: guest.Step) -> None:
         "bytes": size,
     }
     (step.out / "slot.json").write_text(json.dumps(metadata, indent=1, sort_keys=True) + "\n")
+
+
+def with_labels(tree: Mapping[str, Node]) -> dict[str, Node]:
+    """Label a root tree by the table that it contains. Raises StrakeError if that is invalid."""
+    rules = labels.parse(content(tree, labels.TABLE).decode())
+
+    def labelled(node: Node) -> Node:
+        # A hard link shares the attributes of the node that holds its content.
+        if node.kind is Kind.HARDLINK:
+            return node
+        label = archive.xattr(labels.type_of(rules, node.path or "."))
+        return replace(node, xattrs=(*node.xattrs, label))
+
+    return {path: labelled(node) for path, node in tree.items()}
 
 
 def make_erofs(tar: Path, image: Path, seed: str, epoch: int, jobs: int) -> None:

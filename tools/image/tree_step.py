@@ -1,8 +1,8 @@
-"""Build step that customizes base.tar into root.tar, the complete root tree, and checks it.
+"""Build step that customizes base.tar into the complete root tree, and checks it.
 
 Inputs: `base` (the outputs of base_step), `overlay` (files that override those from packages),
 `tree.toml`, `setuid.toml`, `brand` (a brand's directory) and `version` (version.toml). The optional
-input `python` holds the sources of the services, which are installed in /usr/lib/strake/python. The
+input `payload` holds the services for /usr/lib/strake/python (the outputs of payload_step). The
 optional input `compiled` holds etcd's compiled modules (the outputs of tools.native.step). The
 optional input `policy` holds the sources of the SELinux policy. The optional input `containerfile`
 holds the layer of a brand's Containerfile. With the parameter `flavor`, the input `changes` holds
@@ -11,7 +11,8 @@ that flavor's own overlay and tree.toml, and the optional input `modules` a bran
 Parameters: `images` maps the names of carried container images to their inputs; the files that load
 them are in the input `carried`. `unchecked` is for the tree that a Containerfile will complete.
 
-Outputs: root.tar, tree.json (the origin, owner, mode and hash of every path) and elf.json.
+Outputs: layer.tar and layer.json (see `stack`), tree.json (the origin, owner, mode and hash of
+every path) and elf.json.
 """
 
 from __future__ import annotations
@@ -26,12 +27,12 @@ from services.lib.text import textfile
 from tools.brand import Brand, load_brand, load_for_image, rebrand, render_files
 from tools.debian.lock import for_architecture
 from tools.elf.policy import Policy, parse_policy
-from tools.image import flavor, module_bundle
+from tools.image import flavor, module_bundle, payload_step
 from tools.image.base_step import PYTHON_ROOTS
+from tools.image.payload_step import PAYLOAD
 from tools.image.rootfs import (
     additions,
     apply,
-    bytecode,
     certificates,
     config,
     etc_snapshot,
@@ -42,17 +43,14 @@ from tools.image.rootfs import (
     tree_checks,
     units,
 )
-from tools.image.tree import merge, tarball
+from tools.image.tree import merge, stack
 from tools.image.tree.nodes import Blob, Kind, Node, content, directory, file, from_directory
 from tools.sandbox import guest
 from tools.selinux import labels
 from tools.selinux import policy as selinux
 
-PAYLOAD = "usr/lib/strake/python"
 COMPILED = f"{PAYLOAD}/services/etcd/native"
 """The directory from which `services.etcd.entry_point` loads the compiled modules."""
-_EXCLUDED_SUFFIXES = ("_test.py", "_pb2_grpc.py", ".pyi")
-"""Suffixes of files that no program imports. Generated code brings some of them along."""
 _SYSUSERS = "usr/lib/sysusers.d/"
 _OWN_NOTICE = f"""\
 The programs and configuration of the base system that belong to no other component are licensed
@@ -61,9 +59,9 @@ under the Apache License, Version 2.0. Its text is in /{COMMON}/Apache-2.0.
 
 
 def build(step: guest.Step) -> None:
-    """Build root.tar, tree.json and elf.json."""
+    """Build the layer, tree.json and elf.json."""
     step = flavor.with_plain_inputs(step)
-    base = tarball.load_index(step.inputs["base"] / "base.json", step.inputs["base"] / "base.tar")
+    base = stack.load_base(step.inputs["base"])
     rules = config.parse(textfile.read(step.inputs["tree.toml"]), "tree.toml")
     policy = parse_policy(textfile.read(step.inputs["setuid.toml"]), "setuid.toml")
     tree = base.tree()
@@ -77,7 +75,8 @@ def build(step: guest.Step) -> None:
         rules = _add_flavor(tree, base.tree(), step.inputs["changes"], rules, brand)
     apply.overlay(tree, module_bundle.shipped(step.inputs))
     _add_brand(tree, step, brand)
-    _add_payload(tree, step)
+    if "payload" in step.inputs:
+        apply.overlay(tree, payload_step.nodes(step.inputs["payload"]))
     _add_compiled(tree, step)
     _add_notices(tree, step, brand)
     _add_images(tree, step, brand)
@@ -99,9 +98,7 @@ def build(step: guest.Step) -> None:
     if not step.params.get("unchecked"):
         _check(tree, step, policy, rules)
     guest.progress(f"write {len(tree)} paths")
-    archive = tarball.write(tree, step.out / "root.tar", step.epoch, base)
-    nodes = (entry.node for entry in archive.members.values())
-    (step.out / "tree.json").write_text(tarball.manifest(nodes))
+    stack.write(tree, base, step.out, step.epoch)
 
 
 def _check(
@@ -158,20 +155,6 @@ def _add_images(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
     apply.overlay(tree, (_rebranded(node, brand) for node in loader))
 
 
-def _add_payload(tree: dict[str, Node], step: guest.Step) -> None:
-    source = step.inputs.get("python")
-    if source is None:
-        return
-    parts = [
-        replace(node, path=f"{PAYLOAD}/{node.path}")
-        for node in from_directory(source, "services")
-        if not node.path.endswith(_EXCLUDED_SUFFIXES)
-        and not node.path.partition("/")[0].endswith(".dist-info")
-    ]
-    apply.overlay(tree, [directory(PAYLOAD, "services"), *parts])
-    apply.overlay(tree, list(bytecode.nodes(tree, (PAYLOAD,), strict_below=PAYLOAD)))
-
-
 def _add_compiled(tree: dict[str, Node], step: guest.Step) -> None:
     source = step.inputs.get("compiled")
     if source is None:
@@ -189,8 +172,8 @@ def _add_notices(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
     if brand.licence:
         text += f"The files that {brand.vendor} added are licensed under {brand.licence}.\n"
     found = [Notice(brand.id, "", text)]
-    if "python" in step.inputs:
-        found += licences.of_wheels(step.inputs["python"])
+    if "payload" in step.inputs:
+        found += payload_step.wheel_notices(step.inputs["payload"])
     if (runtime := f"{COMPILED}/LICENSE.mypyc") in tree:
         found.append(Notice("mypyc", "", content(tree, runtime).decode()))
     locked = for_architecture(brand.directory / licences.LOCKED, flavor.architecture(step).debian)

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from services.etcmerge.testkit import authority
-from tools.image import tree_step
+from tools.image import payload_step, root_step, tree_step
 from tools.image.errors import TreeError
 from tools.image.rootfs import bytecode
 from tools.image.tree import tarball
@@ -50,19 +50,30 @@ def step(folder: Path, *extra: Node, tree_toml: str = "", payload: bool = False)
         (folder / "python/services").mkdir(parents=True)
         (folder / "python/services/x.py").write_text("X = 1\n")
         (folder / "python/services/x_test.py").write_text("def (\n")
-        inputs["python"] = folder / "python"
+        inputs["payload"] = out = folder / "payload"
+        out.mkdir()
+        payload_step.build(Step("p", {}, {"python": folder / "python"}, {}, (), out, out, EPOCH, 1))
     for name in ("out", "build"):
         (folder / name).mkdir()
     return Step("t", {}, inputs, {}, (), folder / "out", folder / "build", EPOCH, 1)
 
 
+def root_tar(build):
+    """Return the archive that `root_step` writes from the outputs of a tree step."""
+    out = build.out.with_name("root")
+    out.mkdir(exist_ok=True)
+    inputs = {"base": build.inputs["base"], "tree-layer": build.out}
+    root_step.build(replace(build, inputs=inputs, out=out))
+    return out / "root.tar"
+
+
 def members(build: Step) -> Mapping[str, tarfile.TarInfo]:
-    with tarfile.open(build.out / "root.tar") as tar:
+    with tarfile.open(root_tar(build)) as tar:
         return {member.name: member for member in tar}
 
 
 def read(build: Step, path: str) -> str:
-    with tarfile.open(build.out / "root.tar") as tar:
+    with tarfile.open(root_tar(build)) as tar:
         stream = tar.extractfile(path)
         assert stream is not None
         return stream.read().decode()
@@ -88,12 +99,25 @@ def test_builds_the_tree(tmp_path: Path) -> None:
     assert set(manifest) == set(found) - {"."} | {""}
 
 
+def test_the_layer_has_only_what_differs_from_the_base(tmp_path):
+    kept, removed = file("usr/bin/kept", b"same", "p"), file("usr/bin/removed", b"gone", "p")
+    rule = '[[remove]]\npattern = "usr/bin/removed"\nreason = "r"\n'
+    build = step(tmp_path, kept, removed, tree_toml=rule)
+    tree_step.build(build)
+    with tarfile.open(build.out / "layer.tar") as layer:
+        names = layer.getnames()
+    assert "usr/bin/tool" in names
+    assert kept.path not in names
+    assert read(build, kept.path) == "same"
+    assert removed.path not in members(build)
+
+
 def test_tree_is_reproducible(tmp_path: Path) -> None:
     digests = set()
     for name in ("a", "b"):
         build = step(tmp_path / name, payload=True)
         tree_step.build(build)
-        digests.add(hashlib.sha256((build.out / "root.tar").read_bytes()).hexdigest())
+        digests.add(hashlib.sha256(root_tar(build).read_bytes()).hexdigest())
     assert len(digests) == 1
 
 

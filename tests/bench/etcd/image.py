@@ -9,7 +9,8 @@ from services.lib.proc import run
 from tests.bench.etcd.load import LoadError
 from tests.faults.processes import Program
 from tools.debian import toolstree
-from tools.image.tree_step import COMPILED, PAYLOAD
+from tools.image.payload_step import PAYLOAD
+from tools.image.tree_step import COMPILED
 
 _NEEDED = ("usr/bin/python3", "usr/lib/python3", "usr/lib/x86_64-linux-gnu/", PAYLOAD)
 

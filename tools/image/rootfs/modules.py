@@ -21,11 +21,21 @@ FIRMWARE = "usr/lib/firmware"
 
 
 @dataclass(frozen=True, slots=True)
+class PlatformDrivers:
+    """The names of the modules with which a cloud's or hypervisor's machines start."""
+
+    name: str
+    disk: tuple[str, ...]
+    network: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Rules:
     """Patterns for the modules that the image omits, and for those that the initrd has too."""
 
     omit: tuple[str, ...]
     initrd: tuple[str, ...]
+    platforms: tuple[PlatformDrivers, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +59,32 @@ def parse_rules(text: str, name: str, architecture: Architecture = architectures
             tuple(each for row in top.table_array(key) for each in patterns(row))
             for key in ("omit", "initrd")
         )
-    return Rules(omit, initrd)
+        platforms = tuple(
+            PlatformDrivers(row.string("name"), row.strings("disk"), row.strings("network"))
+            for row in top.table_array("platform", "name")
+        )
+    return Rules(omit, initrd, platforms if architecture == architectures.DEFAULT else ())
+
+
+def require_platform_drivers(rules: Rules, early: Iterable[str], later: Iterable[str]) -> None:
+    """Raise DataError if a platform's machines would not find their disk or their network.
+
+    Args:
+        early: the paths of the modules that are built in, or in the initrd.
+        later: the paths of those in the root file system.
+    """
+    at_boot = set(map(name_of, early))
+    in_image = at_boot.union(map(name_of, later))
+    for platform in rules.platforms:
+        for place, needed, present in (
+            ("initrd", platform.disk, at_boot),
+            ("image", platform.network, in_image),
+        ):
+            if missing := [name for name in needed if name not in present]:
+                raise DataError(
+                    f"the {place} lacks the module {missing[0]}, which {platform.name} needs",
+                    "edit os/metal/modules.toml",
+                )
 
 
 def read_needs(module: bytes) -> Needs:

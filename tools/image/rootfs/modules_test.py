@@ -26,6 +26,16 @@ def test_a_pattern_that_a_new_kernel_outdates_is_an_error() -> None:
         modules.matching(NEEDS, ["md/*", "scsi/*"])
 
 
+def test_a_platform_needs_its_disk_driver_before_the_root_is_mounted():
+    text = '[[platform]]\nname = "EC2"\ndisk = ["xen_blkfront"]\nnetwork = ["ena"]\n'
+    rules, disk, network = modules.parse_rules(text, "t"), "block/xen-blkfront.ko", "net/ena.ko"
+    modules.require_platform_drivers(rules, [disk], [network])
+    with pytest.raises(DataError, match="initrd lacks the module xen_blkfront, which EC2 needs"):
+        modules.require_platform_drivers(rules, [], [disk, network])
+    with pytest.raises(DataError, match="image lacks the module ena"):
+        modules.require_platform_drivers(rules, [disk], [])
+
+
 def test_firmware_is_found_through_links_and_patterns() -> None:
     tree, root = {}, modules.FIRMWARE
     for name in ("ice/ice-1.3.pkg", "qed/a.bin", "radio.bin"):

@@ -5,6 +5,7 @@ The parts, from top to bottom:
     oci          container images, and their archives in the OCI image layout
     debs, merge  unpack packages into one tree, in place of dpkg
     layers       the layers of container images, as changes to an in-memory tree
+    stack        a root tree that is stored as a layer on top of base.tar
     tarball      reproducible tar archives of a tree, with an index for incremental rebuilds
     nodes        in-memory model of a file tree
 """

@@ -53,10 +53,17 @@ class Archive:
 
 def write(tree: Mapping[str, Node], path: Path, epoch: int, base: Archive | None = None) -> Archive:
     """Write `tree` to `path`. Members that are unchanged from `base` are copied from it."""
+    return write_in_order(ordered(tree), path, epoch, base)
+
+
+def write_in_order(
+    nodes: Iterable[Node], path: Path, epoch: int, base: Archive | None = None
+) -> Archive:
+    """Like `write`, for nodes that `ordered` has returned."""
     members: dict[str, IndexEntry] = {}
     with path.open("wb") as out, _RangeCopier(base) as source:
         at = 0
-        for node in _ordered(tree):
+        for node in nodes:
             previous = base.members.get(node.path) if base else None
             if previous is not None and previous.node == node:
                 source.queue(previous.start, previous.end, out)
@@ -71,7 +78,7 @@ def write(tree: Mapping[str, Node], path: Path, epoch: int, base: Archive | None
     return Archive(path, members)
 
 
-def _ordered(tree: Mapping[str, Node]) -> list[Node]:
+def ordered(tree: Mapping[str, Node]) -> list[Node]:
     """Return the nodes sorted by path. In each group of hard links, the first holds the content."""
     groups: dict[str, list[str]] = {}
     for node in tree.values():

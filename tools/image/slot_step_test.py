@@ -5,9 +5,10 @@ from dataclasses import replace
 
 from services.lib.proc import run
 from tests.harness.programs import programs
+from tools.image.slot_step import with_labels
 from tools.image.tree import tarball
 from tools.image.tree.nodes import Kind, Node, add_node, file, symlink
-from tools.selinux import archive, labels
+from tools.selinux import labels
 
 TABLE = b"usr_t tree /\netc_t tree /etc\nsecret_t tree /etc/shadow\n"
 CAPABILITY = ("security.capability", b"\x01\x00\x00\x02\x00\xa0" + bytes(14))
@@ -23,8 +24,7 @@ def labelled_archive(folder):
         Node("usr/bin/ping6", Kind.HARDLINK, 0o755, target="usr/bin/ping"),
     ):
         add_node(tree, node)
-    tarball.write(tree, folder / "plain.tar", 1)
-    archive.label(folder / "plain.tar", folder / "labelled.tar")
+    tarball.write(with_labels(tree), folder / "labelled.tar", 1)
     return folder / "labelled.tar"
 
 
