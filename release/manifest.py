@@ -19,6 +19,7 @@ once: `slot` (the root file system with its dm-verity hash tree) and `uki` (the 
 kernel image). Any number of artifacts may be of the kind `sysext`: a system extension, whose file
 name ends in `<version>-<extension>.raw`. The kinds of a further flavor start with its name, as in
 `metal-slot` and `metal-uki`. Those of a further architecture end with its name, as in `slot-arm64`.
+A release that lacks the default flavor has `metal-slot` and `metal-uki` alone.
 
 To publish a release, call:
 
@@ -34,7 +35,7 @@ import enum
 import hashlib
 import json
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -42,6 +43,7 @@ from release.canonical import Json, encode
 from release.errors import ManifestError
 from services.lib.files import sha256
 from services.lib.release import architectures, variants
+from services.lib.release.architectures import X86_64, Architecture
 from services.lib.release.flavors import DEFAULT
 from services.lib.release.variants import Variant
 from services.lib.release.version import BRANCHES, Version, VersionError, parse_version
@@ -123,10 +125,11 @@ class Manifest:
 
     @property
     def flavors(self) -> tuple[str, ...]:
-        """The flavors of the release for x86-64, the default one first."""
+        """The flavors of the release for x86-64, the default one first if it has that."""
         suffix = f"-{Kind.SLOT}"
-        kinds = sorted(each.kind for each in self.artifacts if each.kind.endswith(suffix))
-        return (DEFAULT, *(kind.removesuffix(suffix) for kind in kinds))
+        kinds = sorted(artifact.kind for artifact in self.artifacts)
+        others = tuple(kind.removesuffix(suffix) for kind in kinds if kind.endswith(suffix))
+        return others if others and Kind.SLOT not in kinds else (DEFAULT, *others)
 
     @property
     def architectures(self) -> tuple[str, ...]:
@@ -137,8 +140,12 @@ class Manifest:
 
     @property
     def variants(self) -> tuple[Variant, ...]:
-        """The bootable systems of the release, the default one first."""
-        return variants.listed(self.flavors[1:], self.architectures[1:])
+        """The bootable systems of the release, those for x86-64 first."""
+        return variants.listed(self.flavors, self.architectures[1:])
+
+    def main_variant(self, architecture: Architecture = X86_64) -> Variant:
+        """Return the variant that stands for an architecture in comparisons and exports."""
+        return variants.of(architecture, self.flavors[0])
 
     def channel_followed(self, page: str) -> str:
         """Return the channel that a machine follows if it is installed from a channel's page."""
@@ -222,6 +229,12 @@ class Policy:
                 f"the barrier {self.barrier} is newer than the release {version}",
                 "--barrier is the oldest version that may update directly to the release",
             )
+
+
+def with_plain_kinds(artifacts: Iterable[Artifact], flavor: str) -> tuple[Artifact, ...]:
+    """Give the artifacts of a release's first flavor the kinds that the default flavor uses."""
+    prefix = f"{flavor}-"
+    return tuple(replace(file, kind=file.kind.removeprefix(prefix)) for file in artifacts)
 
 
 def belongs_to(kind: str, names: Collection[str]) -> bool:

@@ -154,7 +154,9 @@ class Brand:
         kernel_fragments: kernel config fragments to apply after the base's fragments.
         extensions: the names of the brand's own system extensions, which are in `extensions/`.
         images: the container images that releases carry, which are built from `images/`.
-        flavors: the flavors that releases have besides the default one.
+        flavors: the flavors that releases have, other than the default one.
+        metal_only: whether releases lack the default flavor, so that no kernel is compiled.
+        formats: the image formats that releases have besides the raw disk, or None for all.
         architectures: the architectures that releases have besides x86-64.
         kernel_modules: the drivers that are compiled for the metal flavor on x86-64.
         manual: whether releases carry the manual's site.
@@ -189,11 +191,19 @@ class Brand:
     line: str = ""
     architectures: tuple[str, ...] = ()
     kernel_modules: tuple[modules.Driver, ...] = ()
+    metal_only: bool = False
+    formats: tuple[str, ...] | None = None
 
     @property
     def variants(self) -> tuple[Variant, ...]:
-        """The bootable systems of a release, the default one first."""
-        return variants.listed(self.flavors, self.architectures)
+        """The bootable systems of a release, those for x86-64 first."""
+        default = () if self.metal_only else (flavors.DEFAULT,)
+        return variants.listed((*default, *self.flavors), self.architectures)
+
+    @property
+    def main_flavor(self) -> str:
+        """The flavor that commands use unless they are given one."""
+        return self.variants[0].flavor
 
     def support_end(self, channel: str) -> datetime.date | None:
         """Return the first day on which a channel has no support, if the brand states one."""
@@ -237,7 +247,17 @@ def read_brand(top: Table, directory: Path) -> Brand:
     lines = read_lines(channels)
     drivers = modules.read(top)
     extensions = (*add.strings("extensions", _EXTENSION, ()), *modules.extensions(drivers))
-    if drivers and flavors.METAL not in add.strings("flavors", _FLAVOR, ()):
+    top.ignore("metal_only", "formats")  # so that the error about a misspelt key lists them
+    metal_only = "metal_only" in top and top.boolean("metal_only")
+    more_flavors = add.strings("flavors", _FLAVOR, ())
+    if metal_only:
+        more_flavors = (flavors.METAL,)
+    if metal_only and add.strings("kernel_fragments", LINE, ()):
+        top.fail(
+            "kernel_fragments would have no effect: with metal_only, Debian compiles the kernel",
+            "remove the fragments, or remove metal_only to build the default flavor too",
+        )
+    if drivers and flavors.METAL not in more_flavors:
         top.fail(
             "only the metal flavor's kernel can load a [[kernel_module]]",
             'set flavors = ["metal"] in the [add] table',
@@ -267,7 +287,9 @@ def read_brand(top: Table, directory: Path) -> Brand:
         extensions=tuple(dict.fromkeys(extensions)),
         kernel_modules=drivers,
         images=_images(top),
-        flavors=tuple(dict.fromkeys(add.strings("flavors", _FLAVOR, ()))),
+        flavors=tuple(dict.fromkeys(more_flavors)),
+        metal_only=metal_only,
+        formats=top.strings("formats", LINE, ()) if "formats" in top else None,
         architectures=tuple(dict.fromkeys(add.strings("architectures", _ARCHITECTURE, ()))),
         manual="manual" in top and top.boolean("manual"),
         security=_security(top.table("security", required=False)),

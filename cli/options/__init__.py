@@ -12,6 +12,7 @@ The parts, from top to bottom:
     channel_name       the names of channels on the command line
     checkout           the user's git repository, as the release commands use it
     completers         shell completion callbacks for brands, checks and build targets
+    images             the options that choose the images of a new brand or product
     key_services       the options `--service` and `--uri`, which name keys in a key service
     quantities         percentages and sizes, which may be written with their unit
     rebuilders         the public keys of trusted rebuilders, whose statements count as

@@ -33,7 +33,7 @@ _drop_flavor = click.option(
     "--drop-flavor",
     "dropped_flavors",
     multiple=True,
-    type=click.Choice(flavors.ALL[1:]),
+    type=click.Choice(flavors.ALL),
     help="Publish although the release lacks this flavor, which the channel has.",
 )
 

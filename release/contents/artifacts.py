@@ -3,6 +3,9 @@
 The artifacts are declared in `release/artifacts.toml`, and the disk image formats in
 `os/image/formats/formats.toml`. A brand adds its own system extensions and container images in
 brand.toml, and each has SBOMs. The release notes are not listed; `release.workflows.cut` adds them.
+
+In a brand with `metal_only`, the metal flavor takes the default flavor's place. Its targets have
+the plain names, and it is published in every format.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ from services.lib.text.toml import StringFormat
 from tools import brand as brands
 from tools.brand import Brand
 from tools.formats import table
-from tools.formats.table import TemplateValues
+from tools.formats.table import Format, TemplateValues
 
 ARTIFACTS_FILE = Path("release/artifacts.toml")
 FORMATS_FILE = Path("os/image/formats/formats.toml")
@@ -33,6 +36,8 @@ PACKAGES = "python"
 
 They contain the whole source tree, so they are built outside of Pants, into `dist/python`.
 """
+_CERTIFICATE = "certificate"
+"""The entry of formats.toml that is not an image. Every release has it, once for all flavors."""
 _SBOM_FORMATS = {"spdx": "spdx", "cdx": "cyclonedx"}
 
 
@@ -46,6 +51,7 @@ class _Row:
     kind: str
     variant: Variant
     every_architecture: bool
+    needs_own_kernel: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,19 +116,24 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
     default, rows, packages = _load(root / ARTIFACTS_FILE)
     addresses = _addresses(default, brand)
     names = TemplateValues({"id": brand.id, "version": str(version)})
+    formats = table.load(root / FORMATS_FILE)
+    chosen = chosen_formats(formats, brand.formats)
+    # The rows of these kinds are replaced by the table of formats, or left out with their format.
+    omitted = {
+        variant.kind(known.name)
+        for known in formats
+        for variant in variants.ALL
+        if known not in chosen or variant == brand.variants[0]
+    }
     specs = [
         ArtifactSpec(
             addresses[row.target], row.file, names.render(row.name, str(ARTIFACTS_FILE)), row.kind
         )
         for row in _rows_of(brand, rows)
+        if row.kind not in omitted
     ]
-    for each in table.load(root / FORMATS_FILE):
-        for output, published in each.files.items():
-            address = f"{addresses['formats']}:{each.name}"
-            specs.append(
-                ArtifactSpec(address, output, names.render(published, str(FORMATS_FILE)), each.name)
-            )
-    for variant in variants.listed((), brand.architectures):
+    specs += _format_artifacts(brand, version, addresses["formats"], chosen)
+    for variant in variants.listed((flavors.DEFAULT,), brand.architectures):
         specs += _own_artifacts(brand, version, addresses, variant)
     if brand.directory.name == DEFAULT_BRAND:
         for kind, pattern in packages.items():
@@ -135,6 +146,30 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
     return ArtifactSet(tuple(specs), addresses)
 
 
+def chosen_formats(formats: Sequence[Format], names: Sequence[str] | None) -> list[Format]:
+    """Return the formats that a brand's `formats` selects. Raises ReleaseError."""
+    if names is None:
+        return list(formats)
+    images = [known.name for known in formats if known.name != _CERTIFICATE]
+    if unknown := [name for name in names if name not in images]:
+        raise ReleaseError(
+            f"there is no image format {unknown[0]!r}", f"the formats are: {', '.join(images)}"
+        )
+    return [known for known in formats if known.name in (*names, _CERTIFICATE)]
+
+
+def _format_artifacts(
+    brand: Brand, version: Version, folder: str, formats: Sequence[Format]
+) -> Iterator[ArtifactSpec]:
+    """Yield the files of the brand's first variant in each of these formats."""
+    for chosen in formats:
+        variant = variants.DEFAULT if chosen.name == _CERTIFICATE else brand.variants[0]
+        names = TemplateValues({"id": brand.id, "version": variant.suffixed(str(version))})
+        for output, pattern in chosen.files.items():
+            name = names.render(pattern, str(FORMATS_FILE))
+            yield ArtifactSpec(f"{folder}:{chosen.name}", output, name, variant.kind(chosen.name))
+
+
 def role_of(variant: Variant, role: str) -> str:
     """Return the role of the target that is to a variant what `role` is to the default one."""
     if role == "image":
@@ -144,8 +179,13 @@ def role_of(variant: Variant, role: str) -> str:
 
 def _rows_of(brand: Brand, rows: Sequence[_Row]) -> Iterator[_Row]:
     """Yield the entries that a brand publishes, with those of its further architectures."""
+    kinds = {row.kind for row in rows}
     for row in rows:
-        if row.variant in brand.variants and (brand.manual or row.kind != Kind.MANUAL):
+        if row.kind == Kind.MANUAL and not brand.manual:
+            continue
+        has_metal_twin = variants.METAL.kind(row.kind) in kinds
+        is_shared = row.variant == variants.DEFAULT and not (has_metal_twin or row.needs_own_kernel)
+        if is_shared or row.variant in brand.variants:
             yield row
     for variant in (each for each in brand.variants if not each.is_x86):
         for row in (each for each in rows if each.every_architecture):
@@ -190,13 +230,19 @@ def brand_target(root: Path, brand: Brand, address: str) -> str:
 
 def _addresses(default: Mapping[str, str], brand: Brand) -> dict[str, str]:
     """Return the target addresses of a brand, keyed by role."""
-    if brand.directory.name == DEFAULT_BRAND:
-        return dict(default)
-    folder = BRANDS / brand.directory.name
-    addresses = {role: f"{folder}:{role}" for role in default}
-    addresses["formats"], addresses["bios"] = str(folder), default["bios"]
-    if not brand.kernel_fragments:
-        addresses["kernel"] = default["kernel"]
+    addresses = dict(default)
+    if brand.directory.name != DEFAULT_BRAND:
+        folder = BRANDS / brand.directory.name
+        addresses = {role: f"{folder}:{role}" for role in default}
+        addresses["formats"], addresses["bios"] = str(folder), default["bios"]
+        if not brand.kernel_fragments and not brand.metal_only:
+            addresses["kernel"] = default["kernel"]
+    if brand.metal_only:
+        addresses[variants.METAL.image_role] = addresses["image"]
+        prefix = variants.METAL.role("")
+        for role in default:
+            if (plain := role.removeprefix(prefix)) != role:
+                addresses[role] = addresses.get(plain, f"{addresses['formats']}:{plain}")
     return addresses
 
 
@@ -214,6 +260,7 @@ def _load(path: Path) -> tuple[dict[str, str], list[_Row], dict[str, str]]:
                 ),
                 every_architecture="every_architecture" in row
                 and row.boolean("every_architecture"),
+                needs_own_kernel="needs_own_kernel" in row and row.boolean("needs_own_kernel"),
             )
             for row in top.table_array("artifact", "name", required=True)
         ]

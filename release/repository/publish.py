@@ -603,7 +603,7 @@ def _sources(release: Release, manifest: Manifest) -> dict[str, tuple[Path, str,
 
 def offer_of(manifest: Manifest, now: datetime.datetime) -> Offer:
     """Return the offer of a release, before the rules have set its percentage and barrier."""
-    default, *others = (
+    all_files = [
         FlavorFiles(
             each.flavor,
             _blob(manifest, each.kind(Kind.SLOT)),
@@ -611,12 +611,13 @@ def offer_of(manifest: Manifest, now: datetime.datetime) -> Offer:
             each.architecture,
         )
         for each in manifest.variants
-    )
+    ]
+    others = [files for files in all_files if files.flavor != DEFAULT]
     return Offer(
         version=manifest.version,
         manifest=Blob(MANIFEST, manifest.digest, len(manifest.encode())),
-        slot=default.slot,
-        uki=default.uki,
+        slot=all_files[0].slot,
+        uki=all_files[0].uki,
         since=now.replace(microsecond=0),
         flavors=tuple(each for each in others if each.variant.is_x86),
         architectures=tuple(each for each in others if not each.variant.is_x86),

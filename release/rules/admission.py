@@ -20,6 +20,7 @@ from release.rules.model import ChannelState, PublishedState
 from release.rules.record import Finding, Record, Status
 from release.rules.requests import AddRelease, Proposal, ReleaseFacts
 from release.signing.keys.policy import ALL, DAYS, EXEMPT, REBUILDERS, RESERVED
+from services.lib.release import variants
 from services.lib.release.version import STABLE, Version
 from services.lib.text.plural import counted
 from services.lib.trust.layout import CHANNELS, Offer, previous_channel
@@ -73,20 +74,24 @@ def require_variants(channel: ChannelState, offer: Offer, dropped: Collection[st
     """Raise RefusedError if a release leaves an architecture or a flavor behind unasked."""
     has = {files.variant.name for files in offer.all_files}
     if kept := sorted(has.intersection(dropped)):
+        is_default = kept[0] == variants.DEFAULT.name
+        change = "set metal_only in" if is_default else f"remove {kept[0]} from"
         raise RefusedError(
             f"{offer.version} has {kept[0]}, and a channel gets all of a release",
-            f"do not drop it, or remove {kept[0]} from brand.toml and cut again",
+            f"do not drop it, or {change} brand.toml and cut again",
         )
     if (previous := upgraded_from(channel.listing, offer.version)) is None:
         return
     for variant in (files.variant for files in previous.all_files):
         if variant.name not in has and variant.name not in dropped:
             kind = "flavor" if variant.is_x86 else "architecture"
+            setting = f'with {kind}s = ["{variant}"] in [add] of brand.toml'
+            if variant == variants.DEFAULT:
+                setting = "without metal_only in brand.toml"
             raise RefusedError(
                 f"{offer.version} lacks {variant}, which {previous.version} in {channel.name} has,"
                 f" so the {variant} machines on {channel.name} would get no more updates",
-                f'cut a release with {kind}s = ["{variant}"] in [add] of brand.toml, or pass'
-                f" --drop-{kind} {variant} if you mean to end it",
+                f"cut a release {setting}, or pass --drop-{kind} {variant} if you mean to end it",
             )
 
 

@@ -26,7 +26,7 @@ class UpdateRoute:
     Attributes:
         steps: the releases that they install, in order.
         is_stranded: they do not reach the release that is meant for them.
-        variant: the flavor or architecture, if its machines differ from the default one's.
+        variant: the flavor or architecture, if its machines differ from the first one's.
     """
 
     starts: tuple[Version, ...]
@@ -57,9 +57,10 @@ class UpdateRoute:
 
 def update_routes(channel: ChannelState) -> list[UpdateRoute]:
     """Return the routes from every release that the channel has carried."""
-    found = list(_routes(channel, variants.DEFAULT))
+    main, *others = _variants(channel)
+    found = list(_routes(channel, main))
     usual = {(start, route.steps, route.percent) for route in found for start in route.starts}
-    for variant in _variants(channel)[1:]:
+    for variant in others:
         found += (
             replace(route, variant=variant.name)
             for route in _routes(channel, variant)
@@ -88,12 +89,19 @@ def named_versions(versions: Iterable[Version]) -> str:
 
 
 def _variants(channel: ChannelState) -> list[Variant]:
-    return [files.variant for offer in channel.offers[:1] for files in offer.all_files]
+    if not channel.offers:
+        return [variants.DEFAULT]
+    return [files.variant for files in channel.offers[0].all_files]
 
 
 def _starts(channel: ChannelState, variant: Variant) -> list[Version]:
-    if variant == variants.DEFAULT:
-        return channel.versions
+    """Return the releases that a variant's machines may run.
+
+    A withdrawn release no longer names its variants, and counts for the channel's first one.
+    """
+    if variant in (variants.DEFAULT, _variants(channel)[0]):
+        lacking = {offer.version for offer in channel.offers if not offer.of_variant(variant)}
+        return [version for version in channel.versions if version not in lacking]
     return [offer.version for offer in reversed(channel.offers) if offer.of_variant(variant)]
 
 

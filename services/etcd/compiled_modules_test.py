@@ -46,6 +46,7 @@ def test_excluded_modules_import_no_compiled_code(python: Python) -> None:
     assert set(MODULES).isdisjoint(done.stdout.split())
 
 
+@pytest.mark.full_size()
 @pytest.mark.time_limit(900)  # It runs hundreds of tests.
 def test_the_transport_suite_passes(python: Python) -> None:
     assert_passes(python, "services/lib/transport")

@@ -28,6 +28,19 @@ def built(target: str, file: str, variable: str = "") -> Path:
     pytest.fail(f"no {file} in {path}: ./strake build {target}")
 
 
+def is_available(target: str) -> bool:
+    """Return False if a published release is tested, and it has no files of `target`."""
+    if not os.environ.get("STRAKE_SUBJECT"):
+        return True
+    from tests.harness import under_test  # pants: no-infer-dep
+
+    try:
+        under_test.current().outputs(target)
+    except under_test.NotApplicable:
+        return False
+    return True
+
+
 def _published(target: str) -> Path:
     # Only `./strake qualify` gets here, so the tests under Pants need not depend on release/.
     from tests.harness import under_test  # pants: no-infer-dep

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from services.lib.proc import run
-from tests.plugins.outputs import built
+from tests.plugins.outputs import NOT_APPLICABLE, built, is_available
 from tools.vm import Programs, VirtualMachine, locate, ssh
 from tools.vm.accel import choose
 from tools.vm.firmware import uefi
@@ -24,6 +24,21 @@ Boot = Callable[..., AbstractContextManager[VirtualMachine]]
 
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.import_plugin("tests.plugins.machine_hooks")
+    config.addinivalue_line("markers", "formats(*names): the image formats that a test needs")
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Leave out the tests of formats that a brand has chosen not to publish."""
+
+    def lacks_format(item: pytest.Item) -> bool:
+        names = (name for marker in item.iter_markers("formats") for name in marker.args)
+        return not all(is_available(f"os/image/formats:{name}") for name in names)
+
+    if left_out := list(filter(lacks_format, items)):
+        config.hook.pytest_deselected(items=left_out)
+        items[:] = [item for item in items if item not in left_out]
+        if not items:
+            pytest.exit("the release has none of these image formats", NOT_APPLICABLE)
 
 
 @pytest.fixture(scope="session")

@@ -47,11 +47,17 @@ def decompress(programs: Programs, path: Path, target: Path) -> Path:
     return target
 
 
+def memory_for(root: Path) -> int:
+    """Return the MiB that a machine needs to run from this file. The metal flavor's is larger."""
+    return 1024 if root.stat().st_size < 250 * MIB else 2048
+
+
 def wait_for_boot(machine: VirtualMachine) -> str:
     return machine.ssh("systemctl is-system-running --wait", check=False).text.strip()
 
 
 @pytest.mark.parametrize(("name", "file", "disk_format"), [("qcow2", "disk.qcow2", "qcow2")])
+@pytest.mark.formats("qcow2")
 def test_qcow2_is_valid(
     formats: Formats, qemu_img: QemuImg, name: str, file: str, disk_format: str, tmp_path: Path
 ) -> None:
@@ -63,6 +69,7 @@ def test_qcow2_is_valid(
     assert labels(convert_to_raw(qemu_img, path, disk_format, tmp_path)) == LABELS
 
 
+@pytest.mark.formats("vmdk")
 def test_vmdk_is_stream_optimised(formats: Formats, qemu_img: QemuImg, tmp_path: Path) -> None:
     path = formats("vmdk", "disk.vmdk")
     info = json.loads(qemu_img("info", "-f", "vmdk", "--output=json", path))
@@ -71,6 +78,7 @@ def test_vmdk_is_stream_optimised(formats: Formats, qemu_img: QemuImg, tmp_path:
     assert labels(convert_to_raw(qemu_img, path, "vmdk", tmp_path)) == LABELS
 
 
+@pytest.mark.formats("qcow2", "gz", "vmdk", "azure")
 def test_all_disk_formats_have_the_same_contents(
     formats: Formats, qemu_img: QemuImg, programs: Programs, tmp_path: Path
 ) -> None:
@@ -87,6 +95,7 @@ def test_all_disk_formats_have_the_same_contents(
     qemu_img("compare", "-f", "qcow2", "-F", "vpc", qcow2, vhd)
 
 
+@pytest.mark.formats("azure")
 def test_vhd_is_fixed_and_aligned(
     formats: Formats, qemu_img: QemuImg, programs: Programs, tmp_path: Path
 ) -> None:
@@ -96,6 +105,7 @@ def test_vhd_is_fixed_and_aligned(
     assert info["virtual-size"] % MIB == 0
 
 
+@pytest.mark.formats("gce")
 def test_gce_archive(formats: Formats, tmp_path: Path) -> None:
     path = formats("gce", "disk.tar.gz")
     listed = run(["tar", "-tvzf", path, "--numeric-owner"]).text.split()
@@ -113,8 +123,18 @@ def test_gce_archive(formats: Formats, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("name", "file", "members"),
     [
-        ("ova", "machine.ova", (r".*\.ovf", r".*\.mf", r".*\.vmdk")),
-        ("vagrant", "vagrant.box", (r"metadata.json", r"Vagrantfile", r"box.ovf", r".*\.vmdk")),
+        pytest.param(
+            "ova",
+            "machine.ova",
+            (r".*\.ovf", r".*\.mf", r".*\.vmdk"),
+            marks=pytest.mark.formats("ova"),
+        ),
+        pytest.param(
+            "vagrant",
+            "vagrant.box",
+            (r"metadata.json", r"Vagrantfile", r"box.ovf", r".*\.vmdk"),
+            marks=pytest.mark.formats("vagrant"),
+        ),
     ],
 )
 def test_machine_archives(
@@ -146,6 +166,7 @@ def test_machine_archives(
         assert hashlib.sha256((tmp_path / named).read_bytes()).hexdigest() == digest
 
 
+@pytest.mark.formats("vagrant")
 def test_vagrant_metadata(formats: Formats) -> None:
     with tarfile.open(formats("vagrant", "vagrant.box")) as archive:
         metadata = archive.extractfile("metadata.json")
@@ -170,6 +191,7 @@ esac
 """
 
 
+@pytest.mark.formats("ec2")
 def test_ec2_script_registers_the_disk(
     formats: Formats, programs: Programs, tmp_path: Path
 ) -> None:
@@ -193,7 +215,8 @@ def test_ec2_script_registers_the_disk(
     result = run(["sh", ours, "bucket", "eu-1", disk], env=env)
     assert result.text.split() == ["ami-1"]
     calls = log.read_text()
-    assert "--boot-mode uefi " in calls
+    is_metal = "-metal-ec2-register.sh" in script  # It also boots on Xen, which has a BIOS.
+    assert f"--boot-mode {'uefi-preferred' if is_metal else 'uefi'} " in calls
     assert "SnapshotId=snap-1" in calls
     assert Path(f"{log}.raw").read_bytes() == b"disk" * 1000
     assert re.search(r"s3 rm .*s3://bucket/", calls)
@@ -202,6 +225,7 @@ def test_ec2_script_registers_the_disk(
     assert b"is not the disk image of" in wrong.stderr
 
 
+@pytest.mark.formats("iso")
 def test_iso_has_a_boot_record(formats: Formats) -> None:
     with formats("iso", "system.iso").open("rb") as iso:
         iso.seek(16 * 2048)
@@ -211,12 +235,14 @@ def test_iso_has_a_boot_record(formats: Formats) -> None:
     assert boot[:39].rstrip(b"\0") == b"\0CD001\x01EL TORITO SPECIFICATION"
 
 
+@pytest.mark.formats("qcow2")
 def test_the_qcow2_disk_boots(formats: Formats, boot: Boot) -> None:
     with boot(disks=(Disk(formats("qcow2", "disk.qcow2"), snapshot=True),)) as machine:
         assert wait_for_boot(machine) == "running"
         assert machine.ssh("findmnt -no FSTYPE /state").text.strip() == "ext4"
 
 
+@pytest.mark.formats("vagrant")
 def test_vagrant_box_authorizes_the_vagrant_keys(
     formats: Formats, boot: Boot, tmp_path: Path
 ) -> None:
@@ -242,12 +268,15 @@ def test_vagrant_box_authorizes_the_vagrant_keys(
         assert int(machine.ssh("findmnt -no SIZE -b /state").text) > 10 << 30
 
 
+@pytest.mark.formats("pxe")
 def test_network_boot_verifies_its_root(formats: Formats, boot: Boot) -> None:
     script = formats("pxe", "boot.ipxe").read_text()
     arguments = re.search(r"^kernel \S+ initrd=\S+ (.*)$", script, re.MULTILINE)
     assert arguments is not None
     kernel, initrd = formats("pxe", "vmlinuz"), formats("pxe", "root.cpio.zst")
-    with boot(direct=DirectBoot(kernel, arguments[1], initrd)) as machine:
+    with boot(
+        direct=DirectBoot(kernel, arguments[1], initrd), memory=memory_for(initrd)
+    ) as machine:
         assert wait_for_boot(machine) == "running"
         assert machine.ssh("findmnt -no FSTYPE,OPTIONS /").text.startswith("erofs ro")
         status = machine.ssh("sudo veritysetup status root").text
@@ -256,6 +285,7 @@ def test_network_boot_verifies_its_root(formats: Formats, boot: Boot) -> None:
         machine.ssh("sudo podman info")
 
 
+@pytest.mark.formats("iso")
 def test_the_iso_boots_as_a_cd(formats: Formats, boot: Boot) -> None:
     iso = formats("iso", "system.iso")
     drive = ("-drive", f"if=none,id=cd,media=cdrom,readonly=on,format=raw,file={iso}")
@@ -266,5 +296,5 @@ def test_the_iso_boots_as_a_cd(formats: Formats, boot: Boot) -> None:
         "-device",
         "ide-cd,drive=cd,bus=sata.0,bootindex=1",
     )
-    with boot(extra=cd) as machine:
+    with boot(extra=cd, memory=memory_for(iso)) as machine:
         assert wait_for_boot(machine) == "running"

@@ -9,6 +9,15 @@ python_tests(
         ("cut_test.py", "promote_test.py", "qualify_test.py"): {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },
+        "metal_only_test.py": {
+            "dependencies": [
+                "//:build-tool",
+                "os/brands/strake:brand",
+                "os/image/formats:formats.toml",
+                "release:data",
+                "release:version",
+            ],
+        },
         # actionlint and GitLab's schema come from the store.
         "ci_test.py": {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],

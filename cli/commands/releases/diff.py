@@ -70,7 +70,7 @@ def diff(
 
     The diff covers the download size of the update, security fixes listed in changelogs, packages,
     kernel options, hardening, enabled units, library symbols, files (with line diffs of small text
-    files) and sizes. On x86-64, it covers the default flavor and the brand's kernel modules.
+    files) and sizes. On x86-64, it covers the brand's first flavor and its kernel modules.
 
     \b
     ./strake diff                      show what the next release would change
@@ -113,6 +113,7 @@ def _contents(
 def _unreleased(name: str, variant: Variant) -> differences.ReleaseContents:
     """Build the artifacts of the working tree that a diff needs."""
     root, brand = repo_root(), load_brand(brand_dir(name))
+    variant = variants.of(variant.architecture, brand.main_flavor)
     if variant not in brand.variants:
         raise click.UsageError(f"{brand.name} has no build for {variant}: leave out --arch")
     version = load(root).version

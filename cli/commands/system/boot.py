@@ -10,9 +10,11 @@ from pathlib import Path
 
 import click
 
+from cli import remote
 from cli.commands.system.build import (
     architecture_option,
     brand_option,
+    flavor_of,
     flavor_option,
     image_target,
     is_given,
@@ -27,6 +29,7 @@ from services.lib.release import architectures, flavors
 from services.lib.release.architectures import Architecture
 from tests.harness.mocks.clouds import Instance
 from tests.harness.mocks.clouds.guest import GUESTS, mock_cloud
+from tools.buildsystem import head_start
 from tools.vm import console
 from tools.vm.check import BootReport, boot_check
 from tools.vm.errors import VmTimeout
@@ -40,6 +43,9 @@ from tools.vm.tree import diagnose_corruption, materialised
 
 _MEMORY, _CHECK_MEMORY = 1024, 512
 """Default memory in MiB: for interactive use, and for `--check`, as in the published figures."""
+
+_TOOLS = ("pybuild", "mkimage", "vm")
+"""The tools trees that every first boot waits for, in the order in which it needs them."""
 
 _SSH_TIMEOUT_S = 180.0
 """An emulated machine on a busy host can take this long to boot."""
@@ -169,8 +175,11 @@ def boot(
     )
     if architecture == architectures.ARM64:
         check_arm64(options)
-    directory = image or image_dir(run_build(image_target(brand, flavor, architecture)).artifacts)
-    programs = vm_programs(architecture)
+    if image is None:
+        target = image_target(brand, flavor_of(brand, flavor), architecture)
+        with head_start.unpacking(() if remote.configured() else _TOOLS):
+            image = image_dir(run_build(target).artifacts)
+    directory, programs = image, vm_programs(architecture)
     with contextlib.ExitStack() as stack:
         if cloud:
             cloud_data = Instance(user_data=config.read_bytes() if config else b"")

@@ -16,6 +16,7 @@ from cli.commands.system.build import run_build
 from cli.groups import SubcommandGroup
 from cli.hints import shell_path, suggest
 from cli.options.completers import complete_brands
+from cli.options.images import image_choice, image_options
 from cli.options.key_services import service_option, service_uri, uri_option
 from cli.options.release_options import brand_dir, now
 from cli.paths import assembled_product, with_product_paths
@@ -64,12 +65,13 @@ def brand() -> None:
 @click.argument("name")
 @click.option("--title", default="", help="Display name, such as 'Acme OS'.")
 @click.option("--domain", default="", help="Domain for its URLs, such as acme.example.org.")
-def new(name: str, title: str, domain: str) -> None:
+@image_options
+def new(name: str, title: str, domain: str, metal_only: bool, formats: tuple[str, ...]) -> None:
     """Create a brand in os/brands/NAME."""
     if assembled_product():
         raise click.UsageError("a product has exactly one brand; create a new product instead")
     root = repo_root()
-    created = create(root, name, title, domain)
+    created = create(root, name, title, domain, image_choice(metal_only, formats))
     path = created.directory.relative_to(root)
     click.echo(f"created {created.name} in {path}")
     click.echo(f"edit {path}/brand.toml; {_commit_hint(created, f'Add {created.name}')}")

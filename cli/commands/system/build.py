@@ -24,6 +24,7 @@ from services.lib.files import sha256
 from services.lib.release import architectures, flavors, variants
 from services.lib.release.architectures import Architecture
 from services.lib.text.plural import counted
+from tools.brand import DEFAULT_BRAND, BrandError, load_brand
 from tools.buildsystem import pants
 from tools.sandbox import output_cache
 from tools.workspace import cache_dir, repo_root, store_dir
@@ -77,28 +78,47 @@ def is_given(name: str) -> bool:
     return click.get_current_context().get_parameter_source(name) is ParameterSource.COMMANDLINE
 
 
+def flavor_of(brand: str, option: str) -> str:
+    """Return the value of `--flavor` if it was given, and else the brand's first flavor."""
+    return option if is_given("flavor") else _main_flavor(brand)
+
+
+def _main_flavor(brand: str) -> str:
+    directory = repo_root() / "os/brands" / brand
+    if brand == DEFAULT_BRAND or not (directory / "brand.toml").is_file():
+        return flavors.DEFAULT
+    return load_brand(directory).main_flavor
+
+
 def image_target(
-    brand: str, flavor: str = flavors.DEFAULT, architecture: Architecture = architectures.DEFAULT
+    brand: str, flavor: str = "", architecture: Architecture = architectures.DEFAULT
 ) -> str:
-    """Return the target of a brand's disk image. Raises BrandError if it has no such image."""
-    variant = variants.of(architecture, flavor)
+    """Return the target of a brand's disk image, by default that of its first flavor.
+
+    Raises:
+        BrandError: the brand has no such image.
+    """
+    variant = variants.of(architecture, flavor or _main_flavor(brand))
     if brand == "strake":
         return IMAGE if variant == variants.DEFAULT else f"os/image:{variant}"
     # Imported lazily: booting the default brand does not need the release code.
     from cli.options.release_options import brand_dir
     from release.vendor.brand import find_inconsistencies
-    from tools.brand import BrandError, load_brand
 
     selected = load_brand(brand_dir(brand))
     for line in find_inconsistencies(repo_root(), selected):
         click.echo(f"warning: {line}", err=True)
     if variant not in selected.variants:
         kind = "flavor" if variant.is_x86 else "architecture"
+        change = f'add {kind}s = ["{variant}"] to [add] in'
+        if variant == variants.DEFAULT:
+            change = "remove metal_only from"
         raise BrandError(
             f"{selected.name} has no {kind} {variant}",
-            f'add {kind}s = ["{variant}"] to [add] in brand.toml, and lock the brand again',
+            f"{change} brand.toml, and lock the brand again",
         )
-    return f"os/brands/{brand}:{variant.image_role}"
+    name = "image" if variant == selected.variants[0] else variant.image_role
+    return f"os/brands/{brand}:{name}"
 
 
 def product_target(address: str) -> str:
@@ -107,7 +127,6 @@ def product_target(address: str) -> str:
         return address
     # Imported lazily: booting the default brand does not need the release code.
     from release.contents.artifacts import BRANDS, brand_target
-    from tools.brand import load_brand
 
     root = repo_root()
     return brand_target(root, load_brand(root / BRANDS / os.environ["STRAKE_BRAND"]), address)
@@ -143,7 +162,7 @@ def run_build(*targets: str, run: str = "") -> pants.BuildResult:
 
 def first_build_notice(targets: Iterable[str], store: Path) -> str:
     """Return how long the targets take if they need a kernel and none was built yet, else ""."""
-    if (store / output_cache.DIRECTORY).is_dir() or not any(map(_NEEDS_KERNEL.fullmatch, targets)):
+    if (store / output_cache.DIRECTORY).is_dir() or not any(map(_needs_kernel, targets)):
         return ""
     cpus = len(os.sched_getaffinity(0))
     minutes = round(_KERNEL_CPU_MINUTES / cpus) + _OTHER_MINUTES
@@ -152,6 +171,11 @@ def first_build_notice(targets: Iterable[str], store: Path) -> str:
         f"{counted(cpus, 'CPU')}.\n"
         "hint: for a quick look, run `./strake boot --flavor metal`, which uses Debian's kernel"
     )
+
+
+def _needs_kernel(target: str) -> bool:
+    brand = target.partition(":")[0].removeprefix("os/brands/")
+    return bool(_NEEDS_KERNEL.fullmatch(target)) and _main_flavor(brand) == flavors.DEFAULT
 
 
 def artifacts(built: pants.BuildResult) -> tuple[Artifact, ...]:

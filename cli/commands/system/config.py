@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from cli.commands.system import image_inventory
-from cli.commands.system.build import brand_option, flavor_option, run_build
+from cli.commands.system.build import brand_option, flavor_of, flavor_option, run_build
 from cli.groups import SubcommandGroup
 from cli.options.architectures import ARCHITECTURE
 from cli.paths import CallerPath
@@ -64,6 +64,7 @@ def check(
     Exits with status 1 if the config has errors. On a machine, `strakectl config check --dry-run`
     also lists the changes that the config would make. See docs/configure/config-check.md.
     """
+    flavor = flavor_of(brand, flavor)
     arguments = image_inventory.kernel_arguments(flavor)
     context = Context(addresses=addresses.UNSUBSTITUTED, cmdline=arguments)
     result = ctl.check(ctl.read_file(file), image_inventory.load(brand, flavor), context, files_dir)

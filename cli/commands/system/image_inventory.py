@@ -17,7 +17,7 @@ from services.config.predict.inventory import Inventory
 from services.lib import files
 from services.lib.release import flavors
 from services.lib.text import textfile
-from tools.brand import BrandError
+from tools.brand import BrandError, load_brand
 from tools.image.boot import cmdline
 from tools.workspace import repo_root
 
@@ -76,6 +76,8 @@ def regenerate(brand: str, root_tar: Path) -> tuple[Path, bool]:
     inventory, path = scan.scan(root_tar), repo_root() / DEFAULT
     if brand != _DEFAULT_BRAND:
         inventory, path = inventory.without(_read(path)), _directory(brand) / "inventory.json"
+        if load_brand(path.parent).metal_only:
+            inventory = inventory.without(_read(repo_root() / _METAL))
     return _write(inventory, path)
 
 

@@ -16,6 +16,7 @@ import click
 from cli.groups import SubcommandGroup
 from cli.hints import shell_path, suggest
 from cli.options.completers import complete_brands
+from cli.options.images import image_choice, image_options
 from cli.paths import ASSEMBLED_FOR_ENV, CallerPath, calling_product, resolve_from_caller
 from cli.progress.builds import log
 from release.contents.artifacts import BRANDS
@@ -63,8 +64,15 @@ _PUSH_TAGS_NOTE = (
     metavar="URL",
     help="Git URL of the base.  [default: where Strake was cloned or installed from]",
 )
+@image_options
 def new(
-    directory: Path | None, title: str, domain: str, brand: str | None, sources: str | None
+    directory: Path | None,
+    title: str,
+    domain: str,
+    brand: str | None,
+    sources: str | None,
+    metal_only: bool,
+    formats: tuple[str, ...],
 ) -> None:
     """Create a product: a new git repository that contains only your own files.
 
@@ -78,13 +86,18 @@ def new(
     moved = _brand_directory(brand) if brand else None
     if moved and (title or domain):
         raise click.UsageError("--from takes the title and domain from the brand's brand.toml")
+    if moved and (metal_only or formats):
+        raise click.UsageError("--from takes the flavors and formats from the brand's brand.toml")
+    images = image_choice(metal_only, formats)
     if directory is None:
         if moved is None or moved.parent.parts[-2:] != BRANDS.parts:
             raise click.UsageError("missing the product's NAME")
         directory = moved.parents[2].parent / moved.name
     target, bases = directory.resolve(), BaseCache.in_cache(cache_dir())
     first, url = _first_base(bases, sources)
-    created = create_product(target, bases, first, url, title=title, domain=domain, brand=moved)
+    created = create_product(
+        target, bases, first, url, title=title, domain=domain, brand=moved, images=images
+    )
     click.echo(
         f"created {created.name} in {shell_path(target)} on base {first.version}; from there, run"
     )

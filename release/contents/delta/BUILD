@@ -7,4 +7,10 @@ python_sources(
 python_test_utils(name="kit", sources=["testkit.py"])
 
 # liblz4 and mkfs.erofs come from the package store.
-python_tests(name="tests", extra_env_vars=["HOME", "XDG_CACHE_HOME"])
+VARIABLES = ["HOME", "XDG_CACHE_HOME"]
+
+python_tests(
+    name="tests",
+    extra_env_vars=VARIABLES,
+    overrides=costly_tests("round_trip_test.py", variables=VARIABLES, has_full_size=True),
+)

@@ -81,7 +81,16 @@ def reproduces(delta_path: Path, old: ReleaseFiles, new: ReleaseFiles, library: 
     )
 
 
-@pytest.mark.parametrize("name", CHANGES)
+QUICK_CHANGES = ("a few words", "a program", "new files", "a truncated file")
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        name if name in QUICK_CHANGES else pytest.param(name, marks=pytest.mark.full_size)
+        for name in CHANGES
+    ],
+)
 def test_round_trip_in_both_directions(tmp_path: Path, name: str) -> None:
     library = lz4()
     one = release(tmp_path / "one", FILES, KERNEL, SMALL)
@@ -92,6 +101,7 @@ def test_round_trip_in_both_directions(tmp_path: Path, name: str) -> None:
     assert reproduces(tmp_path / "back", other, one, library)
 
 
+@pytest.mark.full_size()
 def test_kernel_with_several_lz4_blocks(tmp_path: Path) -> None:
     """Content that moved to the next LZ4 block is still matched."""
     kernel = random.Random(4).randbytes(9 << 20)

@@ -11,7 +11,15 @@ from pathlib import Path
 from typing import Any
 
 from release.errors import ReleaseError
-from release.manifest import Artifact, Kind, Manifest, describe_file, load_manifest, parse_manifest
+from release.manifest import (
+    Artifact,
+    Kind,
+    Manifest,
+    describe_file,
+    load_manifest,
+    parse_manifest,
+    with_plain_kinds,
+)
 from release.repository import Payload, Repository, State
 from release.repository.documents import file_target, location
 from release.sbom import cyclonedx
@@ -62,7 +70,12 @@ class ReleaseContents:
 
 def kinds(variant: Variant) -> tuple[str, ...]:
     """Return the kinds of artifacts that a comparison of a variant reads."""
-    return KINDS if variant.is_x86 else tuple(map(variant.kind, (*KINDS, _KERNEL_CONFIG)))
+    if variant == variants.DEFAULT:
+        return KINDS
+    if variant.is_x86:  # A release with this flavor alone has the other kinds under plain names.
+        own = ("files", "elf", "slot", "uki")
+        return tuple(variant.kind(k) if k in own else k for k in (*KINDS, _KERNEL_CONFIG))
+    return tuple(map(variant.kind, (*KINDS, _KERNEL_CONFIG)))
 
 
 def from_directory(directory: Path, variant: Variant = variants.DEFAULT) -> ReleaseContents:
@@ -91,7 +104,8 @@ def from_build(
     """
     artifacts = tuple(describe_file(path, kind) for kind, path in files.items())
     manifest = Manifest(version, artifacts)
-    found = _contents(manifest, lambda artifact: files[variant.kind(artifact.kind)], variant)
+    paths = {artifact.sha256: files[artifact.kind] for artifact in artifacts}
+    found = _contents(manifest, lambda artifact: paths[artifact.sha256], variant)
     documents = (_json(describe_file(path, "sbom"), path) for path in sboms)
     return replace(found, name=name, drivers=_drivers(documents, version))
 
@@ -145,9 +159,8 @@ def find(
     targets = repository.store.targets
     where = targets / location(file_target(name, offer.version, offer.manifest))
     manifest = parse_manifest(where.read_bytes(), where.name)
-    return from_targets(
-        manifest, targets, name, _delta_sizes(state, offer.version, variant), variant
-    )
+    sizes = _delta_sizes(state, offer.version, manifest.main_variant(variant.architecture))
+    return from_targets(manifest, targets, name, sizes, variant)
 
 
 def _delta_sizes(state: State | None, version: Version, variant: Variant) -> dict[Version, int]:
@@ -167,7 +180,12 @@ def _contents(
     architecture = variant.architecture.name
     if architecture not in manifest.architectures:
         raise DiffError(f"{manifest.version} has no build for {architecture}", "leave out --arch")
+    variant = manifest.main_variant(variant.architecture)
     manifest = manifest.of_architecture(architecture)
+    # No other flavor can have drivers.
+    has_metal = any(artifact.kind == _METAL_SBOM for artifact in manifest.artifacts)
+    sboms = [file for file in manifest.artifacts if has_metal and file.kind in DRIVER_KINDS]
+    manifest = replace(manifest, artifacts=with_plain_kinds(manifest.artifacts, variant.flavor))
     sizes: dict[str, int] = {}
     for artifact in manifest.artifacts:
         sizes[artifact.kind] = sizes.get(artifact.kind, 0) + artifact.size
@@ -175,14 +193,12 @@ def _contents(
     def read(kind: str) -> Any:
         return _json(manifest.by_kind(kind), locate(manifest.by_kind(kind)))
 
-    if variant.is_x86:
+    if variant == variants.DEFAULT:
         kernel = read("kernel-facts")["symbols"]
     else:  # Debian compiled this kernel, so there is only its configuration.
         config = manifest.by_kind(_KERNEL_CONFIG)
         text = _checked(config, locate(config)).decode(errors="replace")
         kernel = dict(re.findall(r"^CONFIG_(\w+)=(.*)$", text, re.MULTILINE))
-    has_metal = _METAL_SBOM in sizes  # No other flavor can have drivers.
-    sboms = (each for each in manifest.artifacts if has_metal and each.kind in DRIVER_KINDS)
     symbols, title = read("symbols"), "" if variant.is_x86 else f" for {architecture}"
     return ReleaseContents(
         name=f"{manifest.fields.get('name', '')} {manifest.version}{title}".strip(),

@@ -27,7 +27,7 @@ from services.lib.files import atomic_writer
 from services.lib.oci import artifact, reference
 from services.lib.oci.artifact import File
 from services.lib.oci.endpoints import Places
-from services.lib.release import architectures, variants
+from services.lib.release import architectures
 from services.lib.release.architectures import Architecture
 from services.lib.release.version import Version
 from services.lib.trust import Session
@@ -196,7 +196,7 @@ def _chunks(path: Path) -> Iterator[bytes]:
 
 
 def _image(session: Session, entry: Entry, architecture: Architecture, scratch: Path) -> oci.Image:
-    kind = variants.of(architecture).kind
+    kind = entry.manifest.main_variant(architecture).kind
     rows = json.loads(session.read(channel_log.artifact(session, entry, kind("files"))))
     session.fetch(channel_log.artifact(session, entry, kind("slot")), scratch / "slot")
     extract_slot(scratch / "slot", scratch / "tree")

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from release.contents.artifacts import DEFAULT_BRAND
-from release.manifest import Artifact
+from release.manifest import Artifact, with_plain_kinds
 from release.publishing import diff
 from release.publishing.frame import render
 from release.publishing.site import security
@@ -130,7 +130,7 @@ def _release_values(site: Site, entry: Entry) -> dict[str, object]:
     cards = {
         platform: offered
         for platform in PLATFORMS
-        if (offered := tuple(downloads(platform, entry.files, site.formats)))
+        if (offered := tuple(downloads(platform, _files(entry), site.formats)))
     }
     return {
         "entry": entry,
@@ -148,10 +148,15 @@ def _release_values(site: Site, entry: Entry) -> dict[str, object]:
     }
 
 
+def _files(entry: Entry) -> tuple[Artifact, ...]:
+    """Return a release's files. The pages offer its first flavor as they do the default one."""
+    return with_plain_kinds(entry.files, entry.offer.all_flavors[0].flavor)
+
+
 def _first_download(entry: Entry) -> Artifact | None:
     """Return the intact file that the page offers first."""
     kinds = [method.kind for platform in PLATFORMS for method in platform.methods]
-    files = [file for file in entry.files if file.kind in kinds and not entry.problem(file.name)]
+    files = [file for file in _files(entry) if file.kind in kinds and not entry.problem(file.name)]
     return min(files, key=lambda file: kinds.index(file.kind)) if files else None
 
 
@@ -160,7 +165,7 @@ def _commands(entry: Entry, download: Download) -> str:
     main = download.files[0]
     kind = variants.of(variants.architecture_of_kind(main.kind)).kind("disk")
     kind = f"metal-{kind}" if main.kind.startswith("metal-") else kind
-    disk = next((file.name for file in entry.files if file.kind == kind), "DISK")
+    disk = next((file.name for file in _files(entry) if file.kind == kind), "DISK")
     return download.method.commands.replace("FILE", main.name).replace("DISK", disk)
 
 

@@ -39,7 +39,6 @@ from release.repository.retention import pruned_names
 from release.repository.state import State
 from release.repository.store import Store
 from release.signing.keys import is_test_key
-from services.lib.release import flavors
 from services.lib.trust.layout import (
     ADVISORIES,
     MAX_RECENT_RELEASES,
@@ -198,10 +197,11 @@ def _entries(
             continue
         (entry,) = entries(store.targets, replace(channel, offers=(offer,)), listed)
         role = state.roles[release_role(name, entry.version)].signed
+        flavor = offer.all_flavors[0].flavor
         found = tuple(
             (origin[0], file.length)
             for path, file in role.targets.items()
-            if delta_flavor(path) == flavors.DEFAULT and (origin := parse_delta(path, file.custom))
+            if delta_flavor(path) == flavor and (origin := parse_delta(path, file.custom))
         )
         record = in_directory(store, state, name, entry.offer)
         yield replace(entry.without(pruned_names(role)), deltas=found, qualification=record)

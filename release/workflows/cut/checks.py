@@ -219,11 +219,11 @@ def _modules(candidate: Candidate) -> Iterator[str]:
 
 
 def _traces(candidate: Candidate) -> Iterator[str]:
-    # The check of the default variant covers the artifacts of all variants.
+    # The check of the first variant covers the artifacts of all variants.
     artifacts = [
         candidate.directory / each.name
         for each in candidate.manifest.artifacts
-        if candidate.variant == variants.DEFAULT
+        if candidate.variant == candidate.manifest.main_variant()
         and not variants.plain_kind(each.kind).endswith(Kind.SLOT)
         and each.name not in candidate.archives
     ]

@@ -303,6 +303,7 @@ def _check(
         boot_test=effects.boot_test,
         log=effects.log,
         archives=built.extension_archives(request.root),
+        variant=request.brand.variants[0],
     )
     # A gate that requires `boot` runs it itself, and signs the result.
     is_deferred = gate and any(finding.name == BOOT.name for finding in gate.findings)
@@ -374,7 +375,9 @@ def _sign_for_secure_boot(
     signer = request.boot_signing() if new_version else None
     built = artifact_set(request.root, brand, version)
     effects.log(f"build the UKI of {brand.pretty_name(version)} to find what needs signing")
-    roles = [variant.role(each) for variant in brand.variants for each in ("uki", "live")]
+    has_iso = brand.formats is None or "iso" in brand.formats
+    signed = ("uki", "live") if has_iso else ("uki",)
+    roles = [variant.role(role) for variant in brand.variants for role in signed]
 
     def build_unsigned() -> tuple[bytes, ...]:
         effects.build(tuple(built.addresses[role] for role in roles))

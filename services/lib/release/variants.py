@@ -100,12 +100,11 @@ def named(name: str) -> Variant:
     return next((each for each in ALL if each.name == name), Variant(architectures.DEFAULT, name))
 
 
-def listed(more_flavors: Iterable[str], more_architectures: Iterable[str]) -> tuple[Variant, ...]:
-    """Return the default variant, and those of further flavors and architectures."""
+def listed(x86_flavors: Iterable[str], more_architectures: Iterable[str]) -> tuple[Variant, ...]:
+    """Return the variants of these flavors for x86-64, and those of further architectures."""
     return (
-        DEFAULT,
-        *(of(architectures.DEFAULT, each) for each in more_flavors),
-        *(of(architectures.named(each)) for each in more_architectures),
+        *(of(architectures.DEFAULT, flavor) for flavor in x86_flavors),
+        *(of(architectures.named(name)) for name in more_architectures),
     )
 
 

@@ -30,7 +30,7 @@ def test_the_names_of_each_variant():
         ("metal", "metal-uki", "metal-slot", "1-metal"),
         ("arm64", "arm64-uki", "slot-arm64", "1-arm64"),
     ]
-    assert variants.listed(["metal"], ["arm64"]) == variants.ALL
+    assert variants.listed(["default", "metal"], ["arm64"]) == variants.ALL
     for each in variants.ALL:
         assert variants.named(each.name) == each
         assert variants.architecture_of_kind(each.kind("slot")) == each.architecture

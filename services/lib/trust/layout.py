@@ -24,7 +24,8 @@ the two releases, so no manifest lists them.
 
 Flavors: an `Offer` has the root slot and UKI of the default flavor, and those of other flavors
 under `flavors`. Their deltas are named `from-<older version>.<flavor>-difference`. Agents that know
-no flavors ignore both.
+no flavors ignore both. A release without the default flavor repeats the metal flavor's files in
+the mandatory fields.
 
 Architectures: all of the above is for x86-64. The files of other architectures are under
 `architectures`, by architecture and flavor. Agents that know no architectures never read that
@@ -161,12 +162,14 @@ class Offer:
 
     @property
     def all_flavors(self) -> tuple[FlavorFiles, ...]:
-        """The files of every flavor for x86-64, the default one first."""
+        """The files of every flavor for x86-64, the default one first if the release has it."""
+        if any(files.slot == self.slot for files in self.flavors):
+            return self.flavors
         return (FlavorFiles(DEFAULT, self.slot, self.uki), *self.flavors)
 
     @property
     def all_files(self) -> tuple[FlavorFiles, ...]:
-        """The files of every flavor and architecture, the default one first."""
+        """The files of every flavor and architecture, those for x86-64 first."""
         return (*self.all_flavors, *self.architectures)
 
     @property

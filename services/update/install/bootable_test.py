@@ -72,6 +72,26 @@ class World:
         return attempt.attempt(host.machine, request, repository)
 
 
+def test_a_machine_of_a_metal_only_brand_stays_on_its_flavor(tmp_path):
+    world = World(tmp_path)
+    host = SmallMachine(tmp_path, world.publish("324.0.0", "metal")["metal"])
+    for version, names in (("325.0.0", ["metal"]), ("326.0.0", ARGUMENTS)):
+        world.publish(version, *names)
+        assert world.update(host).staged == v(version)
+        assert (host.esp / f"EFI/Linux/strake_{version}+3.efi").exists()
+        assert host.reboot().flavor == "metal"
+        host.mark_good()
+
+
+def test_a_machine_of_the_default_flavor_does_not_take_the_repeated_metal_files(tmp_path):
+    world = World(tmp_path)
+    host = SmallMachine(tmp_path, world.publish("324.0.0", "default")["default"])
+    world.publish("325.0.0", "metal")
+    with pytest.raises(UnsupportedError, match="needs the flavor default, .* only: metal"):
+        world.update(host)
+    assert world.update(host, "metal").staged == v("325.0.0")
+
+
 @pytest.mark.parametrize(
     ("running", "setting", "expected"),
     [

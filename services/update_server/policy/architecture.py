@@ -52,7 +52,15 @@ def counted_as(variant: str) -> str:
 def builds(catalog: Catalog, source: str, version: str) -> list[str]:
     """Return the variants of a signed version."""
     offer = catalog.offer(source, version)
-    return [flavors.DEFAULT, *offer.flavors, *offer.architectures]
+    default = [flavors.DEFAULT] if _has_default_flavor(catalog, source, version) else []
+    return [*default, *offer.flavors, *offer.architectures]
+
+
+def _has_default_flavor(catalog: Catalog, source: str, version: str) -> bool:
+    """A release without that flavor repeats the file of another one as its package."""
+    package = catalog.packages.get(version)
+    names = (file.name for file in catalog.offer(source, version).flavors.values())
+    return package is None or package.name not in names
 
 
 def has_build(catalog: Catalog, source: str, version: str, variant: str) -> bool:
@@ -84,6 +92,8 @@ def package(catalog: Catalog, source: str, version: str, architecture: str, boar
         file = offer.architectures[architecture]
     elif board.endswith(f"-{flavors.METAL}"):
         file = offer.flavors.get(flavors.METAL, _NO_FILE)
+    elif not _has_default_flavor(catalog, source, version):
+        file = _NO_FILE
     else:
         return found
     return replace(found, name=file.name, size=file.size, sha256=file.sha256, sha1="")

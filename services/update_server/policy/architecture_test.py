@@ -66,6 +66,18 @@ def test_a_release_without_the_flavor_is_offered_without_a_file():
     assert b"AAAA" not in omaha.render_response(omaha.Response((response,), 0))
 
 
+def test_a_release_with_only_the_metal_flavor_has_no_default_build():
+    world, file = World(), SlotFile("os-metal.root", 9, "BBBB")
+    world.sign(NEW, flavors={"metal": file})
+    catalog = world.state.catalog
+    catalog.packages[NEW] = replace(catalog.packages[NEW], name=file.name)
+    (source,) = catalog.packages[NEW].offers
+    assert architecture.builds(catalog, source, NEW) == ["metal"]
+    for machine, board, name in (("a", "x86_64-metal", file.name), ("b", "x86_64-default", "")):
+        assert world.check(machine, board=board) == NEW
+        assert world.last.package.name == name
+
+
 def test_a_rollout_without_an_architecture_finishes_without_its_machines():
     world = World()
     assert world.check("graviton", **ARM) == "architecture"

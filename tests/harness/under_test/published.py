@@ -100,7 +100,8 @@ class PublishedSubject(Subject):
     @property
     def brand_id(self) -> str:
         """The ID in os-release, with which the names of artifacts and boot entries start."""
-        return self.manifest.by_kind(Kind.SLOT).name.rpartition("_")[0]
+        slot = self.manifest.by_kind(self.manifest.main_variant().kind(Kind.SLOT))
+        return slot.name.rpartition("_")[0]
 
     def previous(self) -> PublishedSubject:
         """Return the destination channel's current release, or raise NotApplicable."""
@@ -153,13 +154,19 @@ class PublishedSubject(Subject):
 
     @cached_property
     def _artifacts(self) -> dict[str, dict[str, Artifact]]:
-        """The release's artifacts, by build target and by the name of its output."""
+        """The release's artifacts, by build target and by the name of its output.
+
+        Without the default flavor, the metal flavor's files are those of its targets too.
+        """
         default = load_brand(_SOURCE / BRANDS / DEFAULT_BRAND)
         others = architectures.NAMES[1:]
         renamed = replace(default, id=self.brand_id, flavors=(flavors.METAL,), architectures=others)
         by_name = {artifact.name: artifact for artifact in self.manifest.artifacts}
         found: dict[str, dict[str, Artifact]] = {}
-        for spec in artifact_set(_SOURCE, renamed, self.version).specs:
+        specs = artifact_set(_SOURCE, renamed, self.version).specs
+        if flavors.DEFAULT not in self.manifest.flavors:
+            specs += artifact_set(_SOURCE, replace(renamed, metal_only=True), self.version).specs
+        for spec in specs:
             if spec.name in by_name:
                 found.setdefault(spec.address, {})[spec.file] = by_name[spec.name]
         return found

@@ -79,6 +79,29 @@ def test_unpublished_outputs_are_derived(describe):
     assert "initrd" not in image
 
 
+def test_without_the_default_flavor_the_metal_flavor_is_under_test(describe, tmp_path):
+    facts = json.dumps({"slot": {}, "files": {}}).encode()
+    (tmp_path / "metal").mkdir()
+    artifacts = []
+    for suffix, kind, content in (
+        ("-metal.raw.zst", "metal-disk", b"disk"),
+        ("-metal.root", "metal-slot", b"slot"),
+        ("-metal.efi", "metal-uki", uki(KERNEL)),
+        ("-metal.qcow2", "metal-qcow2", b"qcow2"),
+        ("-image-metal.json", "metal-image-facts", facts),
+    ):
+        path = tmp_path / "metal" / f"acme_362.0.0{suffix}"
+        path.write_bytes(content)
+        artifacts.append(describe_file(path, kind))
+    manifest = Manifest(parse_version("362.0.0"), tuple(artifacts))
+    (tmp_path / "metal/manifest.json").write_bytes(manifest.encode())
+    subject = describe(release="metal")
+    assert subject.brand_id == "acme"
+    assert contents(subject.outputs(IMAGE)) == contents(subject.outputs(METAL))
+    assert subject.file(IMAGE, "root.slot").read_bytes() == b"slot"
+    assert contents(subject.outputs("os/image/formats:qcow2")) == {"disk.qcow2": b"qcow2"}
+
+
 def test_previous_release_has_outputs_of_its_own(describe, tmp_path):
     write_release(tmp_path / "old", "355.0.0")
     subject = describe(previous=str(tmp_path / "old"))

@@ -13,7 +13,7 @@ from release.publishing.export.ostree.objects import Commit, Directory, Kind
 from release.publishing.export.ostree.slot_tree import add_slot
 from release.publishing.export.ostree.store import OstreeError, Store
 from release.repository import channel_log
-from services.lib.release import architectures, variants
+from services.lib.release import architectures
 from services.lib.release.variants import Variant
 from services.lib.trust import Session
 
@@ -123,7 +123,7 @@ def _builds(session: Session, channels: Sequence[str]) -> Iterator[_Build]:
     for channel in dict.fromkeys(channels):
         for entry in channel_log.entries(session, channel):
             for name in entry.manifest.architectures:
-                yield _Build(entry, variants.of(architectures.named(name)))
+                yield _Build(entry, entry.manifest.main_variant(architectures.named(name)))
 
 
 def kept_commits(commits: Sequence[Commit], versions: Sequence[str]) -> list[Commit]:
