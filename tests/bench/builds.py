@@ -40,10 +40,10 @@ def warm(
     root: Path, image: str, work: Path, log: Callable[[str], None], rounds: int = 3
 ) -> list[Row]:
     """Time incremental builds: with no change, a changed unit file and a changed Python file."""
-    with _copy(root, work) as tree:
+    with copied(root, work) as tree:
         _timed_build(tree, image, dict(os.environ), log)
-        unit = _first_source(tree / UNITS, "*.service")
-        module = _first_source(tree / PYTHON, "*.py")
+        unit = first_source(tree / UNITS, "*.service")
+        module = first_source(tree / PYTHON, "*.py")
         cases = (
             ("build, nothing changed", None, 15.0),
             ("build, one unit file changed", unit, 45.0),
@@ -59,7 +59,7 @@ def cold(root: Path, image: str, work: Path, log: Callable[[str], None]) -> list
     cache = work / "cache"
     shutil.rmtree(cache, ignore_errors=True)
     env = {**os.environ, "XDG_CACHE_HOME": str(cache)}
-    with _copy(root, work) as tree:
+    with copied(root, work) as tree:
         kernel = _timed_build(tree, KERNEL, env, log)
         for name in ("store", "tools"):
             _remove(cache / "strake/named/strake" / name)
@@ -85,8 +85,8 @@ def cold(root: Path, image: str, work: Path, log: Callable[[str], None]) -> list
 
 def one_unit_changed(root: Path, image: str, work: Path, log: Callable[[str], None]) -> Path:
     """Build the image with one unit file modified, and return the output directory."""
-    with _copy(root, work) as tree:
-        with _first_source(tree / UNITS, "*.service").open("a") as stream:
+    with copied(root, work) as tree:
+        with first_source(tree / UNITS, "*.service").open("a") as stream:
             stream.write("# changed\n")
         return _build_into(tree, image, work / "one-unit-changed", log)
 
@@ -95,7 +95,7 @@ def with_packages_of(
     earlier: lock.Lock, root: Path, image: str, work: Path, log: Callable[[str], None]
 ) -> Path:
     """Build the image with the package versions of an earlier lock; return the output directory."""
-    with _copy(root, work) as tree:
+    with copied(root, work) as tree:
         (tree / LOCK).write_text(
             lock.dump(revert_versions(lock.load(tree / LOCK), earlier)), "utf-8"
         )
@@ -155,7 +155,8 @@ def _timed_build(tree: Path, target: str, env: dict[str, str], log: Callable[[st
 
 
 @contextmanager
-def _copy(root: Path, work: Path) -> Iterator[Path]:
+def copied(root: Path, work: Path) -> Iterator[Path]:
+    """Yield a copy of the work tree in `work`, and remove it afterwards."""
     tree = work / "tree"
     copy_tree(root, tree)
     try:
@@ -164,7 +165,8 @@ def _copy(root: Path, work: Path) -> Iterator[Path]:
         shutil.rmtree(tree, ignore_errors=True)
 
 
-def _first_source(directory: Path, pattern: str) -> Path:
+def first_source(directory: Path, pattern: str) -> Path:
+    """Return a typical file to modify. Raises BenchError."""
     for path in sorted(directory.rglob(pattern)):
         # Every build step imports services/__init__.py, so a change there is not typical.
         if not path.name.endswith(("_test.py", "__init__.py")):

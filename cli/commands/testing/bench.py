@@ -97,6 +97,25 @@ def image(cold: bool, boots: int, skip_builds: bool, baseline: Path | None, as_j
     _finish(rows, as_json)
 
 
+@bench.command("first-boot")
+@click.option(
+    "--rounds", default=3, show_default=True, type=click.IntRange(1), help="Number of rebuilds."
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@_record_option
+def first_boot(rounds: int, as_json: bool) -> None:
+    """Compare a first boot from empty caches, and a rebuild, with Debian 13's mkosi.
+
+    Both build a disk with the metal flavor's Debian packages, a dm-verity root and a UKI. The
+    rebuild follows a change to one unit file. mkosi needs a Debian mirror.
+    """
+    from cli.commands.system.boot import vm_programs
+    from tests.bench.first_boot import measure
+
+    work = cache_dir() / "bench" / "first-boot"
+    _finish(measure(repo_root(), work, vm_programs(), rounds, log), as_json)
+
+
 @bench.command()
 @click.option(
     "--quick",

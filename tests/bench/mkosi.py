@@ -1,0 +1,113 @@
+"""Build an image with Debian 13's mkosi: the metal flavor's packages, a verity root and a UKI.
+
+mkosi runs in a tools tree with the host's network. It gets its own apt sources, which name only the
+configured Debian mirror. Its default ones would also contact two of Debian's own hosts.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from tools.debian import commands, lock, mirrors, package_list, settings, toolstree
+from tools.sandbox import Bind, Network, Sandbox
+from tools.workspace import store_dir
+
+LOCK = "3rdparty/debian/mkosi.lock"
+UNIT = "mkosi.extra/usr/lib/systemd/system/example.service"
+
+_BOOT_PACKAGES = ("systemd-boot", "systemd-boot-efi")
+"""What mkosi takes from the image, and our build from its tools."""
+_CONFIG = """\
+[Distribution]
+Distribution=debian
+Release=trixie
+
+[Output]
+Format=disk
+Output=disk
+OutputDirectory=out
+
+[Build]
+Incremental=yes
+CacheDirectory=cache
+PackageCacheDirectory=packages
+WorkspaceDirectory=workspace
+
+[Content]
+Bootable=yes
+Bootloader=systemd-boot
+UnifiedKernelImages=yes
+KernelCommandLine=console=ttyS0 quiet systemd.volatile=overlay
+Hostname=mkosi
+Locale=C.UTF-8
+Timezone=UTC
+RootPassword=hashed:!
+WithDocs=no
+Packages={packages}
+"""
+_PARTITIONS = {
+    "00-esp": "Type=esp\nFormat=vfat\nCopyFiles=/boot:/\nCopyFiles=/efi:/\nSizeMinBytes=1G",
+    "10-root": "Type=root\nFormat=erofs\nCompression=lz4hc\nCompressionLevel=6\nCopyFiles=/\n"
+    "Verity=data\nVerityMatchKey=root\nMinimize=best",
+    "11-verity": "Type=root-verity\nVerity=hash\nVerityMatchKey=root\nSizeMinBytes=64M",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class MkosiProject:
+    """A directory with mkosi's settings, caches and output."""
+
+    root: Path
+    directory: Path
+
+    @property
+    def output(self) -> Path:
+        """The directory with disk.raw."""
+        return self.directory / "out"
+
+    def create(self) -> None:
+        """Write the settings. Raises MirrorError if no Debian mirror is known."""
+        listed = package_list.load(commands.package_list_path(self.root))
+        sets = (chosen for chosen in listed.sets if chosen.name in ("image", "metal"))
+        packages = sorted({*_BOOT_PACKAGES, *(name for chosen in sets for name in chosen.packages)})
+        files = {
+            "mkosi.conf": _CONFIG.format(packages=",".join(packages)),
+            "mkosi.sandbox/etc/apt/sources.list.d/mkosi.sources": _apt_sources(listed),
+            UNIT: "[Service]\nExecStart=/usr/bin/true\n",
+        }
+        for name, text in _PARTITIONS.items():
+            files[f"mkosi.repart/{name}.conf"] = f"[Partition]\n{text}\n"
+        for path, text in files.items():
+            (self.directory / path).parent.mkdir(parents=True, exist_ok=True)
+            (self.directory / path).write_text(text)
+
+    def build(self, log: Callable[[str], None]) -> None:
+        """Build the image, after installing mkosi if needed. Raises ProgramError."""
+        packages = lock.load(self.root / LOCK).subset("mkosi")
+        proxies = settings.network(store_dir(), os.environ).proxies or {}
+        scratch = self.directory.with_name("tmp")
+        scratch.mkdir(exist_ok=True)
+        sandbox = Sandbox(
+            root=toolstree.materialise(packages, store_dir()),
+            binds=(
+                Bind(self.directory, "/build", writable=True),
+                Bind(scratch, "/var/tmp", writable=True),
+            ),
+            env=tuple((f"{scheme}_proxy", url) for scheme, url in proxies.items()),
+            network=Network.HOST,
+        )
+        sandbox.run(["mkosi", "--force", "build"], on_line=lambda line: log(f"mkosi: {line}"))
+
+
+def _apt_sources(listed: package_list.PackageList) -> str:
+    mirror = mirrors.choose_debian(store_dir()).debian
+    assert mirror is not None
+    return "\n".join(
+        f"Types: deb\nURIs: {mirror.archive_url(suite.archive)}\nSuites: {suite.name}\n"
+        f"Components: {' '.join(suite.components)}\n"
+        "Signed-By: /usr/share/keyrings/debian-archive-keyring.gpg\n"
+        for suite in listed.suites
+    )
