@@ -27,7 +27,7 @@ BUDGETS = {
 """The words that each folder aims for, without its generated pages."""
 TOLERANCE = 1.15
 MEDIAN_WORDS = 700
-MARKS = {"machine", "invalid", "metal", "first", "second", "third", "vm", "remote"}
+MARKS = {"machine", "invalid", "metal", "first", "second", "third", "vm", "remote", "output"}
 UPGRADE_NOTES = ("migrate/upgrading.md", "migrate/upgrade-")
 OLD_RELEASE = re.compile(
     r"\b3[0-9]{2}\.[0-2]\.[0-9]+\b|\b(?:[Rr]eleases?|[Vv]ersions?) (?:up to |before )?3[0-9]{2}\b"

@@ -91,23 +91,43 @@ def _prepare_home(work: Path) -> None:
 def follow(path: str, tree: Path) -> list[tuple[str, str]]:
     """Type the commands of a page, each of which must succeed. Return them with their output.
 
-    The output of `./strake serve` is the front page that it serves.
+    The output of `./strake serve` is the front page that it serves. A block marked `output` must
+    be a part of what the block before it printed.
     """
     work = tree.parent
     done: list[tuple[str, str]] = []
     _prepare_home(work)
-    # Every tutorial uses port 8080 and the default machine, so they take turns.
+    # The tutorials use port 8080 and the default machine, so they take turns.
     with locks.held(cache_dir() / "tutorial.lock", create=0o600), ExitStack() as stack:
         terminals = {}
         for name in ("first", "second", "third"):
             terminals[name] = Terminal(tree, _environment(work), work / f"{name}.log")
             stack.callback(terminals[name].close)
+        printed = ""
         for block in PAGES[path].blocks():
             assert len(block.marks) == 1, f"{path}:{block.line} does not say where it is typed"
-            for command in _COMMAND.findall(block.text) if block.marks != ("remote",) else ():
-                print(f"{block.marks[0]}: {command}", flush=True)
-                done.append((command, _run(block.marks[0], command, terminals)))
+            (place,) = block.marks
+            if place == "output":
+                missing = missing_lines(block.text, printed)
+                assert not missing, f"{path}:{block.line} shows {missing}, but got:\n{printed}"
+                continue
+            printed = ""
+            for command in _COMMAND.findall(block.text) if place != "remote" else ():
+                print(f"{place}: {command}", flush=True)
+                done.append((command, _run(place, command, terminals)))
+                printed += done[-1][1]
     return done
+
+
+def missing_lines(shown: str, printed: str) -> list[str]:
+    """Return the lines of a page that were not printed. Numbers may differ, and `…` is any text."""
+
+    def pattern(line: str) -> str:
+        parts = (re.escape(part) for part in " ".join(line.split()).split("…"))
+        return re.sub(r"\d+", r"\\d+", ".*".join(parts))
+
+    text = " ".join(printed.split())
+    return [line for line in shown.splitlines() if not re.search(pattern(line), text)]
 
 
 def _run(place: str, command: str, terminals: dict[str, Terminal]) -> str:
