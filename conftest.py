@@ -7,7 +7,12 @@ import gc
 import os
 import sys
 
-pytest_plugins = ["tests.plugins.cpu_time", "tests.plugins.no_skips", "tests.plugins.time_limit"]
+pytest_plugins = [
+    "tests.plugins.cpu_time",
+    "tests.plugins.no_skips",
+    "tests.plugins.sizes",
+    "tests.plugins.time_limit",
+]
 
 # Neither a test nor a build that it starts may reach Debian's snapshot archive.
 os.environ["STRAKE_DEBIAN_SNAPSHOT"] = "off"

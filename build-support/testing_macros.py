@@ -1,15 +1,16 @@
-"""BUILD file macros for the tests that run the image. tests/checks.toml says when each one runs."""
+"""BUILD file macros for tests. tests/checks.toml says when those that run the image are due."""
 
 _IMAGE_TARGET = "os/image:strake"
+_METAL_TARGET = "os/image:metal"
 _TREE_TARGET = "os/rootfs:tree"
 
 
-def machine_tests(name, sources, builds=(_IMAGE_TARGET,), dependencies=()):
+def machine_tests(name, sources, builds=(_IMAGE_TARGET,), dependencies=(), variables=()):
     """Define tests that boot virtual machines. `builds` are the build steps that they need."""
     python_tests(  # noqa: F821
         name=name,
         sources=sources,
-        tags=["e2e", "disk-image"] if _IMAGE_TARGET in builds else ["e2e"],
+        tags=["e2e", "disk-image"] if {_IMAGE_TARGET, _METAL_TARGET} & {*builds} else ["e2e"],
         runtime_package_dependencies=list(builds),
         dependencies=[
             "os/brands/strake:brand",
@@ -27,6 +28,7 @@ def machine_tests(name, sources, builds=(_IMAGE_TARGET,), dependencies=()):
             "STRAKE_VM_TREE",
             "STRAKE_MIRROR",
             "STRAKE_DEBIAN_MIRROR",
+            *variables,
         ],
         timeout=7200,
     )
@@ -35,9 +37,25 @@ def machine_tests(name, sources, builds=(_IMAGE_TARGET,), dependencies=()):
 def lab_tests(name, sources, privileged=False, dependencies=()):
     """Define tests that run labs. A `privileged` lab does not work in a user namespace.
 
-    A lab needs the disk image, and so the kernel, only if it runs in virtual machines.
+    A lab needs a disk image only if it runs in virtual machines. In the change tier, that is the
+    metal flavor's, which needs no compiled kernel.
     """
     mode = env("STRAKE_LAB", "")  # noqa: F821  `./pants test` sets it.
     in_namespaces = mode == "namespaces" if privileged else mode.endswith("namespaces")
-    builds = [_TREE_TARGET] if in_namespaces else [_TREE_TARGET, _IMAGE_TARGET]
-    machine_tests(name, sources, builds, dependencies)
+    if in_namespaces:
+        machine_tests(name, sources, [_TREE_TARGET], dependencies)
+        return
+    is_change_tier = env("STRAKE_TIER", "") == "change"  # noqa: F821
+    image = _METAL_TARGET if is_change_tier else _IMAGE_TARGET
+    machine_tests(name, sources, [_TREE_TARGET, image], dependencies, ["STRAKE_TIER"])
+
+
+def costly_tests(*files, variables=(), has_full_size=False):
+    """Return the `overrides` of `python_tests` for files that take many seconds.
+
+    Each runs in a process of its own, so that a change to a neighbour does not run it again. If it
+    `has_full_size` tests, the change tier leaves those out. `variables` are the target's own
+    `extra_env_vars`.
+    """
+    fields = {"extra_env_vars": [*variables, "STRAKE_TIER"]} if has_full_size else {}
+    return {file: {"batch_compatibility_tag": file, **fields} for file in files}

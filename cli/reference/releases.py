@@ -19,6 +19,7 @@ _TIERS = {
     qualification.Tier.BETA: "Before beta and stable",
     qualification.Tier.STABLE: "Before stable",
     qualification.Tier.CHANGE: "On every change",
+    qualification.Tier.MERGE: "Before a merge",
 }
 
 

@@ -36,6 +36,8 @@ machine_tests(
     ],
 )
 
+machine_tests(name="start-metal", sources=["start_metal_test.py"], builds=["os/image:metal"])
+
 machine_tests(
     name="vagrant",
     sources=["vagrant_test.py"],

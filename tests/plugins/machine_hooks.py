@@ -1,6 +1,6 @@
 """pytest hooks for tests that run machines: time limits, console output in reports, and a retry.
 
-The change tier has no retries. Under `./strake qualify`, a test that uses a machine and fails is
+`./pants test` has no retries. Under `./strake qualify`, a test that uses a machine and fails is
 run once more from scratch: all fixtures are recreated, including every machine, its disk and its
 UEFI variables. If the retry also fails, no later test in the run is retried. In the JUnit report,
 the property `second-try` of a retried test describes the first failure, so that the release's

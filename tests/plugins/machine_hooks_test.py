@@ -68,7 +68,7 @@ def test_failing_machine_test_is_retried_once_in_qualification(
     assert result.stdout.str().count("Console of box") == (0 if good else 2)
 
 
-def test_the_change_tier_has_no_retries(pytester, monkeypatch):
+def test_the_pants_tiers_has_no_retries(pytester, monkeypatch):
     monkeypatch.delenv("STRAKE_EVIDENCE", raising=False)
     pytester.makeconftest(CONFTEST.replace("{silent}", "[]"))
     pytester.makepyfile(TESTS.format(good=["machine 1"]))

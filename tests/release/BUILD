@@ -96,6 +96,7 @@ python_tests(
         "os/image:bios",
         "os/kernel:kernel",
         "os/rootfs:compiled",
+        "os/rootfs:payload",
     ],
     dependencies=["//:tree"],
     extra_env_vars=["HOME", "XDG_CACHE_HOME", "STRAKE_MIRROR", "STRAKE_DEBIAN_MIRROR", *PIP_SETTINGS],

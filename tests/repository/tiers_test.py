@@ -57,7 +57,7 @@ def address(spec, owner):
 @pytest.fixture(scope="module")
 def targets():
     symbols = Symbols()
-    for name in ("macros.py", "testing_macros.py"):
+    for name in ("macros.py", "testing_macros.py", "variant_macros.py"):
         exec((ROOT / "build-support" / name).read_text(), symbols)
     for directory, children, files in os.walk(ROOT):
         children[:] = [name for name in children if name != "dist" and name[0] != "."]

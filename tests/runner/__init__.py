@@ -10,7 +10,7 @@ The parts, from top to bottom:
     definitions             compares a checkout's checks with those that a repository requires
     plan                    the checks that a policy requires, and the share of one host
     presubmit               chooses the tests of one change
-    change_tier             runs `./pants test`, limited to the change tier for whole directories
+    pants_tiers             runs `./pants test`, limited to a tier for whole directories
     specs                   the directories and files that the arguments of Pants name
     package_prefetch        fetches the tests' packages that only the snapshot archive has
     table, needs            the checks, and what each needs from its host

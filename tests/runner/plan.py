@@ -53,7 +53,7 @@ class Job:
     @property
     def tests_source(self) -> bool:
         """Whether the check tests the source of a release rather than its files."""
-        return self.row.source or self.row.tier is Tier.CHANGE
+        return self.row.source or self.row.tier in table.SOURCE_TIERS
 
     @property
     def limit_minutes(self) -> int:

@@ -22,7 +22,7 @@ def test_the_short_list_has_every_check_that_a_cut_can_skip(channel):
 def test_the_long_list_has_every_check():
     jobs = plan.required(LONG, "stable")
     assert _names(jobs) == [
-        row.name for row in table.load() if row.tier != "change" and not row.optional
+        row.name for row in table.load() if row.tier in ("beta", "stable") and not row.optional
     ]
     upgrades = [job.name for job in jobs if job.requirement.upgrade]
     assert upgrades == ["upgrade-previous", "upgrade-previous-encrypted"]

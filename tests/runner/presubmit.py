@@ -12,7 +12,7 @@ from pathlib import Path
 
 from services.lib.proc import run
 from tests.runner import table
-from tests.runner.table import Check, Tier
+from tests.runner.table import SOURCE_TIERS, TIER_VARIABLE, Check, Tier
 from tools.lab import mode
 from tools.lab.mode import Mode
 
@@ -22,7 +22,7 @@ WITHOUT_DISK_IMAGE = "--tag=-disk-image"
 
 @dataclass(frozen=True, slots=True)
 class PresubmitPlan:
-    """The tests to run, and the other checks of the change tier that the change can affect."""
+    """The tests to run, and the other checks of CI that the change can affect."""
 
     unit_tests: tuple[str, ...]
     labs: tuple[Check, ...]
@@ -38,7 +38,7 @@ def choose(changed: Sequence[str], dependents: Collection[str], lab: Mode) -> Pr
     """Return the plan for the changed files, given the test files that depend on them."""
     checks = table.load()
     listed = {file for check in checks for file in check.tests}
-    affected = table.affected((check for check in checks if check.tier is Tier.CHANGE), changed)
+    affected = table.affected((check for check in checks if check.tier in SOURCE_TIERS), changed)
     labs = tuple(check for check in affected if {"lab", "namespaces"} & set(check.needs))
     if lab is Mode.MACHINES:
         labs = ()
@@ -54,8 +54,9 @@ def dependent_tests(root: Path, since: str, changed: Sequence[str], lab: Mode) -
     """
     options = ("--changed-dependents=transitive", "--filter-target-type=python_test")
     argv = [str(root / "pants"), f"--changed-since={since}", *options, "list"]
-    # BUILD files read the variable, so with another value the test run would parse them again.
-    addresses = run(argv, env={mode.VARIABLE: lab}, base=os.environ, cwd=root).text.splitlines()
+    # BUILD files read the variables, so with other values the test run would parse them again.
+    variables = {mode.VARIABLE: lab, TIER_VARIABLE: Tier.CHANGE}
+    addresses = run(argv, env=variables, base=os.environ, cwd=root).text.splitlines()
     found = {address.partition(":")[0] for address in addresses}
     for path in changed:
         if not (root / path).exists():

@@ -30,11 +30,18 @@ class TableError(StrakeError):
 
 
 class Tier(StrEnum):
-    """When a check runs: on every change, or before a release enters a channel."""
+    """When a check runs: on each change, before a merge, or before a release enters a channel."""
 
     CHANGE = "change"
+    MERGE = "merge"
     BETA = "beta"
     STABLE = "stable"
+
+
+SOURCE_TIERS = (Tier.CHANGE, Tier.MERGE)
+"""The tiers that `./pants test` runs. The second includes the first."""
+TIER_VARIABLE = "STRAKE_TIER"
+"""Is `change` for a run of the change tier. See `tests.plugins.sizes`."""
 
 
 @dataclass(frozen=True, slots=True)

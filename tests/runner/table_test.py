@@ -38,7 +38,9 @@ def test_each_channel_requires_the_checks_of_the_one_before():
     beta, stable, other = (names(table.required(c, long=True)) for c in ("beta", "stable", "lts"))
     assert table.required("alpha", long=True) == ()
     assert {"keys", "upgrade-previous"} < beta < stable == other
-    assert stable == names(c for c in table.load() if c.tier != "change" and not c.optional)
+    assert stable == names(
+        c for c in table.load() if c.tier in ("beta", "stable") and not c.optional
+    )
     assert names(table.required("stable", long=False)) == {"keys", "boot", "update"}
 
 

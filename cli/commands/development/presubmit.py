@@ -11,9 +11,10 @@ import click
 from cli.progress.builds import log, spinner
 from release.source_tree.git import WorkTree
 from services.lib.text.plural import counted
-from tests.runner.change_tier import run_in_turn
 from tests.runner.package_prefetch import prefetch_packages
+from tests.runner.pants_tiers import run_in_turn
 from tests.runner.presubmit import WITHOUT_DISK_IMAGE, choose, dependent_tests
+from tests.runner.table import TIER_VARIABLE, Tier
 from tools.lab import mode
 from tools.workspace import repo_root
 
@@ -37,7 +38,7 @@ def presubmit(since: str | None, list_only: bool, as_json: bool) -> None:
     ./strake presubmit --changed-since HEAD    only the uncommitted files
 
     This compiles no kernel and boots no machine. It names the checks that it leaves to
-    `./pants test ::`, which a change must still pass in CI.
+    `./pants test --tier=merge ::`, which a change must still pass in CI.
     """
     if as_json and not list_only:
         raise click.UsageError("--json needs --list")
@@ -66,11 +67,11 @@ def presubmit(since: str | None, list_only: bool, as_json: bool) -> None:
     elif plan.files:
         prefetch_packages(root)
         command = [str(root / "pants"), WITHOUT_DISK_IMAGE, "test", *plan.files]
-        status, _ = run_in_turn([command], os.environ)
+        status, _ = run_in_turn([command], {**os.environ, TIER_VARIABLE: Tier.CHANGE})
     else:
         log("no test was run")
     if left_out:
-        log(f"Left to `./pants test ::`: {', '.join(left_out)}")
+        log(f"Left to `./pants test --tier=merge ::`: {', '.join(left_out)}")
     if left_out and lab.mode is mode.Mode.MACHINES:
         log(f"Labs are left out, because {lab.reason}.\nhint: {lab.hint}")
     if labs and lab.mode is mode.Mode.USER_NAMESPACES:

@@ -47,25 +47,13 @@ python_tests(
     extra_env_vars=VARIABLES,
 )
 
-python_tests(
-    name="machine",
-    sources=["machine_test.py"],
-    tags=["e2e"],
-    runtime_package_dependencies=[
-        "os/rootfs:tree",
-        *([] if env("STRAKE_LAB", "").endswith("namespaces") else ["os/image:strake"]),
-    ],
-    dependencies=["os/packages:lock"],
-    extra_env_vars=VARIABLES,
-    timeout=7200,
-)
+lab_tests(name="machine", sources=["machine_test.py"])
 
 python_tests(
     name="tutorials",
     sources=["first_release_test.py", "quick_start_test.py"],
     tags=["e2e"],
     batch_compatibility_tag="tutorials",
-    runtime_package_dependencies=["os/kernel:kernel"],
     dependencies=["//:tree"],
     extra_env_vars=[*VARIABLES, *PIP_SETTINGS],
     timeout=14400,

@@ -2,8 +2,10 @@ import re
 
 import pytest
 
-from tests.runner import change_tier, table
+from services.lib.errors import StrakeError
+from tests.runner import pants_tiers, table
 from tests.runner.specs import Specs
+from tests.runner.table import Tier
 from tools.lab.mode import Choice, Mode
 
 
@@ -21,11 +23,42 @@ from tools.lab.mode import Choice, Mode
     ],
 )
 def test_only_a_run_of_directories_is_limited(arguments, expected):
-    assert change_tier.is_limited(arguments.split()) == expected
+    assert pants_tiers.is_limited(arguments.split()) == expected
 
 
-def excluded(lab):
-    option = change_tier.exclusion(change_tier.left_out(table.load(), lab))
+@pytest.mark.parametrize(
+    ("arguments", "kept", "tier"),
+    [
+        ("test ::", "test ::", "change"),
+        ("test --tier=merge ::", "test ::", "merge"),
+        ("--tier merge test :: -- --tier=x", "test :: -- --tier=x", "merge"),
+    ],
+)
+def test_the_tier_is_taken_out_of_the_arguments(arguments, kept, tier):
+    assert pants_tiers.without_tier(arguments.split()) == (kept.split(), tier)
+
+
+@pytest.mark.parametrize("arguments", ["test --tier=beta ::", "test :: --tier"])
+def test_another_tier_is_refused(arguments):
+    with pytest.raises(StrakeError, match="takes change or merge"):
+        pants_tiers.without_tier(arguments.split())
+
+
+def test_a_run_says_what_it_builds_and_what_it_leaves_out():
+    checks = table.load()
+    assert pants_tiers.announcement(checks, Tier.CHANGE, 2).endswith("metal`\n  - no kernel")
+    assert "kernel takes about 30 minutes" in pants_tiers.announcement(checks, Tier.MERGE, 2)
+    assert pants_tiers.announcement([], Tier.MERGE, 2) == ""
+    after = {
+        tier: pants_tiers.summary(pants_tiers.left_out(checks, Mode.NAMESPACES, tier), tier)
+        for tier in (Tier.CHANGE, Tier.MERGE)
+    }
+    assert after[Tier.CHANGE].startswith("Left to `./pants test --tier=merge ::`: start, ")
+    assert after[Tier.MERGE].startswith("Left to `./strake qualify --channel beta`")
+
+
+def excluded(lab, tier=Tier.MERGE):
+    option = pants_tiers.exclusion(pants_tiers.left_out(table.load(), lab, tier))
     pattern = option.removeprefix("--filter-address-regex=-")
     files = {
         name: f"tests/updates/{name}_test.py"
@@ -37,17 +70,19 @@ def excluded(lab):
 
 def test_the_files_of_other_tiers_are_left_out():
     assert excluded(Mode.NAMESPACES) == ["slots", "update_power_cuts"]
-    assert "NOT RUN" not in change_tier.summary(change_tier.left_out(table.load(), Mode.NAMESPACES))
+    also_merge = ["slots", "update", "update_power_cuts", "start"]
+    assert excluded(Mode.NAMESPACES, Tier.CHANGE) == also_merge
+    assert "NOT RUN" not in pants_tiers.summary(pants_tiers.left_out(table.load(), Mode.NAMESPACES))
 
 
 def test_a_host_without_namespaces_is_told_what_is_slow_and_what_did_not_run():
     assert excluded(Mode.MACHINES) == ["slots", "update_power_cuts", "etc"]
-    text = change_tier.summary(change_tier.left_out(table.load(), Mode.MACHINES))
+    text = pants_tiers.summary(pants_tiers.left_out(table.load(), Mode.MACHINES))
     assert text.startswith("NOT RUN, because this host does not allow namespaces: lab-etc\n")
-    assert "power-cuts" in text.partition("--for stable`: ")[2]
-    slow = change_tier.warning(table.load(), Choice(Mode.MACHINES, "no newuidmap", "install it"))
+    assert "power-cuts" in text.partition("--channel stable`: ")[2]
+    slow = pants_tiers.warning(table.load(), Choice(Mode.MACHINES, "no newuidmap", "install it"))
     assert re.search(r"because no newuidmap\. .* about \d+ minutes\.\nhint: install it$", slow)
-    assert change_tier.warning(table.load(), Choice(Mode.USER_NAMESPACES)) == ""
+    assert pants_tiers.warning(table.load(), Choice(Mode.USER_NAMESPACES)) == ""
 
 
 def selected(option):
@@ -57,11 +92,18 @@ def selected(option):
 
 
 @pytest.mark.parametrize("lab", Mode)
-def test_emulated_machines_run_last_on_a_small_host_and_no_test_is_lost(lab):
-    (whole,) = change_tier.parts(table.load(), lab, 8, kvm=False)
-    assert change_tier.parts(table.load(), lab, 2, kvm=True) == [whole]
-    first, last = map(selected, change_tier.parts(table.load(), lab, 2, kvm=False))
-    assert last == {"tests/machine/start_test.py", "tests/updates/update_test.py"}
+@pytest.mark.parametrize(
+    ("tier", "more"),
+    [
+        (Tier.CHANGE, set()),
+        (Tier.MERGE, {"tests/machine/start_test.py", "tests/updates/update_test.py"}),
+    ],
+)
+def test_emulated_machines_run_last_on_a_small_host_and_no_test_is_lost(lab, tier, more):
+    (whole,) = pants_tiers.parts(table.load(), lab, 8, kvm=False, tier=tier)
+    assert pants_tiers.parts(table.load(), lab, 2, kvm=True, tier=tier) == [whole]
+    first, last = map(selected, pants_tiers.parts(table.load(), lab, 2, kvm=False, tier=tier))
+    assert last == {"tests/machine/start_metal_test.py", *more}
     assert first == selected(whole) - last
 
 
@@ -75,7 +117,7 @@ def test_emulated_machines_run_last_on_a_small_host_and_no_test_is_lost(lab):
     ],
 )
 def test_a_failure_of_either_part_fails_the_run(scripts, expected):
-    assert change_tier.run_in_turn([["/bin/sh", "-c", each] for each in scripts], {}) == expected
+    assert pants_tiers.run_in_turn([["/bin/sh", "-c", each] for each in scripts], {}) == expected
 
 
 @pytest.mark.parametrize(
@@ -93,8 +135,8 @@ def test_a_failure_of_either_part_fails_the_run(scripts, expected):
 )
 def test_a_directory_leaves_out_its_long_tests_unless_named(arguments, is_left_out, tmp_path):
     (tmp_path / "tests/updates").mkdir(parents=True)
-    checks = change_tier.within(table.load(), Specs.parse(arguments.split(), tmp_path))
-    names = [check.name for check in change_tier.left_out(checks, Mode.NAMESPACES)]
+    checks = pants_tiers.within(table.load(), Specs.parse(arguments.split(), tmp_path))
+    names = [check.name for check in pants_tiers.left_out(checks, Mode.NAMESPACES)]
     assert ("slots" in names) == is_left_out
 
 

@@ -1,6 +1,10 @@
-"""Run `./pants test`, limited to the change tier if it is asked for whole directories.
+"""Run `./pants test`, limited to a tier if it is asked for whole directories.
 
-    python3 -m tests.runner.change_tier PYTHON RUN_PANTS ARGUMENT...
+    python3 -m tests.runner.pants_tiers PYTHON RUN_PANTS [--tier=merge] ARGUMENT...
+
+The default is the change tier, which compiles no kernel. `STRAKE_TIER` then tells the costliest
+tests to run at a smaller size, and labs in virtual machines to boot the metal flavor. The merge
+tier includes the change tier, and runs each test once, at full size.
 
 `./pants` starts this program before any package is installed, so it imports none. It also chooses
 how labs run, and passes that on in `STRAKE_LAB`: BUILD files build the disk image for a lab only if
@@ -24,13 +28,35 @@ from services.lib.errors import StrakeError
 from tests.runner import table
 from tests.runner.package_prefetch import prefetch_packages
 from tests.runner.specs import Specs
-from tests.runner.table import Check, Tier
+from tests.runner.table import SOURCE_TIERS, TIER_VARIABLE, Check, Tier
 from tools.lab import mode
 from tools.lab.cgroups import can_create_cgroups
 from tools.lab.mode import Choice, Mode
 
 _EMULATION_FACTOR = 8
 """How much longer a lab takes in emulated machines than in namespaces."""
+_SMALL_HOST_CPUS = 2
+_KERNEL_CPU_MINUTES = 60
+
+
+def without_tier(arguments: Sequence[str]) -> tuple[list[str], Tier]:
+    """Take `--tier` out of the arguments for Pants. Raises StrakeError for an unknown tier."""
+    own = list(takewhile(lambda word: word != "--", arguments))
+    kept, name, words = [], str(Tier.CHANGE), iter(own)
+    for word in words:
+        if word == "--tier":
+            name = next(words, "")
+        elif word.startswith("--tier="):
+            name = word.partition("=")[2]
+        else:
+            kept.append(word)
+    if name not in SOURCE_TIERS:
+        raise StrakeError(
+            f"--tier takes {' or '.join(SOURCE_TIERS)}, not {name!r}",
+            "for the later tiers, run",
+            command="./strake qualify --channel beta",
+        )
+    return [*kept, *arguments[len(own) :]], Tier(name)
 
 
 def is_limited(arguments: Sequence[str]) -> bool:
@@ -52,12 +78,13 @@ def within(checks: Sequence[Check], specs: Specs) -> list[Check]:
     return found
 
 
-def left_out(checks: Sequence[Check], lab: Mode) -> list[Check]:
-    """Return the checks that the change tier does not run on this host."""
+def left_out(checks: Sequence[Check], lab: Mode, tier: Tier = Tier.CHANGE) -> list[Check]:
+    """Return the checks that a tier does not run on this host."""
     return [
         check
         for check in checks
-        if check.tier is not Tier.CHANGE or (lab is Mode.MACHINES and "namespaces" in check.needs)
+        if check.tier not in (Tier.CHANGE, tier)
+        or (lab is Mode.MACHINES and "namespaces" in check.needs)
     ]
 
 
@@ -70,25 +97,45 @@ def _addresses(checks: Sequence[Check]) -> str:
     return "^(" + "|".join(re.escape(file) for check in checks for file in check.tests) + ")"
 
 
-def parts(checks: Sequence[Check], lab: Mode, cpus: int, *, kvm: bool) -> list[str]:
-    """Return the option for each run of Pants. Together, the runs are the change tier.
+def parts(
+    checks: Sequence[Check], lab: Mode, cpus: int, *, kvm: bool, tier: Tier = Tier.CHANGE
+) -> list[str]:
+    """Return the option for each run of Pants. Together, the runs are the tier.
 
     An emulated machine needs up to twice the CPU time on a core that it shares, and Pants starts
-    tests in no fixed order. So if the machines alone can occupy all cores, they run after the rest.
+    tests in no fixed order. So on a small host, the machines run after the rest.
     """
-    others = left_out(checks, lab)
+    others = left_out(checks, lab, tier)
     machines = [check for check in checks if check not in others and "vm" in check.needs]
-    if kvm or cpus > len(machines):
+    if kvm or cpus > _SMALL_HOST_CPUS:
         return [exclusion(others)]
     return [exclusion([*others, *machines]), f"--filter-address-regex=+{_addresses(machines)}"]
+
+
+def announcement(checks: Sequence[Check], tier: Tier, cpus: int) -> str:
+    """Return what a run of these checks builds, or an empty string if they need no image."""
+    needs = {need for check in checks if check.tier is Tier.CHANGE for need in check.needs}
+    builds = []
+    if needs & {"lab", "namespaces"}:
+        builds.append("the root file system, for the labs")
+    if "vm" in needs:
+        builds.append("the disk image of `./strake boot --flavor metal`")
+    if tier is Tier.MERGE and any(check.tier is Tier.MERGE for check in checks):
+        minutes = round(_KERNEL_CPU_MINUTES / cpus)
+        builds.append(f"the default flavor, whose kernel takes about {minutes} minutes to compile")
+    elif builds:
+        builds.append("no kernel")
+    if not builds:
+        return ""
+    return "\n  - ".join([f"The {tier} tier builds, unless the cache has them:", *builds])
 
 
 def warning(checks: Sequence[Check], lab: Choice) -> str:
     """Return what to say before a run whose labs are slow, or an empty string."""
     if lab.mode is not Mode.MACHINES:
         return ""
-    labs = (each for each in checks if each.tier is Tier.CHANGE and "lab" in each.needs)
-    minutes = sum(each.cpu_minutes for each in labs) * _EMULATION_FACTOR
+    labs = (check for check in checks if check.tier is Tier.CHANGE and "lab" in check.needs)
+    minutes = sum(check.cpu_minutes for check in labs) * _EMULATION_FACTOR
     if not minutes:
         return ""
     return (
@@ -97,19 +144,21 @@ def warning(checks: Sequence[Check], lab: Choice) -> str:
     )
 
 
-def summary(checks: Sequence[Check]) -> str:
-    """Return what to say after a run that left out these checks."""
+def summary(checks: Sequence[Check], tier: Tier = Tier.CHANGE) -> str:
+    """Return what to say after a run of a tier that left out these checks."""
     lines = []
-    for tier in Tier:
-        if names := ", ".join(check.name for check in checks if check.tier is tier):
-            what = {Tier.CHANGE: "NOT RUN, because this host does not allow namespaces"}.get(
-                tier, f"Left to `./strake qualify --for {tier}`"
-            )
-            lines.append(
-                textwrap.fill(
-                    f"{what}: {names}", 100, subsequent_indent="  ", break_on_hyphens=False
-                )
-            )
+    for other in Tier:
+        names = [check.name for check in checks if check.tier is other]
+        if other in (Tier.CHANGE, tier):
+            what = "NOT RUN, because this host does not allow namespaces"
+        elif other is Tier.MERGE:
+            what = "Left to `./pants test --tier=merge ::`"
+            names.append("the full size of the costliest tests")
+        else:
+            what = f"Left to `./strake qualify --channel {other}`"
+        if names:
+            line = f"{what}: {', '.join(names)}"
+            lines.append(textwrap.fill(line, 100, subsequent_indent="  ", break_on_hyphens=False))
     return "\n".join(lines)
 
 
@@ -157,7 +206,7 @@ def main(argv: Sequence[str]) -> int:
     environment = {**os.environ, mode.VARIABLE: lab.mode}
     if lab.mode is Mode.USER_NAMESPACES and not all(map(can_create_cgroups, _daemons())):
         environment["PANTS_PANTSD"] = "false"  # The tests would run in the daemon's cgroup.
-    pants, arguments = argv[:2], argv[2:]
+    pants, (arguments, tier) = argv[:2], without_tier(argv[2:])
     specs = Specs.parse(arguments)
     if unseen := specs.without_build_file():
         raise StrakeError(
@@ -166,18 +215,23 @@ def main(argv: Sequence[str]) -> int:
         )
     if "." in specs.trees:
         prefetch_packages(Path())
-    checks = within(table.load(), specs) if is_limited(arguments) else []
-    if text := warning(checks, lab):
+    if tier is Tier.MERGE:
+        environment.pop(TIER_VARIABLE, None)
+    if not is_limited(arguments):
+        os.execve(argv[0], [*pants, *arguments], environment)
+    if tier is Tier.CHANGE:
+        environment[TIER_VARIABLE] = tier
+    checks, cpus = within(table.load(), specs), len(os.sched_getaffinity(0))
+    for text in filter(None, (announcement(checks, tier, cpus), warning(checks, lab))):
         print(text, file=sys.stderr)
-    others = left_out(checks, lab.mode)
-    if not any(check.tests for check in others):
-        os.execve(argv[0], list(argv), environment)
-    options = [exclusion(others)]
+    others = left_out(checks, lab.mode, tier)
+    filters = [[exclusion(others)] if any(check.tests for check in others) else []]
     if set(arguments) <= {"test", "--force", "::"}:  # Another filter could leave a part empty.
         kvm = os.access("/dev/kvm", os.R_OK | os.W_OK)
-        options = parts(checks, lab.mode, len(os.sched_getaffinity(0)), kvm=kvm)
-    status, remaining = run_in_turn([[*pants, each, *arguments] for each in options], environment)
-    print(f"\nThis was the change tier.\n{summary(others)}", file=sys.stderr)
+        filters = [[option] for option in parts(checks, lab.mode, cpus, kvm=kvm, tier=tier)]
+    commands = [[*pants, *options, *arguments] for options in filters]
+    status, remaining = run_in_turn(commands, environment)
+    print(f"\nThis was the {tier} tier.\n{summary(others, tier)}".rstrip(), file=sys.stderr)
     if remaining:
         print("NOT RUN, because they come last: the tests that boot a machine", file=sys.stderr)
     return status

@@ -1,0 +1,56 @@
+"""The machine of the README's first command boots, is healthy, and runs a confined container.
+
+It has Debian's kernel, so the change tier compiles none. `start_test` covers the default flavor.
+"""
+
+import json
+import os
+
+import pytest
+
+from tests.harness.scenario.shell import denials
+from tests.plugins import healthy
+from tests.plugins.machines import CPUS, log_in, root, wait_for_boot
+from tests.plugins.outputs import built
+from tools.vm import Image, Options, launched
+
+tiny = healthy.tiny
+
+
+@pytest.fixture(scope="module")
+def machine(programs, base, consoles):
+    image = Image.load(built("os/image:metal", "image.json", "STRAKE_METAL_DIR"))
+    accel = os.environ.get("STRAKE_ACCEL", "auto")
+    options = Options(name="start-metal", memory=1024, cpus=CPUS, accel=accel)
+    with launched(image, options, programs, base=base) as started:
+        consoles.append((options.name, started.console))
+        log_in(started)
+        yield started
+
+
+def test_boots_without_failed_units(machine):
+    assert wait_for_boot(machine) == "running"
+    assert json.loads(root(machine, "strakectl status --json"))["flavor"] == "metal"
+
+
+def test_release_is_marked_good_after_health_checks(machine):
+    assert root(machine, "systemctl is-active boot-complete.target") == "active"
+    assert "+" not in root(machine, "ls /boot/EFI/Linux")
+
+
+def test_the_root_is_verified_and_read_only(machine):
+    assert root(machine, "findmnt -no FSTYPE /") == "erofs"
+    assert " verity V" in root(machine, "dmsetup status")
+    assert b"Read-only file system" in machine.ssh("sudo touch /usr/x", check=False).stderr
+
+
+def test_a_confined_container_has_a_network(machine, tiny):
+    output = root(machine, f"podman run --rm {tiny} cat /proc/net/route /proc/self/attr/current")
+    assert "eth0" in output
+    assert ":container_t:" in output
+    assert root(machine, "cat /sys/fs/selinux/enforce") == "1"
+    assert denials(machine) == []
+
+
+def test_power_button_shuts_down(machine):
+    assert machine.shutdown()
