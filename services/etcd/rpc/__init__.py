@@ -13,8 +13,10 @@ The parts, from top to bottom:
     calls, require_leader       the interface of streaming calls, and their `hasleader` option
     service_base                authentication, admission checks, proposals and response headers
     strict_methods              who may call which method under `--strict-cert-auth`
-    json_values, json_syntax    convert the gateway's requests; upstream's error messages for
-                                invalid JSON
+    json_values                 converts the gateway's requests
+    json_responses              converts its responses
+    json_schema                 the fields of messages, for those two
+    json_syntax                 upstream's error messages for invalid JSON
 
 A server needs only `method_table` and the gateway modules:
 

@@ -19,11 +19,9 @@ from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, NoReturn
 
-from google.protobuf.json_format import MessageToDict
-from google.protobuf.message import Message
-
+from services.etcd.rpc.json_responses import to_json
 from services.etcd.rpc.json_syntax import syntax_error
-from services.etcd.rpc.json_values import to_message
+from services.etcd.rpc.json_values import from_json
 from services.etcd.rpc.method_table import Rpc, Services
 from services.etcd.state.requests import parser
 from services.lib.transport.calls import DEADLINE_MESSAGE
@@ -85,15 +83,15 @@ class Gateway:
         messages = _MessageReader(rpc, request.body)
         try:
             timeout = _timeout(request.headers)
-            first = await messages.next() or rpc.request()
+            first = await messages.next() or b""
         except ValueError as error:
             return error_response(GrpcError(Status.INVALID_ARGUMENT, str(error)))
         except RecursionError:
             return error_response(
                 GrpcError(Status.INVALID_ARGUMENT, "exceeded max recursion depth")
             )
-        if first.ByteSize() > self._max_size:
-            return error_response(message_too_large(first.ByteSize(), self._max_size))
+        if len(first) > self._max_size:
+            return error_response(message_too_large(len(first), self._max_size))
         call = GatewayCall(rpc, first, messages, _metadata(request.headers), request.peer)
         if rpc.kind in (Kind.BATCH, Kind.UNARY):
             return await _unary(rpc, call, timeout)
@@ -112,7 +110,7 @@ async def _unary(rpc: Rpc, call: GatewayCall, timeout: float | None) -> HttpResp
         return error_response(GrpcError(Status.DEADLINE_EXCEEDED, DEADLINE_MESSAGE))
     except GrpcError as error:
         return error_response(error)
-    return HttpResponse(200, _RESPONSE_HEADERS, _dump(_as_dict(rpc, response)))
+    return HttpResponse(200, _RESPONSE_HEADERS, _as_json(rpc, response))
 
 
 async def _streamed(rpc: Rpc, call: GatewayCall) -> AsyncIterator[bytes]:
@@ -121,7 +119,7 @@ async def _streamed(rpc: Rpc, call: GatewayCall) -> AsyncIterator[bytes]:
     task.add_done_callback(call.task_done)
     try:
         async for response in call.responses():
-            yield _dump({"result": _as_dict(rpc, response)}) + b"\n"
+            yield b'{"result":%b}\n' % _as_json(rpc, response)
     except GrpcError as error:
         yield _dump({"error": _stream_error(error)}) + b"\n"
     finally:
@@ -133,16 +131,17 @@ class GatewayCall:
     """An adapter that presents a gateway request to the services as a gRPC call."""
 
     def __init__(
-        self, rpc: Rpc, first: Message, more: _MessageReader, metadata: Metadata, peer: Peer
+        self, rpc: Rpc, first: bytes, more: _MessageReader, metadata: Metadata, peer: Peer
     ) -> None:
         loop = asyncio.get_running_loop()
         self.metadata = metadata
         self.peer = peer
-        self.request: Any = rpc.parse(first.SerializeToString())
+        self.request: Any = rpc.parse(first)
         self.response: asyncio.Future[bytes] = loop.create_future()
         self.backlog = 0
         self.active = True
         self._first, self._more = first, more
+        self._parse = rpc.request.FromString
         self._queue: asyncio.Queue[bytes | GrpcError | None] = asyncio.Queue()
         self._drained = asyncio.Event()
         self._done: list[Callable[[], None]] = []
@@ -171,11 +170,11 @@ class GatewayCall:
     # --- streams
 
     async def __aiter__(self) -> AsyncIterator[Any]:
-        yield self._first
+        yield self._parse(self._first)
         # Invalid JSON ends the request stream. Responses to earlier requests are still sent.
         with suppress(ValueError, RecursionError):
             while (message := await self._more.next()) is not None:
-                yield message
+                yield self._parse(message)
 
     def write(self, message: bytes) -> None:
         """Send a response without waiting. Raises CallEnded."""
@@ -243,8 +242,8 @@ class _MessageReader:
         self._decode = codecs.getincrementaldecoder("utf-8")().decode
         self._ended = False
 
-    async def next(self) -> Message | None:
-        """Return the next message, or None at the end. Raises ValueError for invalid input."""
+    async def next(self) -> bytes | None:
+        """Return the next message, encoded, or None at the end. Raises ValueError if invalid."""
         if self._rpc.kind is not Kind.BIDI and not self._ended:
             self._text, self._ended = (await self._body.read()).decode("utf-8"), True
         while True:
@@ -259,7 +258,7 @@ class _MessageReader:
                 await self._more()
                 continue
             self._text = self._text[end:]
-            return to_message(self._rpc.request, value)
+            return from_json(self._rpc.request, value)
 
     async def _more(self) -> None:
         """Read more of the body, until a chunk contains `}` and may complete an object."""
@@ -299,9 +298,8 @@ def _metadata(headers: Headers) -> Metadata:
     return (*found, ("grpcgateway-accept", "application/json"))
 
 
-def _as_dict(rpc: Rpc, response: bytes) -> dict[str, Any]:
-    message = parser(rpc.response, deep=False)(response)
-    return MessageToDict(message, preserving_proto_field_name=True)
+def _as_json(rpc: Rpc, response: bytes) -> bytes:
+    return to_json(parser(rpc.response, deep=False)(response))
 
 
 def _dump(value: dict[str, Any]) -> bytes:

@@ -1,7 +1,8 @@
-"""Conversion of JSON requests to protobuf messages, with upstream's error messages.
+"""Conversion of JSON requests to encoded protobuf messages, with upstream's error messages.
 
 Python's protobuf JSON parser accepts values that upstream rejects, its errors mention Python types,
-and it takes several times as long as the transaction that it parses.
+and it takes several times as long as the transaction that it parses. The result is the encoding
+that a protobuf library would write, but no message object is built for it.
 """
 
 from __future__ import annotations
@@ -10,59 +11,42 @@ import json
 import re
 from base64 import urlsafe_b64decode
 from binascii import a2b_base64
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
-from functools import cache, partial
-from typing import Any, cast
+from typing import Any, Final
 
-from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 
-_MAX_DEPTH = 100
-_INT32 = range(-(1 << 31), 1 << 31)
-_BASE64 = re.compile(r"[A-Za-z0-9+/_-]*(={0,2})")
-_STANDARD_BASE64 = re.compile(r"[A-Za-z0-9+/]*={0,2}")
-_NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?")
+from services.etcd.mvcc.record import varint
+from services.etcd.rpc.json_schema import Field, Schema, schema_of
+
+_MAX_DEPTH: Final = 100
+_INT32: Final = range(-(1 << 31), 1 << 31)
+_INTEGERS: Final = {
+    "int32": _INT32,
+    "int64": range(-(1 << 63), 1 << 63),
+    "uint32": range(1 << 32),
+    "uint64": range(1 << 64),
+}
+_BASE64: Final = re.compile(r"[A-Za-z0-9+/_-]*(={0,2})")
+_NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 
 
-def to_message(kind: type[Message], value: Any) -> Message:
-    """Convert a JSON value. Unknown fields and unknown names of enum values are ignored.
+def from_json(kind: type[Message], value: Any) -> bytes:
+    """Encode a JSON value as a `kind`. Unknown fields and unknown names of enum values are ignored.
 
     Raises ValueError if it is not an object, or if a field has a value of the wrong type.
     """
-    return kind(**_arguments(cast(Descriptor, kind.DESCRIPTOR), value, 1))
+    return _message(schema_of(kind), value, 1)
 
 
-@dataclass(frozen=True, slots=True)
-class _Field:
-    """What a conversion needs from a field's descriptor, whose attributes are slow to read."""
-
-    name: str
-    json_name: str
-    is_repeated: bool
-    oneof: str
-    type: Descriptor | _Scalar
-
-
-@dataclass(frozen=True, slots=True)
-class _Scalar:
-    """A scalar type. `parse` raises ValueError for a wrong value, or returns None to skip it."""
-
-    name: str
-    parse: Callable[[Any], object]
-
-
-def _arguments(descriptor: Descriptor, value: Any, depth: int) -> dict[str, object]:
-    """Return the keyword arguments of a message's constructor."""
+def _message(schema: Schema, value: Any, depth: int) -> bytes:
     if not isinstance(value, dict):
         raise ValueError(f"syntax error: unexpected token {_token(value)}")
     if depth > _MAX_DEPTH:
         raise ValueError("exceeded max recursion depth")
-    fields = _fields(descriptor)
-    arguments: dict[str, object] = {}
+    parts = [b""] * len(schema.by_number)
     oneofs: list[str] = []
     for name, item in value.items():
-        field = fields.get(name)
+        field = schema.by_name.get(name)
         if field is None or item is None:
             continue
         if field.oneof:
@@ -70,56 +54,62 @@ def _arguments(descriptor: Descriptor, value: Any, depth: int) -> dict[str, obje
                 raise ValueError(f'error parsing "{name}", oneof {field.oneof} is already set')
             oneofs.append(field.oneof)
         if not field.is_repeated:
-            arguments[field.name] = _convert(field, item, depth)
+            parts[field.position] = _single(field, item, depth)
         elif isinstance(item, list):
-            arguments[field.name] = _convert_all(field, item, depth)
+            parts[field.position] = _repeated(field, item, depth)
         else:
             raise ValueError(f"syntax error: unexpected token {_token(item)}")
-    return arguments
+    return b"".join(parts)
 
 
-def _convert_all(field: _Field, items: list[Any], depth: int) -> list[object]:
-    return [each for item in items if (each := _convert(field, item, depth)) is not None]
+def _single(field: Field, item: Any, depth: int) -> bytes:
+    """Encode a field. A scalar's default value is left out, unless it selects a oneof's member."""
+    content = _content(field, item, depth)
+    if field.is_varint:
+        if not content or (content == b"\0" and not field.oneof):
+            return b""
+        return field.tag + content
+    if content or field.oneof or field.type_name == "message":
+        return _delimited(field, content)
+    return b""
 
 
-def _convert(field: _Field, item: Any, depth: int) -> object:
-    if not isinstance(field.type, _Scalar):
-        return _arguments(field.type, item, depth + 1)
+def _repeated(field: Field, items: list[Any], depth: int) -> bytes:
+    if not field.is_varint:
+        return b"".join([_delimited(field, _content(field, item, depth)) for item in items])
+    packed = b"".join([_content(field, item, depth) for item in items])
+    return _delimited(field, packed) if packed else b""
+
+
+def _delimited(field: Field, content: bytes) -> bytes:
+    return b"%b%b%b" % (field.tag, varint(len(content)), content)
+
+
+def _content(field: Field, item: Any, depth: int) -> bytes:
+    """Encode a value without tag and length. The result for an unknown enum name is empty."""
+    if field.type_name == "message":
+        return _message(field.schema, item, depth + 1)
     try:
-        return field.type.parse(item)
+        return _scalar(field, item)
     except ValueError:
-        where = f"{field.type.name} field {field.json_name}"
+        where = f"{field.type_name} field {field.json_name}"
         raise ValueError(f"invalid value for {where}: {_token(item)}") from None
 
 
-@cache
-def _fields(descriptor: Descriptor) -> Mapping[str, _Field]:
-    """Return a message's fields, by both of their names."""
-    found = {}
-    for each in descriptor.fields:
-        oneof = each.containing_oneof.full_name if each.containing_oneof else ""
-        kind = each.message_type or _scalar(each)
-        field = _Field(each.name, each.json_name, each.is_repeated, oneof, kind)
-        found[each.name] = found[each.json_name] = field
-    return found
+def _scalar(field: Field, item: Any) -> bytes:
+    if field.type_name == "bytes":
+        return _bytes(item)
+    if field.type_name == "string":
+        return _string(item)
+    if field.type_name == "bool":
+        return _bool(item)
+    if field.type_name == "enum":
+        number = _enum(field.enum_numbers, item)
+        return b"" if number is None else varint(number)
+    return varint(_integer(_INTEGERS[field.type_name], item))
 
 
-def _scalar(field: FieldDescriptor) -> _Scalar:
-    if field.enum_type is not None:
-        numbers = {value.name: value.number for value in field.enum_type.values}
-        return _Scalar("enum", partial(_enum, numbers))
-    return {
-        field.TYPE_BYTES: _Scalar("bytes", _bytes),
-        field.TYPE_STRING: _Scalar("string", _string),
-        field.TYPE_BOOL: _Scalar("bool", _bool),
-        field.TYPE_INT32: _Scalar("int32", partial(_integer, _INT32)),
-        field.TYPE_INT64: _Scalar("int64", partial(_integer, range(-(1 << 63), 1 << 63))),
-        field.TYPE_UINT32: _Scalar("uint32", partial(_integer, range(1 << 32))),
-        field.TYPE_UINT64: _Scalar("uint64", partial(_integer, range(1 << 64))),
-    }[field.type]
-
-
-def _enum(numbers: Mapping[str, int], item: Any) -> int | None:
+def _enum(numbers: dict[str, int], item: Any) -> int | None:
     if not isinstance(item, str):
         return _integer(_INT32, int(item) if isinstance(item, bool) else item)
     if item in numbers:
@@ -141,24 +131,26 @@ def _integer(allowed: range, item: Any) -> int:
     return item
 
 
-def _bool(item: Any) -> bool:
+def _bool(item: Any) -> bytes:
     if not isinstance(item, bool):
         raise ValueError
-    return item
+    return b"\1" if item else b"\0"
 
 
-def _string(item: Any) -> str:
+def _string(item: Any) -> bytes:
     if not isinstance(item, str):
         raise ValueError
-    item.encode()  # An unpaired surrogate raises a ValueError.
-    return item
+    return item.encode()  # An unpaired surrogate raises a ValueError.
 
 
 def _bytes(item: Any) -> bytes:
     if not isinstance(item, str):
         raise ValueError
-    if len(item) % 4 == 0 and _STANDARD_BASE64.fullmatch(item):
-        return a2b_base64(item)
+    if len(item) % 4 == 0 and not item.endswith("==="):
+        try:
+            return a2b_base64(item, strict_mode=True)
+        except ValueError:
+            pass  # It may still be URL-safe base64, or contain line breaks.
     if not _is_base64(item):
         raise ValueError
     return urlsafe_b64decode(item + "==")

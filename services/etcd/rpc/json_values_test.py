@@ -1,13 +1,14 @@
 """Tests against protobuf's own JSON parser. `gateway_test.py` compares errors with upstream's."""
 
 import base64
+import itertools
 import random
 
 import pytest
 from google.protobuf.json_format import ParseDict
 
 from services.etcd.api import election_pb2, lock_pb2, rpc_pb2
-from services.etcd.rpc.json_values import to_message
+from services.etcd.rpc.json_values import from_json
 
 REQUESTS = [
     getattr(module, name)
@@ -49,7 +50,7 @@ def test_a_valid_request_gives_the_same_message_as_protobufs_parser(kind):
     for _ in range(100):
         value = _object(kind.DESCRIPTOR, rng)
         expected = ParseDict(value, kind(), ignore_unknown_fields=True)
-        assert to_message(kind, value).SerializeToString() == expected.SerializeToString(), value
+        assert from_json(kind, value) == expected.SerializeToString(), value
 
 
 @pytest.mark.parametrize(
@@ -68,13 +69,31 @@ def test_a_valid_request_gives_the_same_message_as_protobufs_parser(kind):
 )
 def test_a_wrong_value_is_named(kind, value, error):
     with pytest.raises(ValueError, match=error):
-        to_message(kind, value)
+        from_json(kind, value)
 
 
 def test_messages_nest_a_hundred_deep():
     value = {"success": [{}]}
     for _ in range(49):
         value = {"success": [{"request_txn": value}]}
-    assert to_message(rpc_pb2.TxnRequest, value) == ParseDict(value, rpc_pb2.TxnRequest())
+    expected = ParseDict(value, rpc_pb2.TxnRequest()).SerializeToString()
+    assert from_json(rpc_pb2.TxnRequest, value) == expected
     with pytest.raises(ValueError, match="exceeded max recursion depth"):
-        to_message(rpc_pb2.RequestOp, {"request_txn": value})
+        from_json(rpc_pb2.RequestOp, {"request_txn": value})
+
+
+def test_base64_is_padded_exactly_to_a_multiple_of_four():
+    def is_accepted(text):
+        try:
+            from_json(rpc_pb2.PutRequest, {"key": text})
+        except ValueError:
+            return False
+        return True
+
+    texts = map("".join, itertools.product("A=", repeat=8))
+    assert list(filter(is_accepted, texts)) == ["AAAAAAAA", "AAAAAAA=", "AAAAAA=="]
+
+
+def test_a_field_under_both_of_its_names_has_the_last_value():
+    value = {"range_end": "YQ==", "key": "aw==", "rangeEnd": ""}
+    assert from_json(rpc_pb2.RangeRequest, value) == b"\n\x01k"
