@@ -13,6 +13,8 @@ mypyc imposes three rules:
 - An `except` block must not await or yield. The exception would stay active and become the
   context of all later exceptions.
 
+In compiled code, `b"%b%b" % (a, b)` is one allocation and costs much less than `join`.
+
 Compiled functions cannot be monkeypatched, so the raft tests that inject bugs by replacing
 functions run only against the sources.
 """
@@ -78,6 +80,7 @@ MODULES: Final = (
     "services.etcd.rpc.range_responses",
     "services.etcd.rpc.service_base",
     "services.etcd.state.keys",
+    "services.etcd.state.proposed_txns",
     "services.etcd.state.results",
     "services.etcd.state.state_machine",
     "services.etcd.state.transactions",

@@ -20,7 +20,7 @@ SMALL_VARINTS: Final = tuple(
 )
 """Precomputed varint encodings of the integers below 2048."""
 
-_CONTINUED: Final = tuple(bytes((n | 128,)) for n in range(128))
+CONTINUED: Final = tuple(bytes((n | 128,)) for n in range(128))
 """The encodings of seven bits that more bits follow."""
 
 _UINT64 = (1 << 64) - 1
@@ -43,7 +43,7 @@ def varint(number: int) -> bytes:
     if 0 <= number < 2048:
         return SMALL_VARINTS[number]
     if 0 <= number < 1 << 28:
-        return _CONTINUED[number & 127] + varint(number >> 7)
+        return CONTINUED[number & 127] + varint(number >> 7)
     number &= _UINT64
     out = bytearray()
     while number > 127:
@@ -68,20 +68,8 @@ def read_varint(data: bytes, at: int) -> tuple[int, int]:
 
 def first_version(key: bytes, revision: bytes, value: bytes, lease: int) -> bytes:
     """Encode the first version of a key. `revision` is the varint-encoded main revision."""
-    size = len(key)
-    return b"".join(
-        (
-            b"\n",
-            SMALL_VARINTS[size] if size < 2048 else varint(size),
-            key,
-            b"\x10",
-            revision,
-            b"\x18",
-            revision,
-            b" \x01",
-            _value_and_lease(value, lease),
-        )
-    )
+    rest = _value_and_lease(value, lease)
+    return b"\n%b%b\x10%b\x18%b \x01%b" % (varint(len(key)), key, revision, revision, rest)
 
 
 def next_version(old: bytes, revision: bytes, value: bytes, lease: int) -> bytes:
@@ -98,9 +86,8 @@ def next_version(old: bytes, revision: bytes, value: bytes, lease: int) -> bytes
     version_varint = (
         SMALL_VARINTS[count + 1] if count < 127 else varint(read_varint(old, at)[0] + 1)
     )
-    return b"".join(
-        (old[:created], b"\x18", revision, b" ", version_varint, _value_and_lease(value, lease))
-    )
+    rest = _value_and_lease(value, lease)
+    return b"%b\x18%b %b%b" % (old[:created], revision, version_varint, rest)
 
 
 def tombstone(key: bytes, revision: bytes) -> Tombstone:
@@ -113,9 +100,9 @@ def _value_and_lease(value: bytes, lease: int) -> bytes:
     size = len(value)
     if lease:
         lease_field = b"0" + varint(lease)
-        return b"".join((b"*", varint(size), value, lease_field)) if size else lease_field
+        return b"*%b%b%b" % (varint(size), value, lease_field) if size else lease_field
     if size:
-        return b"".join((b"*", SMALL_VARINTS[size] if size < 2048 else varint(size), value))
+        return b"*%b%b" % (varint(size), value)
     return b""
 
 

@@ -13,6 +13,7 @@ from typing import Protocol, TypeVar
 from services.etcd.api.errors import ErrorCode, EtcdError
 from services.etcd.rpc.service_base import Caller, ServiceBase, TokenNotApplied
 from services.etcd.state.results import Result
+from services.etcd.state.txn_request import Txn
 from services.lib.transport.errors import Status
 
 
@@ -55,9 +56,12 @@ def resume(
         reject(call, error_code)
 
 
-def propose(base: ServiceBase, call: Call, field_number: int, payload: bytes) -> None:
+def propose(
+    base: ServiceBase, call: Call, field_number: int, payload: bytes, decoded: Txn | None = None
+) -> None:
     """Propose a request as the caller, and answer the call once it is applied."""
-    base.propose(base.identify_nowait(call), field_number, payload, partial(_applied, base, call))
+    done = partial(_applied, base, call)
+    base.propose(base.identify_nowait(call), field_number, payload, done, decoded)
 
 
 def _applied(base: ServiceBase, call: Call, result: Result) -> None:

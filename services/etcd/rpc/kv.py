@@ -114,7 +114,7 @@ class KvService:
             return
         check_txn(request, base.backend.settings.max_txn_ops)
         if not is_read_only(request):
-            propose(base, call, RequestField.TXN, request.raw)
+            propose(base, call, RequestField.TXN, request.raw, request)
         elif is_serializable(request):
             self._read_txn(call)
         else:

@@ -17,6 +17,7 @@ from services.etcd.state.proposal_checks import check_proposal
 from services.etcd.state.results import Result, ResultCallback, wait_for_callback
 from services.etcd.state.state_machine import RequestField, StateMachine
 from services.etcd.state.strict_auth import StrictAuth, require
+from services.etcd.state.txn_request import Txn
 from services.etcd.state.wire import Headers, entry
 from services.lib.transport.grpc import Metadata
 from services.lib.transport.peer import Peer
@@ -186,9 +187,16 @@ class ServiceBase:
         await wait_for_callback(self.consensus.read_barrier)
 
     def propose(
-        self, info: AuthInfo, field_number: int, payload: bytes, done: ResultCallback
+        self,
+        info: AuthInfo,
+        field_number: int,
+        payload: bytes,
+        done: ResultCallback,
+        decoded: Txn | None = None,
     ) -> None:
         """Propose a request to Raft. `done` receives the result once it is applied.
+
+        If `payload` is a transaction, passing it as `decoded` too saves decoding it again.
 
         Raises EtcdError if the request is too large or not permitted, or too many entries wait.
         """
@@ -203,6 +211,8 @@ class ServiceBase:
         data = entry(request_id, info, field_number, payload)
         if len(data) > self._settings.max_request_bytes:
             raise EtcdError(ErrorCode.REQUEST_TOO_LARGE)
+        if decoded is not None:
+            self.machine.proposed_txns.add(request_id, decoded)
         consensus.propose(data, request_id, done)
 
     async def propose_and_wait(

@@ -25,6 +25,7 @@ The parts, from top to bottom:
                                       for each
     keys, transactions, auth_entries  execute key-value, transaction and auth requests
     validation                        stateless checks of a request, before it is proposed
+    proposed_txns                     keeps this member's decoded transactions until they apply
     txn_request                       a transaction as plain objects, decoded in one pass
     wire                              fast protobuf encoding for the hot path
     alarms, membership                the replicated alarms and members

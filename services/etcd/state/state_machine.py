@@ -47,9 +47,10 @@ from services.etcd.state.keys import (
 )
 from services.etcd.state.membership import ClusterState, Member
 from services.etcd.state.observer import Observer, null_observer
+from services.etcd.state.proposed_txns import ProposedTxns
 from services.etcd.state.results import Result
 from services.etcd.state.transactions import Plan, check_permission, max_growth
-from services.etcd.state.txn_request import Delete, Txn, read_txn
+from services.etcd.state.txn_request import Delete, Txn
 from services.etcd.state.wire import (
     Entry,
     Put,
@@ -112,12 +113,12 @@ class StateMachine:
         """The callback that records metrics."""
         self.applied_counts: dict[tuple[int, bool], int] = {}
         """Counts of applied entries by (field number, success). The metrics code clears them."""
+        self.proposed_txns = ProposedTxns()
         self._now = 0.0
         self._appliers: dict[int, Callable[[AuthInfo, bytes], bytes]] = {
             RequestField.RANGE: self._range,
             RequestField.PUT: self._put,
             RequestField.DELETE_RANGE: self._delete_range,
-            RequestField.TXN: self._txn,
             RequestField.COMPACTION: self._compaction,
             RequestField.LEASE_GRANT: self._lease_grant,
             RequestField.LEASE_REVOKE: self._lease_revoke,
@@ -164,6 +165,8 @@ class StateMachine:
         self.index, self.term = index, term
 
     def _apply(self, entry: Entry) -> bytes:
+        if entry.field_number == RequestField.TXN:
+            return self._txn(entry.info, self.proposed_txns.take(entry.request_id, entry.payload))
         applier = self._appliers.get(entry.field_number)
         if applier is not None:
             return applier(entry.info, entry.payload)
@@ -243,8 +246,7 @@ class StateMachine:
         plan.check(self.store)
         return self.store.revision, plan.read(self.store)
 
-    def _txn(self, info: AuthInfo, payload: bytes) -> bytes:
-        request = read_txn(payload)
+    def _txn(self, info: AuthInfo, request: Txn) -> bytes:
         if self.auth.enabled:
             check_permission(self.auth, info, request)
         self._reject_if_corrupt()

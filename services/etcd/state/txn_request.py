@@ -144,6 +144,10 @@ class _Fields:
 
     def _varint(self) -> int:
         """Read a signed 64-bit varint that has no padding."""
+        at = self._at
+        if at < self._end and self._data[at] < 128:
+            self._at = at + 1
+            return self._data[at]
         number = shift = 0
         while self._at < self._end:
             byte = self._data[self._at]

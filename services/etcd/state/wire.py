@@ -13,23 +13,21 @@ from typing import Final, final
 from services.etcd.api import internal_pb2, rpc_pb2
 from services.etcd.auth.model import ANONYMOUS, AuthInfo
 from services.etcd.mvcc.query import RangeQuery
-from services.etcd.mvcc.record import SMALL_VARINTS, read_varint, varint
+from services.etcd.mvcc.record import CONTINUED, SMALL_VARINTS, read_varint, varint
 from services.etcd.state.requests import parser
 
 _HEADER_TAG: Final = b"\xa2\x06"
 """Field 100 of InternalRaftRequest."""
 
-_SIGN: Final = 1 << 63
-
 
 def signed(value: int) -> int:
     """Reinterpret an unsigned 64-bit varint value as an int64."""
-    return value - (1 << 64) if value & _SIGN else value
+    return value - (1 << 64) if value >> 63 else value
 
 
 def delimited(field_number: int, payload: bytes) -> bytes:
     """Encode a length-delimited field: bytes, a string or a nested message."""
-    return b"".join((varint(field_number << 3 | 2), varint(len(payload)), payload))
+    return b"%b%b%b" % (varint(field_number << 3 | 2), varint(len(payload)), payload)
 
 
 def varint_field(field_number: int, value: int) -> bytes:
@@ -58,7 +56,8 @@ class Varints:
         if high != known:
             rest = varint(high)
             self._last = (high, rest)
-        return _LOW[value & 0x3FFF] + rest
+        low = value & 0x3FFF
+        return b"%b%b%b" % (CONTINUED[low & 127], CONTINUED[low >> 7], rest)
 
     def decode(self, data: bytes) -> int:
         """Decode `data`, which must be exactly one varint."""
@@ -69,15 +68,12 @@ class Varints:
             rest = data[2:]
             high = read_varint(rest, 0)[0]
             self._last = (high, rest)
-        return high << 14 | (data[1] & 127) << 7 | data[0] & 127
+        return high << 14 | ((data[1] & 127) << 7 | data[0] & 127)
 
     def is_cached(self, rest: bytes) -> bool:
         """Return whether `rest` equals the cached encoding of the high bits."""
         return rest == self._last[1] != b""
 
-
-_LOW: Final = [bytes((n & 127 | 128, n >> 7 | 128)) for n in range(1 << 14)]
-"""The first two bytes of a varint of three or more bytes, indexed by its low 14 bits."""
 
 # ---- entries
 
@@ -109,15 +105,13 @@ def entry(request_id: int, info: AuthInfo, field_number: int, payload: bytes) ->
     if info is not ANONYMOUS:
         header += delimited(2, info.username.encode()) if info.username else b""
         header += varint_field(3, info.revision)
-    return b"".join(
-        (
-            _HEADER_TAG,
-            varint(len(header)),
-            header,
-            varint(field_number << 3 | 2),
-            varint(len(payload)),
-            payload,
-        )
+    return b"%b%b%b%b%b%b" % (
+        _HEADER_TAG,
+        varint(len(header)),
+        header,
+        varint(field_number << 3 | 2),
+        varint(len(payload)),
+        payload,
     )
 
 
@@ -127,7 +121,7 @@ def read_entry(data: bytes) -> Entry:
     Raises DecodeError or ValueError if it is not an InternalRaftRequest or contains no request.
     """
     try:
-        if data[:2] == _HEADER_TAG and data[3] == 8 and data[2] < 128:
+        if data.startswith(_HEADER_TAG) and data[3] == 8 and data[2] < 128:
             stop = 3 + data[2]
             if stop > 6 and _id_decoder.is_cached(data[6:stop]):
                 request_id, info = _id_decoder.decode(data[4:stop]), ANONYMOUS
@@ -340,9 +334,9 @@ class Headers:
             return self._last_bytes
         self._last = revision
         mark = b"\x18" + self._revisions.encode(revision) if revision else b""
-        header = b"".join((self._fixed, mark, self._term_field))
+        header = b"%b%b%b" % (self._fixed, mark, self._term_field)
         # Four varints and their tags take under 128 bytes, so the length fits in one byte.
-        self._last_bytes = b"".join((b"\n", SMALL_VARINTS[len(header)], header))
+        self._last_bytes = b"\n%b%b" % (SMALL_VARINTS[len(header)], header)
         return self._last_bytes
 
 
