@@ -98,8 +98,9 @@ class Body:
 
     def take(self) -> bytes:
         """Return the buffered bytes without waiting. If `ended`, they are the whole body."""
-        data = b"".join(self._chunks)
-        self._chunks.clear()
+        chunks = self._chunks
+        data = chunks[0] if len(chunks) == 1 else b"".join(chunks)
+        chunks.clear()
         self.size = 0
         self._consumed(len(data))
         return data

@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 from functools import lru_cache
 from http import HTTPStatus
-from typing import Final
+from typing import Final, final
 
 from services.lib.transport.errors import HttpError
 from services.lib.transport.http import Headers, check_header
@@ -19,9 +19,6 @@ KEEP_ALIVE: Final = "Connection: keep-alive\r\n"
 CHUNKED_CODING: Final = "Transfer-Encoding: chunked\r\n"
 
 _REASONS: Final = {status.value: status.phrase for status in HTTPStatus}
-_MAX_CACHED: Final = 256
-"""The maximum number of cached header lines, and the maximum length of one."""
-_lines: Final[dict[tuple[str, str], str]] = {}
 
 
 def response_head(version: str, status: int, headers: Headers, framing: str) -> bytes:
@@ -46,36 +43,49 @@ def rejection(error: HttpError) -> bytes:
     return (head + body).encode()
 
 
+@final
+class _Start:
+    """The status line and the header lines of a response."""
+
+    def __init__(self, version: str, status: int, headers: Headers, lines: list[str]) -> None:
+        self.version: Final = version
+        self.status: Final = status
+        self.headers: Final = headers
+        self.lines: Final = lines
+        """In the order of `headers`."""
+        reason = _REASONS.get(status, "Unknown")
+        self.text: Final = f"HTTP/{version} {status} {reason}\r\n{''.join(sorted(lines))}"
+
+    def line(self, position: int, name: str, value: str) -> str:
+        """Return the line for a header, which is reused if this response has it at `position`."""
+        if position < len(self.headers):
+            known_name, known_value = self.headers[position]
+            if name == known_name and value == known_value:
+                return self.lines[position]
+        check_header(name, value)
+        return f"{name.title()}: {value}\r\n"
+
+
+@final
 class _LastStart:
-    """The status line and header lines of the last response, which the next one often repeats.
+    """The start of the last response, which the next one repeats in whole or in part.
 
     Comparing the headers is faster than hashing them, as `lru_cache` would.
     """
 
     def __init__(self) -> None:
-        self._last: tuple[str, int, Headers, str] = ("", 0, (), "")
+        self._last = _Start("", 0, (), [])
 
     def of(self, version: str, status: int, headers: Headers) -> str:
-        last_version, last_status, last_headers, text = self._last
-        if version != last_version or status != last_status or headers != last_headers:
-            lines = sorted([_lines.get(field) or _header_line(field) for field in headers])
-            text = f"HTTP/{version} {status} {_REASONS.get(status, 'Unknown')}\r\n{''.join(lines)}"
-            self._last = version, status, headers, text
-        return text
+        last = self._last
+        if version == last.version and status == last.status and headers == last.headers:
+            return last.text
+        lines = [last.line(at, name, value) for at, (name, value) in enumerate(headers)]
+        start = self._last = _Start(version, status, headers, lines)
+        return start.text
 
 
 _last_start: Final = _LastStart()
-
-
-def _header_line(field: tuple[str, str]) -> str:
-    name, value = field
-    check_header(name, value)
-    line = f"{name.title()}: {value}\r\n"
-    if len(_lines) >= _MAX_CACHED:
-        _lines.clear()
-    if len(line) <= _MAX_CACHED:
-        _lines[field] = line
-    return line
 
 
 @lru_cache(1)

@@ -57,6 +57,9 @@ class Http1Session:
         self._handler = router.http
         self._wake = wake
         self._parser = Parser(self.dispatcher.limits)
+        # Every body needs these callbacks, and a bound method is slow to create.
+        self._on_body_wait: Callable[[], Any] = self._await_body
+        self._on_consumed: Callable[[int], None] = self._consumed
         self._no_body = self._new_body()
         self._no_body.feed(b"", True)
         self._served = False
@@ -217,7 +220,7 @@ class Http1Session:
                 self._body.fail(error)
 
     def _new_body(self) -> Body:
-        return Body(self.dispatcher.limits.body, self._await_body, self._consumed)
+        return Body(self.dispatcher.limits.body, self._on_body_wait, self._on_consumed)
 
     def _await_body(self) -> Any:
         if self._owes_continue and not self._streaming:
@@ -226,7 +229,9 @@ class Http1Session:
         return self.dispatcher.loop.create_future()
 
     def _consumed(self, size: int) -> None:
-        self._wake()
+        """Have the socket read again, if the input had piled up."""
+        if self._parser.buffered + self._body.size + size > _MAX_READ_AHEAD:
+            self._wake()
 
     def _start(self, head: RequestHead) -> None:
         self._served = True

@@ -11,6 +11,9 @@ Form = dict[bytes, bytes]
 
 MAX_FORM_BYTES: Final = 10 << 20
 _MAX_FIELDS: Final = 10_000
+_SEMICOLON: Final = ord(";")
+_PERCENT: Final = ord("%")
+"""Searching bytes for a number is several times as fast as searching them for bytes."""
 _FORM_TYPE: Final = "application/x-www-form-urlencoded"
 _BROKEN_ESCAPE: Final = re.compile(rb"%(?![0-9A-Fa-f]{2})[^&]{0,2}")
 _TOKEN: Final = r"[!#$%&'*+\-.^_`{|}~0-9A-Za-z]"
@@ -22,9 +25,9 @@ def add_fields(form: Form, data: bytes) -> None:
     """Add the fields of `data` to `form`. The first value of a name wins. Raises GoError."""
     if len(data) > MAX_FORM_BYTES:
         raise GoError("http: POST too large")
-    if data.find(b";") >= 0:
+    if _SEMICOLON in data:
         raise GoError("invalid semicolon separator in query")
-    escaped = data.find(b"%") >= 0
+    escaped = _PERCENT in data
     if escaped:
         _check_escapes(data)
     fields = data.replace(b"+", b" ").split(b"&", _MAX_FIELDS)
@@ -49,7 +52,7 @@ def _check_escapes(data: bytes) -> None:
 
 def _unescape(data: bytes) -> bytes:
     """Decode valid percent escapes. `urllib` would create an object for each of them."""
-    if data.find(b"%") < 0:
+    if _PERCENT not in data:
         return data
     backslashed = data.replace(b"\\", b"\\\\").replace(b"%", b"\\x")
     return backslashed.decode("unicode_escape").encode("latin-1")

@@ -121,13 +121,17 @@ class _Call:
         self._method: Final = "QGET" if method == "GET" and parameters.quorum else method
         self._reads: Final = method in ("GET", "HEAD")
         self._written: Final = written
-        self._path: Final = clean(written)
         self._parameters: Final = parameters
         self._caller: Final = caller
         self._began: Final = monotonic()
         self._attempts = 0
         self.asks_if_complete = False
         self._pending: PendingResponse | None = None
+
+    @property
+    def _path(self) -> bytes:
+        """The clean path, for permission checks. The store cleans a path itself."""
+        return clean(self._written)
 
     def start(self) -> Reply:
         api, parameters = self._api, self._parameters
@@ -138,13 +142,13 @@ class _Call:
         api.metrics.received(self._method)
         if self._reads and self._method != "QGET":
             try:
-                event = api.store.get(self._path, parameters.recursive)
+                event = api.store.get(self._written, parameters.recursive)
             except V2Error as error:
                 return self._failure(error)
             return self._success(event)
         pending = self._pending = PendingResponse()
         if self._reads:
-            api.store.quorum_get(self._path, parameters.recursive, self._done)
+            api.store.quorum_get(self._written, parameters.recursive, self._done)
         else:
             self._write()
         return pending
@@ -163,7 +167,7 @@ class _Call:
         parameters = self._parameters
         write = Write(
             self._method,
-            self._path,
+            self._written,
             parameters.value,
             dir=parameters.dir,
             ttl=parameters.ttl,

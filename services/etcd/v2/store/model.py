@@ -72,6 +72,7 @@ class Write:
     """A PUT, POST or DELETE request. The fields are the parameters of `/v2/keys`."""
 
     __slots__ = (
+        "action",
         "dir",
         "may_expire_children",
         "method",
@@ -112,18 +113,18 @@ class Write:
         self.prev_index: Final = prev_index
         self.may_expire_children: Final = may_expire_children
         """Whether the sender may change the TTL of a directory, and so delete its children."""
+        self.action: Final = _action(method, prev_exist, prev_index > 0 or len(prev_value) > 0)
 
-    @property
-    def action(self) -> str:
-        """The action that the method and the conditions select."""
-        compares = self.prev_index > 0 or len(self.prev_value) > 0
-        if self.method == "DELETE":
-            return COMPARE_AND_DELETE if compares else DELETE
-        if self.method == "POST" or self.prev_exist is False:
-            return CREATE
-        if compares:
-            return COMPARE_AND_SWAP
-        return UPDATE if self.prev_exist else SET
+
+def _action(method: str, prev_exist: bool | None, compares: bool) -> str:
+    """Return the action that a write's method and conditions select."""
+    if method == "DELETE":
+        return COMPARE_AND_DELETE if compares else DELETE
+    if method == "POST" or prev_exist is False:
+        return CREATE
+    if compares:
+        return COMPARE_AND_SWAP
+    return UPDATE if prev_exist else SET
 
 
 def is_clean(key: bytes) -> bool:

@@ -18,7 +18,7 @@ _RANGE_END: Final = b"\x82\x04"
 
 
 def _field(tag: bytes, payload: bytes) -> bytes:
-    return b"".join((tag, varint(len(payload)), payload))
+    return b"%b%b%b" % (tag, varint(len(payload)), payload)
 
 
 @final
