@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from services.fleet.engine.ranking import Feasibility, Ranking
+from services.fleet.engine.ranking import Feasibility, Ranking, heap_entry
 from services.fleet.engine.records import MachineRecord, SchedulingClass, count
 
 AFFINITY_WEIGHT = 10
@@ -51,11 +51,11 @@ class SpreadCounts:
     def ranking(self, key: Key) -> Ranking:
         """Return the ranking of metadata values for `key`, creating it on first use."""
         if key not in self.rankings:
-            self.rankings[key] = Ranking(self._instances, range(len(self.values)))
+            self.rankings[key] = Ranking(self._by_instances, range(len(self.values)))
         return self.rankings[key]
 
-    def _instances(self, value_index: int) -> int:
-        return self.counts.get(self.values[value_index], 0)
+    def _by_instances(self, value_index: int) -> int:
+        return heap_entry(self.counts.get(self.values[value_index], 0), value_index)
 
 
 class MachineIndex:
@@ -71,14 +71,26 @@ class MachineIndex:
         self._bin_packing_keys: set[Key] = set()
         self._spreads: dict[tuple[str, str], SpreadCounts] = {}
         """Keyed by template and metadata key."""
+        self._least_loaded: list[int] = []
+        """Each host's heap entry by load. A placement makes one stale in every class's ranking."""
+        self._most_loaded: list[int] = []
+        """The same for bin packing."""
+
+    def add_host(self, host: MachineRecord) -> None:
+        """Add a host whose index is the next one. It is not ranked until it is offered."""
+        self.hosts.append(host)
+        self._least_loaded.append(heap_entry(host.load, host.index))
+        self._most_loaded.append(heap_entry(-host.load, host.index))
 
     def offer(self, host: MachineRecord, *, capacity_freed: bool = True) -> None:
-        """Re-rank a host that may have become feasible or more preferable.
+        """Re-rank a host whose load has changed, or that may have become feasible or preferable.
 
         Pass `capacity_freed=False` if the host only gained a unit. That improves its rank only in
         the bin-packing rankings.
         """
         metadata, index = host.machine.metadata, host.index
+        self._least_loaded[index] = heap_entry(host.load, index)
+        self._most_loaded[index] = heap_entry(-host.load, index)
         for key in self._ranked if capacity_freed else self._bin_packing_keys:
             scheduling_class, _, spread = key
             if scheduling_class.matches_metadata(metadata):
@@ -162,7 +174,7 @@ class MachineIndex:
                     scheduling_class
                 ):
                     members.append(host.index)
-            ranking = rankings[value] = Ranking(self._rank(scheduling_class), members)
+            ranking = rankings[value] = Ranking(self._entry_function(scheduling_class), members)
             if scheduling_class.pack:
                 self._bin_packing_keys.add(key)
             self._size += len(members)
@@ -172,22 +184,16 @@ class MachineIndex:
                 self._bin_packing_keys.discard(oldest)
         return ranking
 
-    def _rank(self, scheduling_class: SchedulingClass) -> Callable[[int], int]:
+    def _entry_function(self, scheduling_class: SchedulingClass) -> Callable[[int], int]:
+        by_load = self._most_loaded if scheduling_class.pack else self._least_loaded
+        if not scheduling_class.affinities:
+            return by_load.__getitem__
         hosts = self.hosts
 
-        def least(index: int) -> int:
-            return hosts[index].load
-
-        def fullest(index: int) -> int:
-            return -hosts[index].load
-
-        by_load = fullest if scheduling_class.pack else least
-        if not scheduling_class.affinities:
-            return by_load
-
         def by_affinity(index: int) -> int:
-            return by_load(index) - AFFINITY_WEIGHT * scheduling_class.affinity_score(
-                hosts[index].machine.metadata
-            )
+            host = hosts[index]
+            load = -host.load if scheduling_class.pack else host.load
+            score = scheduling_class.affinity_score(host.machine.metadata)
+            return heap_entry(load - AFFINITY_WEIGHT * score, index)
 
         return by_affinity

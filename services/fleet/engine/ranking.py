@@ -27,14 +27,19 @@ class Feasibility(Enum):
     """Infeasible until further notice. The item is dropped until it is offered again."""
 
 
+def heap_entry(rank: int, item: int) -> int:
+    """Return the heap entry of an item with this rank."""
+    return rank << _ITEM_BITS | item
+
+
 class Ranking:
-    """A heap of integers below 2**20, ordered by the function `rank`."""
+    """A heap of integers below 2**20. `entry_of` returns an item's current `heap_entry`."""
 
-    __slots__ = ("_heap", "_live", "_rank")
+    __slots__ = ("_entry_of", "_heap", "_live")
 
-    def __init__(self, rank: Callable[[int], int], items: Iterable[int] = ()) -> None:
-        self._rank = rank
-        self._live = {item: rank(item) << _ITEM_BITS | item for item in items}
+    def __init__(self, entry_of: Callable[[int], int], items: Iterable[int] = ()) -> None:
+        self._entry_of = entry_of
+        self._live = {item: entry_of(item) for item in items}
         self._heap = list(self._live.values())
         heapify(self._heap)
 
@@ -43,7 +48,7 @@ class Ranking:
 
     def offer(self, item: int) -> None:
         """Add an item, or update an item whose rank may have decreased."""
-        entry = self._rank(item) << _ITEM_BITS | item
+        entry = self._entry_of(item)
         known = self._live.get(item)
         if known is not None and known <= entry:
             return
@@ -55,7 +60,7 @@ class Ranking:
 
     def first(self, fits: Callable[[int], Feasibility]) -> int | None:
         """Return the lowest-ranked item that `fits` accepts, or None."""
-        heap, live, rank = self._heap, self._live, self._rank
+        heap, live, entry_of = self._heap, self._live, self._entry_of
         skipped: list[int] = []
         found = None
         while heap:
@@ -64,7 +69,7 @@ class Ranking:
             if live.get(item) != entry:
                 heappop(heap)
                 continue
-            current = rank(item) << _ITEM_BITS | item
+            current = entry_of(item)
             if current != entry:
                 live[item] = current
                 heapreplace(heap, current)

@@ -181,7 +181,7 @@ class ClusterState:
             host = self.hosts[machine_id] = MachineRecord(
                 len(self._index.hosts), FleetMachine(machine_id)
             )
-            self._index.hosts.append(host)
+            self._index.add_host(host)
             self._by_short_id.setdefault(machine_id[:SHORT_ID_LENGTH], machine_id)
         return host
 
