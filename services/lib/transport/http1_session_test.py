@@ -197,6 +197,24 @@ def test_stalled_requests_never_hold_much_more_than_the_limit(start):
         gc.enable()
 
 
+@pytest.mark.parametrize(("size", "wakes"), [(300_000, True), (100, False)])
+def test_taking_a_body_wakes_the_connection_only_if_reading_had_stopped(size, wakes):
+    requests, wake = [], Mock()
+
+    def handler(request):
+        requests.append(request)
+        return PendingResponse()
+
+    router = Router(Dispatcher(FakeLoop()), MethodTable(()), handler)
+    session = Http1Session(router, Peer("test:1"), wake, 0.0)
+    session.receive(PUT % 1_000_000 + b"\r\n" + b"a" * size, 0.0)
+    assert session.reading() is not wakes
+    wake.reset_mock()
+    assert len(requests[0].body.take()) == size
+    assert session.reading()
+    assert wake.called is wakes
+
+
 def test_rejected_client_can_finish_sending_and_read_the_response(toy):
     with socket.create_connection(("127.0.0.1", toy.port), TIMEOUT) as sock:
         sock.sendall(b"GET /" + b"a" * 8_000_000)
