@@ -44,7 +44,7 @@ def _restart_with_all_packages(environment: Path) -> None:
     launcher = Path(__file__).resolve().parents[1] / "strake"
     os.chdir(os.environ.get("STRAKE_CALLER_DIR", "."))
     sys.stdout.flush()
-    os.execv(launcher, [launcher, *sys.argv[1:]])
+    os.execv(launcher, [str(launcher), *sys.argv[1:]])
 
 
 def _is_third_party(error: ImportError | SyntaxError) -> bool:
