@@ -145,7 +145,7 @@ def machine(situation, agent_socket):
         yield machine
 
 
-def ask_agent(path, command, **arguments):
+def ask_agent(path, command, /, **arguments):
     with socket.socket(socket.AF_UNIX) as connection, connection.makefile() as responses:
         connection.settimeout(LOGIN_TIMEOUT_S)
         connection.connect(path)
