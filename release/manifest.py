@@ -129,7 +129,9 @@ class Manifest:
         suffix = f"-{Kind.SLOT}"
         kinds = sorted(artifact.kind for artifact in self.artifacts)
         others = tuple(kind.removesuffix(suffix) for kind in kinds if kind.endswith(suffix))
-        return others if others and Kind.SLOT not in kinds else (DEFAULT, *others)
+        # With the default flavor, another flavor's artifacts have twins of the plain kind.
+        has_twins = any(f"{other}-{kind}" in kinds for other in others for kind in kinds)
+        return (DEFAULT, *others) if has_twins or not others else others
 
     @property
     def architectures(self) -> tuple[str, ...]:

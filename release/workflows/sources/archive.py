@@ -50,7 +50,7 @@ def unused_sets(brand: Brand) -> set[str]:
     unused = set(TEST_SETS)
     if flavors.METAL not in brand.flavors:
         unused.add("metal")
-    if brand.metal_only:
+    elif brand.metal_only:
         unused.add("kbuild")
     if not brand.images and not (brand.directory / "Containerfile").exists():
         unused.add("buildkit")
