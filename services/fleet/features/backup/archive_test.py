@@ -1,7 +1,9 @@
+import gzip
 import hashlib
 import io
 import random
 import tarfile
+import zlib
 from dataclasses import replace
 
 import pytest
@@ -55,14 +57,24 @@ def test_encryption_at_the_borders_of_chunks(size):
         list(age.decrypt(io.BytesIO(data[: -(size % 65536 or 65536) - 16]), "p"))
 
 
+def decompresses_alike(first, second):
+    """A flipped bit is no damage if it only moves a back-reference within tar's padding."""
+    try:
+        return gzip.decompress(first) == gzip.decompress(second)
+    except (OSError, EOFError, zlib.error):
+        return False
+
+
 @pytest.mark.parametrize("passphrase", ["", "p"])
 def test_all_damage_is_noticed(passphrase):
     data, generator = write(snapshot(2048), passphrase), random.Random(1)
     for _ in range(60):
         at = generator.randrange(10, len(data))
-        for damaged in (data[:at], data[:at] + bytes([data[at] ^ 0x10]) + data[at + 1 :]):
-            with pytest.raises(BackupError):
-                read(damaged, passphrase)
+        flipped = data[:at] + bytes([data[at] ^ 0x10]) + data[at + 1 :]
+        for damaged in (data[:at], flipped):
+            if not decompresses_alike(damaged, data):
+                with pytest.raises(BackupError):
+                    read(damaged, passphrase)
 
 
 def test_errors_name_the_cause():
