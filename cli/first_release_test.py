@@ -16,6 +16,7 @@ from release.publishing.serve.watch import BackgroundVerifier
 
 PAGE = Path(__file__).resolve().parents[1] / "docs/release/first-release.md"
 _CODE_BLOCK = re.compile(r"^```sh (?:first|second|third)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+_COMMAND = re.compile(r"^[^\n]*<<'END'\n.*?^END$|^[^\n]+$", re.MULTILINE | re.DOTALL)
 
 
 def _at_any_port(
@@ -27,7 +28,7 @@ def _at_any_port(
 def _lines() -> list[str]:
     """Return the commands that the page has the reader type on the host."""
     blocks = _CODE_BLOCK.findall(PAGE.read_text("utf-8"))
-    return [line for block in blocks for line in block.splitlines()]
+    return [line for block in blocks for line in _COMMAND.findall(block)]
 
 
 def test_a_newcomer_gets_to_a_stable_release(
@@ -60,6 +61,6 @@ def test_a_newcomer_gets_to_a_stable_release(
             subprocess.run(command, shell=True, cwd=tree.root, input=output, text=True, check=True)
 
     held = json.loads(call("channels", "--brand", "acme", "--json").stdout)["channels"]
-    assert len(held["stable"]["releases"]) == 1
+    assert len(held["stable"]["releases"]) == len(held["alpha"]["releases"]) == 1
     assert "--user enable --now refresh-acme.timer" in (tmp_path / "asked").read_text()
     assert (tmp_path / "config/systemd/user/refresh-acme.timer").is_file()
