@@ -42,3 +42,16 @@ def test_ssh_works_in_emergency_mode(privileged_way: Backend) -> None:
         broken.console.wait_for(r"Failed to mount mnt-gone\.mount", 60, since=since)
         broken.console.wait_for("login:", 60, since=since)
         assert other.run(f"{greeting % broken.address}; sleep 1; done").text == "SSH-"
+
+
+def test_emergency_mode_names_a_mount_that_never_started(privileged_way: Backend) -> None:
+    # As after a device's timeout, this unit has not failed: its parent keeps it from starting.
+    below = FAILING_MOUNT.replace("/mnt/gone", "/mnt/gone/below")
+    with Lab(privileged_way) as lab:
+        system = lab.start("one")
+        since = system.console.mark()
+        system.run("cat >/etc/systemd/system/mnt-gone.mount", stdin=FAILING_MOUNT.encode())
+        system.run("cat >/etc/systemd/system/mnt-gone-below.mount", stdin=below.encode())
+        system.run("systemctl enable mnt-gone.mount mnt-gone-below.mount")
+        system.run("systemctl restart --no-block local-fs.target", check=False)
+        system.console.wait_for(r"Not mounted: mnt-gone-below\.mount", 60, since=since)
