@@ -58,4 +58,6 @@ def costly_tests(*files, variables=(), has_full_size=False):
     `extra_env_vars`.
     """
     fields = {"extra_env_vars": [*variables, "STRAKE_TIER"]} if has_full_size else {}
-    return {file: {"batch_compatibility_tag": file, **fields} for file in files}
+    directory = build_file_dir()  # noqa: F821
+    # A tuple as the key leaves the file's name free for its other overrides.
+    return {(file,): {"batch_compatibility_tag": f"{directory}/{file}", **fields} for file in files}

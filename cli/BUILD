@@ -20,6 +20,7 @@ python_tests(
     name="tests",
     dependencies=["services:programs"],
     overrides={
+        **costly_tests("hints_test.py"),
         # These tests read the docs and cut releases of a small tree.
         ("docs_test.py", "first_release_test.py", "hints_test.py"): {
             "dependencies": [

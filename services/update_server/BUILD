@@ -9,5 +9,8 @@ python_test_utils(name="kit", sources=["testkit*.py"], dependencies=["./__main__
 python_tests(
     name="tests",
     extra_env_vars=["HOME", "XDG_CACHE_HOME"],
-    overrides={"examples_test.py": {"dependencies": ["./deploy:examples", "docs:docs"]}},
+    overrides={
+        **costly_tests("serve_test.py"),
+        "examples_test.py": {"dependencies": ["./deploy:examples", "docs:docs"]},
+    },
 )

@@ -36,7 +36,11 @@ class Symbols(dict):
     """The names in a BUILD file. An unknown one is a target type, whose calls are recorded."""
 
     def __init__(self):
-        super().__init__(env=lambda name, default=None: default, __defaults__=lambda *_: None)
+        super().__init__(
+            env=lambda name, default=None: default,
+            build_file_dir=lambda: self.directory,
+            __defaults__=lambda *_: None,
+        )
         self.directory, self.targets = "", {}
 
     def __missing__(self, kind):

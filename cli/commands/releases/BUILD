@@ -3,6 +3,14 @@ python_sources()
 python_tests(
     name="tests",
     overrides={
+        **costly_tests(
+            "ci_test.py",
+            "qualify_test.py",
+            "releases_test.py",
+            "repository_test.py",
+            "rules_test.py",
+            "sources_test.py",
+        ),
         "audit_test.py": {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },

@@ -6,6 +6,7 @@ python_sources(
 python_tests(
     name="tests",
     overrides={
+        **costly_tests("contents_test.py"),
         # This test packages all modules of the programs and imports them.
         "contents_test.py": {
             "dependencies": [

@@ -7,4 +7,5 @@ python_tests(
     dependencies=["os/brands/strake:brand", "release:data", "release:version"],
     # The tests run gpg and apt from the store, which these variables locate.
     extra_env_vars=["HOME", "XDG_CACHE_HOME"],
+    overrides=costly_tests("bump_test.py"),
 )

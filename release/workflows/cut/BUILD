@@ -5,4 +5,5 @@ python_test_utils(name="kit", sources=["testkit.py", "conftest.py"])
 python_tests(
     name="tests",
     dependencies=["os/brands/strake:brand", "release:data", "release:version"],
+    overrides=costly_tests("cut_test.py"),
 )

@@ -6,6 +6,7 @@ python_tests(
     name="tests",
     dependencies=["os/brands/strake:brand", "release:data", "release:version"],
     overrides={
+        **costly_tests("commands_test.py"),
         "lines_test.py": {
             "dependencies": [
                 "//:build-tool",

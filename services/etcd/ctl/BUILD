@@ -19,6 +19,7 @@ python_tests(
     sources=["*_test.py", "!differential_test.py"],
     dependencies=[":ctl"],
     extra_env_vars=["HOME", "XDG_CACHE_HOME"],
+    overrides=costly_tests("live_test.py"),
 )
 
 # Runs about 500 commands for each pairing of etcdctl and server (ours and upstream's).

@@ -17,6 +17,13 @@ python_tests(
     dependencies=[":server"],
     extra_env_vars=["HOME", "XDG_CACHE_HOME"],
     overrides={
+        **costly_tests(
+            "disk_test.py",
+            "etcdctl_compat_test.py",
+            "quorum_test.py",
+            "returning_test.py",
+            "serve_test.py",
+        ),
         "help_test.py": {"dependencies": [":flags"]},
         "serve_test.py": {"dependencies": [":server", "services/etcd/utl"], "timeout": 900},
         "disk_test.py": {"timeout": 600},

@@ -9,5 +9,8 @@ python_test_utils(name="kit", sources=["testkit.py"])
 
 python_tests(
     name="tests",
-    overrides={"web_page_test.py": {"extra_env_vars": ["HOME", "XDG_CACHE_HOME"]}},
+    overrides={
+        **costly_tests("web_page_test.py"),
+        "web_page_test.py": {"extra_env_vars": ["HOME", "XDG_CACHE_HOME"]},
+    },
 )

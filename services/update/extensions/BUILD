@@ -4,5 +4,8 @@ python_test_utils(name="kit", sources=["conftest.py", "testkit.py"])
 
 python_tests(
     name="tests",
-    overrides={"scripts_test.py": {"dependencies": ["os/rootfs:overlay"]}},
+    overrides={
+        **costly_tests("follow_test.py"),
+        "scripts_test.py": {"dependencies": ["os/rootfs:overlay"]},
+    },
 )

@@ -1,5 +1,9 @@
 python_sources(sources=["*.py", "!*_test.py", "!testkit*.py"])
 
-python_tests(name="tests", extra_env_vars=["HOME", "XDG_CACHE_HOME"])
+python_tests(
+    name="tests",
+    extra_env_vars=["HOME", "XDG_CACHE_HOME"],
+    overrides=costly_tests("app_test.py"),
+)
 
 python_test_utils(name="kit", sources=["testkit.py"])

@@ -2,4 +2,8 @@ python_sources()
 
 files(name="lists", sources=["*.txt"])
 
-python_tests(name="tests", dependencies=[":lists", "//:docs", "services:programs", *IMAGE_SERVICES])
+python_tests(
+    name="tests",
+    dependencies=[":lists", "//:docs", "services:programs", *IMAGE_SERVICES],
+    overrides=costly_tests("offered_test.py"),
+)

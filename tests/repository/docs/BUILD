@@ -26,7 +26,10 @@ python_tests(
         "release:version",
         "services:programs",
     ],
-    overrides={"sources_test.py": {"dependencies": ["//:tree", *IMAGE_SERVICES, "services:programs"]}},
+    overrides={
+        **costly_tests("sources_test.py"),
+        "sources_test.py": {"dependencies": ["//:tree", *IMAGE_SERVICES, "services:programs"]},
+    },
 )
 
 VARIABLES = [
