@@ -7,10 +7,12 @@ configured Debian mirror. Its default ones would also contact two of Debian's ow
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from services.lib.proc import run
 from tools.debian import commands, lock, mirrors, package_list, settings, toolstree
 from tools.sandbox import Bind, Network, Sandbox
 from tools.workspace import store_dir
@@ -20,6 +22,8 @@ UNIT = "mkosi.extra/usr/lib/systemd/system/example.service"
 
 _BOOT_PACKAGES = ("systemd-boot", "systemd-boot-efi")
 """What mkosi takes from the image, and our build from its tools."""
+_AS_ORDINARY_USER = ("unshare", "--map-user=1000", "--map-group=1000")
+"""As root, mkosi gives files to other users, who do not exist in its user namespace."""
 _CONFIG = """\
 [Distribution]
 Distribution=debian
@@ -35,12 +39,15 @@ Incremental=yes
 CacheDirectory=cache
 PackageCacheDirectory=packages
 WorkspaceDirectory=workspace
+BuildSources=
 
 [Content]
 Bootable=yes
 Bootloader=systemd-boot
 UnifiedKernelImages=yes
 KernelCommandLine=console=ttyS0 quiet systemd.volatile=overlay
+KernelModulesInitrdInclude=default
+KernelModulesInitrdExclude=.*
 Hostname=mkosi
 Locale=C.UTF-8
 Timezone=UTC
@@ -76,6 +83,8 @@ class MkosiProject:
         files = {
             "mkosi.conf": _CONFIG.format(packages=",".join(packages)),
             "mkosi.sandbox/etc/apt/sources.list.d/mkosi.sources": _apt_sources(listed),
+            # Debian enables every installed daemon, and some would delay the login for minutes.
+            "mkosi.extra/usr/lib/systemd/system-preset/00-none.preset": "disable *\n",
             UNIT: "[Service]\nExecStart=/usr/bin/true\n",
         }
         for name, text in _PARTITIONS.items():
@@ -98,8 +107,11 @@ class MkosiProject:
             ),
             env=tuple((f"{scheme}_proxy", url) for scheme, url in proxies.items()),
             network=Network.HOST,
+            devices=("/dev/tty",),
         )
-        sandbox.run(["mkosi", "--force", "build"], on_line=lambda line: log(f"mkosi: {line}"))
+        *_, config = sandbox.command([*_AS_ORDINARY_USER, "mkosi", "--force", "build"])
+        launcher = [sys.executable, "-m", "tests.bench.mkosi_launcher", config]
+        run(launcher, cwd=self.root, on_line=lambda line: log(f"mkosi: {line}"))
 
 
 def _apt_sources(listed: package_list.PackageList) -> str:

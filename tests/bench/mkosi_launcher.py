@@ -1,0 +1,30 @@
+"""Run a program in a tools tree, with all the capabilities of its own user namespace.
+
+The sandbox of build steps drops most of them, but mkosi creates sandboxes of its own.
+The argument is the configuration of a `Sandbox`.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import sys
+
+from tools.sandbox import enter
+
+
+def main(text: str) -> int:
+    """Return the program's exit status. It is PID 1, so nothing that it starts outlives it."""
+    config = json.loads(text)
+    enter.unshare_all(config["network"], os.geteuid(), os.getegid())
+    if child := os.fork():
+        return enter.exit_code(os.waitpid(child, 0)[1])
+    enter.libc.prctl(enter.PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    enter.build_root(config)
+    os.chdir(config["cwd"])
+    os.execvpe(config["argv"][0], config["argv"], config["env"])
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1]))
