@@ -14,13 +14,18 @@ import sys
 from tools.sandbox import enter
 
 
+def _end_with_parent() -> None:
+    enter.libc.prctl(enter.PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+
+
 def main(text: str) -> int:
     """Return the program's exit status. It is PID 1, so nothing that it starts outlives it."""
     config = json.loads(text)
     enter.unshare_all(config["network"], os.geteuid(), os.getegid())
+    _end_with_parent()
     if child := os.fork():
         return enter.exit_code(os.waitpid(child, 0)[1])
-    enter.libc.prctl(enter.PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    _end_with_parent()
     enter.build_root(config)
     os.chdir(config["cwd"])
     os.execvpe(config["argv"][0], config["argv"], config["env"])
