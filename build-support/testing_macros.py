@@ -59,5 +59,7 @@ def costly_tests(*files, variables=(), has_full_size=False):
     """
     fields = {"extra_env_vars": [*variables, "STRAKE_TIER"]} if has_full_size else {}
     directory = build_file_dir()  # noqa: F821
-    # A tuple as the key leaves the file's name free for its other overrides.
-    return {(file,): {"batch_compatibility_tag": f"{directory}/{file}", **fields} for file in files}
+    # Of two equal keys Pants drops one, so `./` leaves the bare name for a file's other overrides.
+    return {
+        f"./{file}": {"batch_compatibility_tag": f"{directory}/{file}", **fields} for file in files
+    }
