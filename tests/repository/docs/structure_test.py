@@ -69,11 +69,13 @@ def test_blocks_have_only_known_marks():
     assert marks <= {*MARKS, "recorded", *SCENES}
 
 
-def test_every_recorded_block_has_a_scene():
+def test_every_recorded_block_has_a_scene_and_output():
     for page in (*WRITTEN.values(), README):
         for block in page.blocks():
             if block.marks[:1] == ("recorded",):
                 assert block.marks[-1] in SCENES, page.path
+                printed = [line for line in block.text.splitlines() if not line.startswith("$ ")]
+                assert printed, f"{page.path}:{block.line} needs ./strake docs record"
 
 
 def test_a_scene_reboots_only_once():
