@@ -23,12 +23,13 @@ def main(text: str) -> int:
     config = json.loads(text)
     enter.unshare_all(config["network"], os.geteuid(), os.getegid())
     _end_with_parent()
-    if child := os.fork():
-        return enter.exit_code(os.waitpid(child, 0)[1])
-    _end_with_parent()
-    enter.build_root(config)
-    os.chdir(config["cwd"])
-    os.execvpe(config["argv"][0], config["argv"], config["env"])
+    child = os.fork()
+    if child == 0:
+        _end_with_parent()
+        enter.build_root(config)
+        os.chdir(config["cwd"])
+        os.execvpe(config["argv"][0], config["argv"], config["env"])
+    return enter.exit_code(os.waitpid(child, 0)[1])
 
 
 if __name__ == "__main__":
