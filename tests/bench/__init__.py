@@ -12,7 +12,8 @@ The parts, from top to bottom:
     fleet, cluster                 fleet on simulated machines and on real ones
     selinux                        what SELinux costs
     results                        stores the figures that the manual quotes
-    first_boot, mkosi              a first boot and a rebuild; the same with mkosi
+    first_boot, mkosi, mkosi_launcher
+                                   a first boot and a rebuild; the same with mkosi; its sandbox
     builds, boot                   build times, and the boot time, memory and size of the image
     etcd                           the etcd server, compared with upstream etcd
 """
