@@ -57,6 +57,7 @@ python_tests(
         },
         "repository_test.py": {
             "dependencies": [
+                "//:build-tool",
                 "os/brands/strake:brand",
                 "os/image/formats:formats.toml",
                 "release:data",
