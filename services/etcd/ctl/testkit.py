@@ -133,6 +133,7 @@ class ScenarioRunner:
         lines: list[bytes] = []
         for line in self._plain(err).splitlines():
             ours = line.startswith((b"hint: ", b"warning: "))
+            ours |= b"\twarn\tauthentication is off in this snapshot" in line
             theirs = line.startswith((b'{"level"', b"Run 'etcdctl")) or b"\tinfo\t" in line
             if line and not ours and not theirs and line not in lines:
                 lines.append(line)
