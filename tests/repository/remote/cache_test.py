@@ -12,7 +12,7 @@ def test_a_second_host_gets_steps_from_the_remote_cache(tmp_path: Path) -> None:
     for name in ("server", "one", "two"):
         (tmp_path / name).mkdir()
     first, second = create_repository(tmp_path / "one"), create_repository(tmp_path / "two")
-    with serve(Path("tests.remote/buildgrid.pex"), tmp_path / "server") as address:
+    with serve(Path("tests.repository.remote/buildgrid.pex"), tmp_path / "server") as address:
         remote = (
             "--remote-cache-read",
             "--remote-cache-write",

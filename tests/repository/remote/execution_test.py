@@ -76,7 +76,7 @@ def test_step_on_an_empty_worker_equals_the_local_step(
         options += ["--endpoint", endpoint.dump(), "--"]
         assert dispatch.main([*options, "sub/result"]) == 0, capsys.readouterr()
         assert Path("out/sub/result").read_bytes() == local
-        log = (store_dir() / "log/tests.remote-demo.log").read_text().splitlines()
+        log = (store_dir() / "log/tests.repository.remote-demo.log").read_text().splitlines()
         lines = [line.partition(" ")[2] for line in log]
         assert "50 %" in lines and [one for one in lines if "done in" in one] == lines[-1:]
 
