@@ -32,6 +32,7 @@ from tests.runner.table import SOURCE_TIERS, TIER_VARIABLE, Check, Tier
 from tools.lab import mode
 from tools.lab.cgroups import can_create_cgroups
 from tools.lab.mode import Choice, Mode
+from tools.vm.accel import Host, kvm_host_problem
 
 _EMULATION_FACTOR = 8
 """How much longer a lab takes in emulated machines than in namespaces."""
@@ -227,7 +228,7 @@ def main(argv: Sequence[str]) -> int:
     others = left_out(checks, lab.mode, tier)
     filters = [[exclusion(others)] if any(check.tests for check in others) else []]
     if set(arguments) <= {"test", "--force", "::"}:  # Another filter could leave a part empty.
-        kvm = os.access("/dev/kvm", os.R_OK | os.W_OK)
+        kvm = not kvm_host_problem(Host())
         filters = [[option] for option in parts(checks, lab.mode, cpus, kvm=kvm, tier=tier)]
     commands = [[*pants, *options, *arguments] for options in filters]
     status, remaining = run_in_turn(commands, environment)

@@ -30,6 +30,7 @@ from tests.runner.runner import Prepare, Run
 from tests.runner.signer import hidden_variables
 from tests.runner.subjects import Published
 from tools.brand import Brand
+from tools.vm.accel import Host, kvm_host_problem
 from tools.workspace import HOTFIX_TREE_ENV, cache_dir, code_root
 
 OUTPUT = Path("dist/qualification")
@@ -173,7 +174,8 @@ def _may_read_previous(job: Job) -> bool:
 
 
 def _environment(root: Path) -> dict[str, str]:
-    facts = {"accelerator": "kvm" if os.access("/dev/kvm", os.R_OK | os.W_OK) else "tcg"}
+    is_emulated = os.environ.get("STRAKE_ACCEL") == "tcg" or kvm_host_problem(Host())
+    facts = {"accelerator": "tcg" if is_emulated else "kvm"}
     with suppress(GitError):
         tree = WorkTree(root)
         facts["checks"] = tree.head() + ("-dirty" if tree.uncommitted() else "")
