@@ -171,6 +171,43 @@ install_packages() {
     "see pip's output above; the package index is set in pip.conf or PIP_INDEX_URL"
 }
 
+# venv_dir: print the path of the virtual environment in which ./strake and the tests run.
+# Increment the number in it whenever the output of provide_venv changes.
+venv_dir() {
+  local key
+  key="$(sha256sum <"$ROOT/3rdparty/python/default.lock")"
+  printf '%s\n' "$CACHE/cli/1-${key:0:14}"
+}
+
+# venv_has DIR MARKER: also fails if the cache was moved or the interpreter was replaced.
+venv_has() {
+  [[ (-e $1/.ok || -e $1/$2) && -x $STORE/bin/python3 && -x $1/bin/python ]]
+}
+
+# provide_venv DIR MARKER: install the default lock, unless that is done. The marker .ok stands for
+# all of its packages, and .few for those of a first boot.
+provide_venv() {
+  local dir=$1 marker=$2 pins="$ROOT/3rdparty/python/default.lock"
+  local few="click|markdown-it-py|mdurl|pycdlib|pygments|rich"
+  ! venv_has "$dir" "$marker" || return 0
+  provide_python 11 "${STRAKE_PYTHON:-}" bookworm
+  lock "$CACHE/cli/.lock"
+  if ! venv_has "$dir" "$marker"; then
+    echo "setting up ./strake (first use only)" >&2
+    if ! venv_has "$dir" .few; then
+      rm -rf "$dir"
+      "$(readlink -f "$STORE/bin/python3")" -m venv "$dir"
+    fi
+    if [[ $marker == .few ]]; then
+      sed -En "/^($few)==/,/[^\\\\]\$/p" "$pins" >"$dir/few.txt"
+      pins=$dir/few.txt
+    fi
+    install_packages "$dir/bin/python" "$pins" install --no-compile
+    touch "$dir/$marker"
+  fi
+  exec 9>&-
+}
+
 # stop_stale_daemon ROOT STORE: stop the work tree's pantsd if its store was deleted. The daemon
 # keeps the deleted store open, so every build would fail until it restarts.
 stop_stale_daemon() {

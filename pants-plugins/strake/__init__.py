@@ -8,6 +8,7 @@ The rules only declare the inputs and outputs of sandboxes. The work is done in 
 - `wheels`: locked Python packages for steps and for protoc.
 - `protobuf`: Python code generation for `protobuf_source(s)`, with protoc from a locked wheel.
 - `compiled`: `compiled_modules`, a library built with mypyc.
+- `pytest_venv`: runs tests in the virtual environment of `./strake`.
 - `ruff_format`: `ruff format` for the lint and fmt goals.
 - `script_lint`: ShellCheck and ESLint for the lint goal.
 - `container` and `container_target`: `container_image`, an image that is built as a step.

@@ -113,6 +113,11 @@ def pins(lock: str, names: Iterable[str]) -> str:
     return "".join(entries[name] for name in sorted(names))
 
 
+def pinned_names(lock: str) -> set[str]:
+    """Return the names of the packages in a Python lock."""
+    return set(re.findall(r"^([\w.-]+)==", lock, re.MULTILINE))
+
+
 def source_inputs(directory: str, files: Iterable[str]) -> dict[str, str]:
     """Map the input names of a step's own sources to their paths below `in/`.
 

@@ -1,9 +1,13 @@
-"""Entry point of the `strake` backend, which pants.toml enables."""
+"""Entry point of the `strake` backend, which pants.toml enables.
+
+It includes `pants.backend.python`, because `pytest_venv` replaces one of that backend's rules.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
+from pants.backend.python import register as python_backend
 from pants.engine.rules import Rule
 from pants.engine.target import Target
 from pants.engine.unions import UnionRule
@@ -13,6 +17,7 @@ from strake import (
     container,
     packages,
     protobuf,
+    pytest_venv,
     ruff_format,
     script_lint,
     step,
@@ -23,9 +28,12 @@ from strake.container_target import ContainerImage
 from strake.optional_files import OptionalFiles
 from strake.target_types import StrakeStep
 
+build_file_aliases = python_backend.build_file_aliases
+
 
 def target_types() -> Iterable[type[Target]]:
     return [
+        *python_backend.target_types(),
         compiled.CompiledModules,
         packages.DebianPackages,
         ContainerImage,
@@ -39,6 +47,7 @@ def target_types() -> Iterable[type[Target]]:
 
 def rules() -> Iterable[Rule | UnionRule]:
     return [
+        *pytest_venv.replace_in(python_backend.rules()),
         *compiled.rules(),
         *container.rules(),
         *packages.rules(),

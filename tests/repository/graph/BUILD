@@ -6,7 +6,7 @@ python_tests(
     name="tests",
     overrides={
         "store_lock_test.py": {"dependencies": ["build-support:files"]},
-        "step_test.py": {
+        ("pytest_venv_test.py", "step_test.py"): {
             # These tests run ./pants, which is already installed because it runs the tests.
             "extra_env_vars": ["HOME", "XDG_CACHE_HOME"],
             "dependencies": [":build-tool"],
