@@ -131,9 +131,10 @@ async def set_up_pytest(
     is_plain = not (test.use_coverage or pytest.xdist_enabled or request.additional_pexes)
     fits = _uses_defaults(request, python) and await _default_lock_has_plugins(pytest, python)
     if not (venv.python and is_plain and fits):
-        return await pytest_runner.setup_pytest_for_target(
+        with_pex: TestSetup = await pytest_runner.setup_pytest_for_target(
             request, pytest, test, coverage_config, coverage, shared_variables, options
         )
+        return with_pex
 
     files, roots, sandbox = await _inputs(request, pytest)
     variables = await Get(EnvironmentVars, EnvironmentVarsRequest(request.metadata.extra_env_vars))
