@@ -31,6 +31,7 @@ python_tests(
         "HOME",
         "XDG_CACHE_HOME",
         "STRAKE_ACCEL",
+        "STRAKE_EVIDENCE",
         "STRAKE_VM_TREE",
         "STRAKE_MIRROR",
         "STRAKE_DEBIAN_MIRROR",
@@ -61,23 +62,33 @@ python_tests(
     timeout=1800,
 )
 
+SHARED_BY_BRANDS = [
+    "os/image:base",
+    "os/image:bios",
+    "os/kernel:kernel",
+    "os/rootfs:compiled",
+    "os/rootfs:payload",
+]
+
 # Builds a new brand and boots it.
 python_tests(
     name="brand",
     sources=["brand_test.py"],
     tags=["e2e"],
-    runtime_package_dependencies=["os/image:base", "os/image:bios", "os/kernel:kernel"],
+    runtime_package_dependencies=SHARED_BY_BRANDS,
     dependencies=[
         "os/image:data",
         "os/packages:lock",
         "os/rootfs:data",
         "os/selinux:policy",
         "release:version",
+        *IMAGE_SERVICES,  # The scan allows the names of their packages.
     ],
     extra_env_vars=[
         "HOME",
         "XDG_CACHE_HOME",
         "STRAKE_ACCEL",
+        "STRAKE_EVIDENCE",
         "STRAKE_VM_TREE",
         "STRAKE_MIRROR",
         "STRAKE_DEBIAN_MIRROR",
@@ -91,13 +102,7 @@ python_tests(
     name="cut",
     sources=["cut_test.py", "cut_all_formats_test.py"],
     tags=["e2e"],
-    runtime_package_dependencies=[
-        "os/image:base",
-        "os/image:bios",
-        "os/kernel:kernel",
-        "os/rootfs:compiled",
-        "os/rootfs:payload",
-    ],
+    runtime_package_dependencies=SHARED_BY_BRANDS,
     dependencies=["//:tree"],
     extra_env_vars=["HOME", "XDG_CACHE_HOME", "STRAKE_MIRROR", "STRAKE_DEBIAN_MIRROR", *PIP_SETTINGS],
     timeout=3600,

@@ -1,8 +1,7 @@
 """Create and build the brand Acme, then check that it boots and has no traces of the base brand.
 
-The steps run as they do under Pants, on the base and the kernel that all brands share. If Pants
-does not build those as a dependency, set `STRAKE_BRAND_DIR` to a directory that contains `base`,
-`bios` and `kernel`.
+The steps run as they do under Pants, on the outputs that all brands share. If Pants does not build
+those as a dependency, they come from `STRAKE_BRAND_DIR`, or else from `dist`.
 """
 
 from __future__ import annotations
@@ -31,6 +30,13 @@ LOCK = ROOT / "os/packages/packages.lock"
 IMAGE = ROOT / "os/image"
 ROOTFS = ROOT / "os/rootfs"
 VERSION = ROOT / "release/version.toml"
+SHARED_STEPS = {
+    "base": "os/image",
+    "bios": "os/image",
+    "compiled": "os/rootfs",
+    "kernel": "os/kernel",
+    "payload": "os/rootfs",
+}
 UNIT = """\
 [Unit]
 Description=Acme agent
@@ -46,12 +52,12 @@ WantedBy=multi-user.target
 def shared(name: str) -> Path:
     """Return the output directory of a step that all brands share."""
     override = os.environ.get("STRAKE_BRAND_DIR")
-    folder = {"base": "os.image", "bios": "os.image", "kernel": "os.kernel"}[name]
-    candidates = [Path(override)] if override else [Path(folder), Path("dist") / folder]
-    for directory in candidates:
+    folder = SHARED_STEPS[name].replace("/", ".")
+    candidates = [Path(override)] if override else []
+    for directory in (*candidates, Path(folder), Path("dist") / folder):
         if (directory / name).is_dir():
             return (directory / name).absolute()
-    pytest.fail(f"no {name}: ./strake build os/image:base, os/image:bios, os/kernel:kernel")
+    pytest.fail(f"no {name}: ./strake build {SHARED_STEPS[name]}:{name}")
 
 
 class Steps:
@@ -108,6 +114,7 @@ def built(brand: Brand, tmp_path_factory: pytest.TempPathFactory) -> Path:
     kernel = shared("kernel")
     data = {name: ROOTFS / name for name in ("overlay", "tree.toml", "setuid.toml")}
     data["policy"] = ROOTFS.parent / "selinux/policy"
+    data |= {name: shared(name) for name in ("payload", "compiled")}
     tree = {"base": shared("base")}
     tree["tree-layer"] = steps.run("layer", "tools.image.tree_step", {**tree, **common, **data})
     steps.run("tree", "tools.image.root_step", tree)
@@ -134,7 +141,7 @@ def test_no_trace_of_the_base_remains(brand: Brand, built: Path) -> None:
 def test_it_boots_as_acme(built: Path, programs: Programs, tmp_path: Path) -> None:
     options = Options(name="acme", accel=os.environ.get("STRAKE_ACCEL", "auto"))
     report = boot_check(built / "image", options, programs, limits=Limits(settle=0), base=tmp_path)
-    assert report.problems == ()
+    assert not report.problems, "\n".join(report.problems)
     assert report.ok
     console = Path(report.log).read_text(errors="replace")
     assert "Acme Box" in console
