@@ -10,6 +10,7 @@ import sys
 pytest_plugins = [
     "tests.plugins.cpu_time",
     "tests.plugins.no_skips",
+    "tests.plugins.signals",
     "tests.plugins.sizes",
     "tests.plugins.time_limit",
 ]
