@@ -21,9 +21,13 @@ _HINTS = {"ALARM NOSPACE": NO_SPACE_HINT, "ALARM CORRUPT": CORRUPT_HINT}
 
 def cluster_health(invocation: Invocation) -> ExitCode:
     """Ask every member for its health, once or until interrupted."""
-    forever = invocation.get_bool("forever")
-    if forever:
-        exit_on_interrupt()
+    if not invocation.get_bool("forever"):
+        return _check_cluster(invocation, forever=False)
+    with exit_on_interrupt():
+        return _check_cluster(invocation, forever=True)
+
+
+def _check_cluster(invocation: Invocation, *, forever: bool) -> ExitCode:
     try:
         cluster = connect(invocation, sync=False)
     except ClientError as error:

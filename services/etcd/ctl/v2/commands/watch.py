@@ -17,6 +17,7 @@ from services.etcd.v2.client.errors import KeysError
 from services.etcd.v2.client.keys import Keys, Result
 
 
+@exit_on_interrupt()
 def watch(invocation: Invocation) -> None:
     """Print the next change of a key, or all changes. Changes of directories are skipped."""
     keys = Keys(connect(invocation))
@@ -30,6 +31,7 @@ def watch(invocation: Invocation) -> None:
             return
 
 
+@exit_on_interrupt()
 def exec_watch(invocation: Invocation) -> None:
     """Start a command for each change of a key, without waiting for the previous one."""
     keys = Keys(connect(invocation))
@@ -48,7 +50,6 @@ def exec_watch(invocation: Invocation) -> None:
 
 
 def _events(invocation: Invocation, keys: Keys, key: str) -> Iterator[Result]:
-    exit_on_interrupt()
     with server_errors():
         yield from keys.watch(
             key,
