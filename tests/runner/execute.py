@@ -93,8 +93,9 @@ def execute(job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
             return Verdict(Outcome.NOT_APPLICABLE, "the release's source does not have this check")
         job = replace(job, row=row)
     (directory / EVIDENCE).mkdir(parents=True)
-    reports = cwd / _PANTS_REPORTS if job.tests_source else directory
-    if job.tests_source:
+    reports = directory
+    if _runs_under_pants(job, setting):
+        reports = cwd / _PANTS_REPORTS
         shutil.rmtree(reports, ignore_errors=True)
     argv, log = _arguments(job, setting, cwd, directory), directory / LOG
     try:
@@ -116,6 +117,14 @@ def execute(job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
     return verdict.of_consoles(directory / EVIDENCE, job.row.expects) or found
 
 
+def _runs_under_pants(job: Job, setting: Setting) -> bool:
+    """Return whether Pants runs the check's test files.
+
+    Without a release, it must build what they boot. Whatever `dist` has may be older than the tree.
+    """
+    return bool(job.row.tests) and (job.tests_source or setting.subject is None)
+
+
 def _arguments(job: Job, setting: Setting, cwd: Path, directory: Path) -> list[str]:
     def filled(words: Sequence[str]) -> list[str]:
         return [FIELD.sub(lambda name: setting.fields.get(name[1], ""), word) for word in words]
@@ -128,7 +137,7 @@ def _arguments(job: Job, setting: Setting, cwd: Path, directory: Path) -> list[s
         return [*python, module, row.release_check, setting.fields["release"]]
     if row.release_check:
         return [*python, "cli", row.release_check, "--check"]
-    if row.tests and job.tests_source:
+    if _runs_under_pants(job, setting):
         return [str(cwd / "pants"), "test", f"--report-dir={_PANTS_REPORTS}", *row.tests]
     if row.tests:
         options = ("--import-mode=importlib", "-p", "no:cacheprovider", "-v", "--tb=short")

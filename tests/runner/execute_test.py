@@ -141,23 +141,36 @@ def test_each_test_of_a_pytest_file_counts(tmp_path, monkeypatch, body, outcome)
     (tmp_path / "pytest.ini").write_text("[pytest]\n")
     tests = f"import pytest\ndef test_a(): pass\ndef test_b(record_property): {body}\n"
     (tmp_path / "a_test.py").write_text(tests)
-    found = _run(Job(Check("a", Tier.BETA, "", tests=("a_test.py",))), tmp_path)
+    found = _run(Job(Check("a", Tier.BETA, "", tests=("a_test.py",))), tmp_path, subject=tmp_path)
     assert found.outcome is outcome, (tmp_path / "1" / LOG).read_text()
+
+
+def _mock_pants(tree, cases):
+    """Give a tree the report of an earlier run, and a `pants` that reports these test cases."""
+    reports = "dist/test/qualify"
+    (tree / reports).mkdir(parents=True)
+    (tree / reports / "stale.xml").write_text("<testsuite><testcase/></testsuite>")
+    (tree / "pants").write_text(
+        f'#!/bin/sh\necho "$1 $3:$STRAKE_SUBJECT"; mkdir -p {reports}\n'
+        f"echo '<testsuite>{cases}</testsuite>' >{reports}/a.xml\n"
+    )
+    (tree / "pants").chmod(0o755)
 
 
 @pytest.mark.parametrize(("cases", "outcome"), [("<testcase/>", "passed"), ("", "failed")])
 def test_pants_runs_tests_of_the_source_in_its_checkout(tmp_path, cases, outcome):
-    source, reports = tmp_path / "source", "dist/test/qualify"
-    (source / reports).mkdir(parents=True)
-    (source / reports / "stale.xml").write_text("<testsuite><testcase/></testsuite>")
-    (source / "pants").write_text(
-        f'#!/bin/sh\necho "$1 $3:$STRAKE_SUBJECT"; mkdir -p {reports}\n'
-        f"echo '<testsuite>{cases}</testsuite>' >{reports}/a.xml\n"
-    )
-    (source / "pants").chmod(0o755)
+    source = tmp_path / "source"
+    _mock_pants(source, cases)
     job = Job(Check("a", Tier.BETA, "", source=True, tests=("a_test.py",)))
     setting = Setting(tmp_path, tmp_path, lambda: source, subject=tmp_path)
     assert execute(job, setting, tmp_path / "1", lambda _: None).outcome == outcome
+    assert (tmp_path / "1" / LOG).read_text() == "test a_test.py:\n"
+
+
+@pytest.mark.parametrize(("cases", "outcome"), [("<testcase/>", "passed"), ("", "failed")])
+def test_pants_builds_what_a_test_of_the_work_tree_boots(tmp_path, cases, outcome):
+    _mock_pants(tmp_path, cases)
+    assert _run(Job(Check("a", Tier.BETA, "", tests=("a_test.py",))), tmp_path).outcome == outcome
     assert (tmp_path / "1" / LOG).read_text() == "test a_test.py:\n"
 
 
