@@ -17,7 +17,8 @@ from tools.lab import System
 
 _SAMPLE = "/var/tmp/sample"
 _OF_THE_HOST = ("since", "room", "hostname", "problem")
-_OF_THE_RESTORE = ("machineID", "last", "lastGood")
+_OF_THE_RESTORE = ("machineID", "last", "lastGood", "next")
+"""A restored schedule makes an overdue backup at once, and plans the next from then."""
 _OF_RUNNING_CONTAINERS = (
     "ActiveState", "SubState", "Pid", "Health", "HealthReason", "Warnings",
     "Up", "Address", "Reason",
