@@ -40,6 +40,7 @@ The parts, from top to bottom:
     old_agent           runs a released update agent against a new export
     architectures       checks that released update agents never read a file for arm64
     old_publisher       runs this tree's release commands on a released repository and keyring
+    cluster_users       renews the certificates of a cluster's sample, which last only a year
     recorded            compares outputs with those that a sample has recorded
     machines            boots the disks of released versions, updates them to this tree's image, and
                         checks their data

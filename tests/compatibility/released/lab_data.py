@@ -6,11 +6,12 @@ The system must be the first of its lab, because the member's certificates name 
 from __future__ import annotations
 
 import lzma
+import time
 from collections.abc import Collection
 from pathlib import Path
 
 from services.lib.proc import ProgramFailed
-from tests.compatibility.released import recorded
+from tests.compatibility.released import cluster_users, recorded
 from tests.harness.scenario import ScenarioError, expect_in, wait_until
 from tests.harness.scenario.shell import PODMAN_SETUP, succeed
 from tools.lab import System
@@ -31,7 +32,10 @@ def check_cluster_member(archive: Path, system: System, work: Path) -> str:
     _install(archive, system, "member")
     system.reboot()
     system.run("systemctl start etcd fleet flanneld")
-    summary = _compare_cluster(system, recorded.unpack(archive, work), ". sample/env", _OF_THE_HOST)
+    sample = recorded.unpack(archive, work)
+    for name, certificate in cluster_users.renewed_certificates(sample, time.time()).items():
+        system.run(f"cat >{_SAMPLE}/{name}", stdin=certificate.encode())
+    summary = _compare_cluster(system, sample, ". sample/env", _OF_THE_HOST)
     system.run(f"cd {_SAMPLE} && . olga/env && fleetctl list-units")
     return summary
 
@@ -64,6 +68,8 @@ def _restore_cluster(archive: Path, system: System, work: Path, file: str, flags
 def _compare_cluster(system: System, sample: Path, login: str, ignored: Collection[str]) -> str:
     """Run each recorded command after the shell command `login`, and compare its output."""
     commands = recorded.commands(sample / "expected")
+    users = sample / "expected/user-list.json"
+    users.write_text(cluster_users.listed_at(users.read_text(), time.time()))
     failures: list[str] = []
 
     def output(command: str) -> str:

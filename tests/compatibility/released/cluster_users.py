@@ -1,0 +1,38 @@
+"""Keep the users of a cluster's sample usable: their certificates last only a year."""
+
+from __future__ import annotations
+
+import json
+from datetime import datetime
+from pathlib import Path
+
+import yaml
+
+from services.fleet.features.ca.issuer import ClusterCa
+from services.fleet.features.ca.records import USER_LIFETIME_S
+from services.fleet.features.ca.seed import MemberSeed
+from services.lib.certificates import pki
+
+_CERTIFICATES = ("sample/admin.crt", "olga/user.crt")
+_LONGEST_CHECK_S = 3600
+
+
+def renewed_certificates(sample: Path, now: float) -> dict[str, str]:
+    """Return, by path in the sample, a new certificate for each that would not outlast a check."""
+    (seed,) = yaml.safe_load((sample / "sample/member.yaml").read_text())["write_files"]
+    authority = ClusterCa.decode(MemberSeed.decode(seed["content"]).authority)
+    recorded = {name: pki.describe((sample / name).read_text()) for name in _CERTIFICATES}
+    return {
+        name: authority.issue_user(old.public_key, old.common_name, now, USER_LIFETIME_S)
+        for name, old in recorded.items()
+        if old.not_after <= now + _LONGEST_CHECK_S
+    }
+
+
+def listed_at(user_list: str, now: float) -> str:
+    """Return what a recorded `fleetctl user list --json` prints at a later time."""
+    users = json.loads(user_list)
+    for user in users:
+        if datetime.fromisoformat(user["expires"]).timestamp() <= now:
+            user["state"] = "expired"
+    return json.dumps(users)
