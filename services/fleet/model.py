@@ -68,6 +68,8 @@ class Health(StrEnum):
 
 NEVER_RAN = (Outcome.REFUSED, Outcome.NOT_STARTED)
 """The outcomes about which systemd's status and the unit's journal say nothing."""
+CANNOT_STOP = "it cannot be stopped"
+"""How the cause of a failed stop begins. Released agents send these words, so they must stay."""
 
 
 @dataclass(frozen=True, slots=True)

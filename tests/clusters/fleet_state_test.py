@@ -92,6 +92,19 @@ def test_every_interface_gives_the_cause_of_a_failed_start(fleet: Fleet) -> None
     fleet.sh(f"fleetctl destroy {names} absent")
 
 
+def test_unit_in_a_restart_loop_is_destroyed_during_its_cleanup(fleet: Fleet) -> None:
+    service = "[Service]\nExecStart=/bin/false\nExecStopPost=/bin/sleep 2\nRestart=always\n"
+    fleet.pinned("untidy.service", f"[Unit]\nStartLimitIntervalSec=0\n{service}")
+    fleet.sh("fleetctl start --no-block untidy")
+    fleet.until("fleetctl explain untidy | grep 'deactivating on .*restarted it'")
+    # The machine is slow to react, so the command first sees the state from before.
+    signal = "systemctl kill --kill-whom=main fleet --signal"
+    later = "systemd-run --on-active=3 --timer-property=AccuracySec=1"
+    fleet.sh(f"{signal} STOP; {later} {signal} CONT")
+    assert fleet.systems[1].run("fleetctl destroy untidy").text == "Destroyed untidy.service\n"
+    assert fleet.sh("systemctl is-active untidy || true") == "inactive"
+
+
 def test_units_of_the_machine_are_left_alone(fleet: Fleet) -> None:
     fleet.sh(
         "systemd-run --unit=transient sleep infinity; mkdir /etc/systemd/system/changed.service.d;"

@@ -18,7 +18,7 @@ from services.fleet.agent.reconcile import RUNNING, LocalUnit
 from services.fleet.agent.stopping import REFUSED_BY_UNIT, Stopper
 from services.fleet.agent.unit_files import UnitFiles
 from services.fleet.agent.unit_states import Entry, UnitStates
-from services.fleet.model import CutOff, Option, Outcome, Unit, UnitState
+from services.fleet.model import CANNOT_STOP, CutOff, Option, Outcome, Unit, UnitState
 from services.fleet.unit import fleet_section, service
 from services.lib.runtime.tasks import Owner, until_first_error
 from services.lib.systemd.manager import Systemd, SystemdError
@@ -148,7 +148,7 @@ class UnitManager:
                 wait_for = partial(self._states.wait_for, entry)
                 await self._stopper.stop(entry.unit, wait_for, deadline)
             except (SystemdError, ContainerError) as error:
-                entry.stop_error = f"it cannot be stopped: {error.message}"
+                entry.stop_error = f"{CANNOT_STOP}: {error.message}"
                 self._states.refresh_soon([name])
                 raise
             if entry.status.active == "failed":

@@ -11,7 +11,7 @@ from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.units import is_global, machine_label_for, requirements_of
 from services.fleet.client.verdicts import ExpectedState, Verdict, is_running, judge
-from services.fleet.model import MIN_HEALTHY_S, NEVER_RAN, CutOff, Outcome
+from services.fleet.model import CANNOT_STOP, MIN_HEALTHY_S, NEVER_RAN, CutOff, Outcome
 from services.lib.runtime.retry import Backoff
 
 ATTEMPT_S = 2.0
@@ -297,7 +297,8 @@ def for_stopped(client: Client, wait: Wait, names: Sequence[str], gone: bool) ->
 
 def _check_stopping(client: Client, state: Json, gone: bool, deadline: Deadline) -> None:
     name, stopping = state["name"], state.get("systemdActiveState") == "deactivating"
-    if stopping and state.get("cause"):
+    # Any other cause, such as a restart loop, is about the run that is ending.
+    if stopping and state.get("cause", "").startswith(CANNOT_STOP):
         cause = state["cause"]
     elif stopping or deadline.attempts < _STOP_ATTEMPTS:
         return
