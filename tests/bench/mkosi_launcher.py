@@ -21,7 +21,7 @@ def _end_with_parent() -> None:
 def main(text: str) -> int:
     """Return the program's exit status. It is PID 1, so nothing that it starts outlives it."""
     config = json.loads(text)
-    enter.unshare_all(config["network"], os.geteuid(), os.getegid())
+    enter.unshare_with_user_namespace(enter.namespaces(config["network"]))
     _end_with_parent()
     child = os.fork()
     if child == 0:

@@ -66,7 +66,7 @@ def without_conda_forge(patch: pytest.MonkeyPatch, where: Path) -> None:
     ("subject", "remove", "state", "detail", "hint"),
     [
         ("git", without_programs, State.MISSING, "no git", "install"),
-        ("sandbox", without_namespaces, State.MISSING, "user namespace", "as root"),
+        ("sandbox", without_namespaces, State.MISSING, "user namespace", "sysctl"),
         ("sandbox", without_namespaces, State.MISSING, "namespace", "apparmor_restrict"),
         ("disk", without_space, State.MISSING, "19 GB free", "XDG_CACHE_HOME"),
         ("KVM", without_kvm, State.SLOW, "does not exist", "firmware"),

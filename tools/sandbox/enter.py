@@ -4,8 +4,8 @@
 few modules and none from this repository. Its only argument is the JSON configuration that
 `_sandbox.py` writes. It does the following:
 
-1. Unshare the user, mount, PID, UTS, IPC and network namespaces, and map the calling user to root.
-   If the host forbids user namespaces, root can proceed without one.
+1. Unshare the mount, PID, UTS, IPC and network namespaces. An ordinary user also needs a user
+   namespace, in which that user is root.
 2. Assemble a root file system from read-only bind mounts of the tools tree, with a private /proc,
    /dev and /tmp.
 3. Pivot to that root, drop most capabilities, and run the program as the child of a minimal init
@@ -20,7 +20,6 @@ set up, the status is 125 and stderr has one line that starts with `sandbox: `.
 from __future__ import annotations
 
 import ctypes
-import errno
 import fcntl
 import json
 import os
@@ -52,10 +51,11 @@ PR_SET_PDEATHSIG, PR_CAPBSET_DROP, PR_SET_NO_NEW_PRIVS = 1, 24, 38
 SYS_PIVOT_ROOT = {"x86_64": 155, "aarch64": 41}
 SIOCSIFFLAGS, IFF_UP = 0x8914, 1
 ADDR_NO_RANDOMIZE = 0x0040000
-# DAC_OVERRIDE, FOWNER, FSETID, KILL, SETGID and SETUID, which an ordinary build may need when it
-# runs as root. All others (SYS_ADMIN, NET_ADMIN, CHOWN, MKNOD, ...) are dropped, so the program
-# cannot change its mounts and behaves the same with and without a user namespace.
-KEPT_CAPABILITIES = (1, 3, 4, 5, 6, 7)
+CAPABILITY_VERSION_3 = 0x20080522
+# DAC_OVERRIDE, FOWNER, FSETID and KILL, which an ordinary build may need when it runs as root. All
+# others (SYS_ADMIN, NET_ADMIN, CHOWN, SETUID, MKNOD, ...) are dropped, so the program cannot change
+# its mounts and behaves the same with and without a user namespace.
+KEPT_CAPABILITIES = (1, 3, 4, 5)
 LAST_CAPABILITY = 63
 
 libc = ctypes.CDLL(None, use_errno=True)
@@ -113,30 +113,29 @@ def bind(source: str, target: str, writable: bool, device: bool = False) -> None
     mount("none", target, None, flags | (0 if writable else MS_RDONLY))
 
 
-def unshare_all(network: bool, euid: int, egid: int) -> None:
-    """Unshare the namespaces. Only root may proceed if a user namespace is unavailable."""
+def namespaces(network: bool) -> int:
+    """Return the flags of unshare(2) for a sandbox, without the user namespace."""
     flags = CLONE_NEWNS | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWPID
-    if not network:
-        flags |= CLONE_NEWNET
-    if libc.unshare(flags | CLONE_NEWUSER) == 0:
-        for name, text in (
-            ("setgroups", "deny"),
-            ("uid_map", "0 %d 1" % euid),
-            ("gid_map", "0 %d 1" % egid),
-        ):
-            write("/proc/self/" + name, text)
-        return
-    error_number = ctypes.get_errno()
-    if euid != 0:
-        raise SetupError(
-            "cannot create a user namespace: "
-            + os.strerror(error_number)
-            + "; allow them (sysctl user.max_user_namespaces, kernel.unprivileged_userns_clone=1, "
-            "kernel.apparmor_restrict_unprivileged_userns=0) or run as root"
-        )
-    if error_number not in (errno.EPERM, errno.EINVAL, errno.ENOSPC, errno.ENOSYS):
-        raise SetupError("cannot create namespaces: " + os.strerror(error_number))
-    check(libc.unshare(flags), "create namespaces, even as root")
+    return flags if network else flags | CLONE_NEWNET
+
+
+def unshare_all(flags: int) -> None:
+    """Unshare the namespaces in `flags`, with a user namespace only if the caller needs one.
+
+    In a user namespace, root could not open a clone in another user's private home directory.
+    Root still needs one in a container that has taken CAP_SYS_ADMIN away.
+    """
+    if os.geteuid() != 0 or libc.unshare(flags) != 0:
+        unshare_with_user_namespace(flags)
+
+
+def unshare_with_user_namespace(flags: int) -> None:
+    """Unshare the namespaces in `flags` and a user namespace, in which the caller is root."""
+    uid, gid = os.geteuid(), os.getegid()
+    check(libc.unshare(flags | CLONE_NEWUSER), "create a user namespace")
+    write("/proc/self/setgroups", "deny")
+    write("/proc/self/uid_map", "0 %d 1" % uid)
+    write("/proc/self/gid_map", "0 %d 1" % gid)
 
 
 def write(path: str, text: str) -> None:
@@ -253,10 +252,21 @@ def init(config: Config) -> int:
             return exit_code(status)
 
 
-def execute(config: Config) -> NoReturn:
+def drop_capabilities() -> None:
+    """Leave only `KEPT_CAPABILITIES` to the next program that this process executes."""
     for capability in range(LAST_CAPABILITY + 1):
         if capability not in KEPT_CAPABILITIES:
             libc.prctl(PR_CAPBSET_DROP, capability, 0, 0, 0)
+    # The bounding set does not limit inheritable capabilities, which some containers give to root.
+    header = (ctypes.c_uint32 * 2)(CAPABILITY_VERSION_3, 0)
+    sets = (ctypes.c_uint32 * 6)()  # effective, permitted and inheritable, for each half
+    check(libc.capget(header, sets), "read the capabilities")
+    sets[2] = sets[5] = 0
+    check(libc.capset(header, sets), "drop the inheritable capabilities")
+
+
+def execute(config: Config) -> NoReturn:
+    drop_capabilities()
     libc.personality(ctypes.c_ulong(ADDR_NO_RANDOMIZE))
     argv = config["argv"]
     try:
@@ -278,7 +288,7 @@ def main(text: str) -> int:
     if os.getppid() != parent:
         return FAILED
     try:
-        unshare_all(config["network"], os.geteuid(), os.getegid())
+        unshare_all(namespaces(config["network"]))
         child = os.fork()
         if child == 0:
             os._exit(guarded(init, config))

@@ -3,16 +3,17 @@
 import re
 
 ALLOW_NAMESPACES = (
-    "run as root, or allow user namespaces; on Ubuntu, run sudo sysctl"
-    " kernel.apparmor_restrict_unprivileged_userns=0; a container needs --privileged"
+    "allow user namespaces: on Ubuntu, run sudo sysctl"
+    " kernel.apparmor_restrict_unprivileged_userns=0; elsewhere, check the sysctls"
+    " user.max_user_namespaces and kernel.unprivileged_userns_clone; a container needs --privileged"
 )
 
-_ID_MAP_DENIED = re.compile(r"/proc/\w+/(setgroups|[ug]id_map)")
+_DENIED = re.compile(r"create a user namespace|/proc/\w+/(setgroups|[ug]id_map)")
 
 
 def for_failure(message: str, hint: str) -> str:
-    """Return `hint`, or `ALLOW_NAMESPACES` if the message is about mapping user IDs.
+    """Return `hint`, or `ALLOW_NAMESPACES` if the message is about a denied user namespace.
 
-    AppArmor lets a process create a user namespace, and denies only this next step.
+    AppArmor lets a process create a user namespace, and denies only the mapping of its IDs.
     """
-    return ALLOW_NAMESPACES if _ID_MAP_DENIED.search(message) else hint
+    return ALLOW_NAMESPACES if _DENIED.search(message) else hint
