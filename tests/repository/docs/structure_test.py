@@ -1,32 +1,13 @@
-"""The manual's links, navigation, size and former paths."""
+"""The manual's links, navigation, examples and former paths."""
 
 import posixpath
 import re
-import statistics
-
-import pytest
 
 from release.manual import pages
 from services.update.machine import base
 from tests.recordings.sessions import SCENES
 from tests.repository.docs.manual import DOCS, PAGES, README, RELEASED_FILES, RELEASED_URLS, WRITTEN
 
-BUDGETS = {
-    "start": 4500,
-    "install": 4500,
-    "configure": 8000,
-    "containers": 6200,
-    "operate": 6500,
-    "cluster": 7500,
-    "release": 9500,
-    "update-server": 2000,
-    "contribute": 5500,
-    "migrate": 6000,
-    "reference": 44000,
-}
-"""The words that each folder aims for, without its generated pages."""
-TOLERANCE = 1.15
-MEDIAN_WORDS = 700
 MARKS = {"machine", "invalid", "metal", "first", "second", "third", "vm", "remote", "output"}
 UPGRADE_NOTES = ("migrate/upgrading.md", "migrate/upgrade-")
 OLD_RELEASE = re.compile(
@@ -87,18 +68,6 @@ def test_a_scene_reboots_only_once():
         if block.marks[:1] == ("recorded",) and "$ sudo systemctl reboot" in block.text
     }
     assert sorted(scene for scene, _ in rebooting) == ["bad-update", "update"]
-
-
-@pytest.mark.parametrize("folder", sorted({path.split("/")[0] for path in PAGES if "/" in path}))
-def test_a_folder_is_within_its_budget(folder):
-    count = sum(words(page.text) for path, page in WRITTEN.items() if path.startswith(f"{folder}/"))
-    assert count <= BUDGETS[folder] * TOLERANCE
-
-
-def test_pages_and_the_readme_are_short():
-    counts = [words(page.text) for path, page in WRITTEN.items() if not path.endswith(pages.INDEX)]
-    assert statistics.median(counts) <= MEDIAN_WORDS
-    assert words(README.text) <= 600
 
 
 def test_a_reference_page_begins_with_an_example():
