@@ -4,11 +4,11 @@ It is compatible with the commands, unit files and HTTP API of CoreOS fleet 1.0.
 
 The parts, from top to bottom:
 
-    daemon, ctl    fleetd, which puts the scheduler and the features together; fleetctl
+    daemon, ctl    fleetd, which runs the scheduler and the cluster's services; fleetctl
     closing, sim   the steps of `fleetctl secure` on a machine; the real engine and reconciler in a
                    deterministic simulation with fault injection
-    features       the CA, setting up and securing a cluster, the container network, service
-                   discovery and group configs
+    cluster        the cluster's services: the CA, setting up and securing a cluster, backups, the
+                   container network, service discovery and group configs
     client         the API's client and fleet.conf: all that other services may import
     api            the HTTP API
     engine, agent  assign units to machines; run them through the local systemd

@@ -15,11 +15,11 @@ from contextlib import closing
 from typing import Any
 
 from services.etcd.client.gateway import GatewayClient
-from services.fleet.features.ca.seed import load_bootstrap
-from services.fleet.features.secure import local, machine_steps
-from services.fleet.features.secure.audit import audit
-from services.fleet.features.secure.etcd_steps import EtcdSteps
-from services.fleet.features.setup import system
+from services.fleet.cluster.ca.seed import load_bootstrap
+from services.fleet.cluster.secure import local, machine_steps
+from services.fleet.cluster.secure.audit import audit
+from services.fleet.cluster.secure.etcd_steps import EtcdSteps
+from services.fleet.cluster.setup import system
 from services.lib.errors import StrakeError
 from services.lib.machine.identity import PATHS
 from services.lib.runtime import tasks

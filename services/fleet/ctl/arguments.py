@@ -10,8 +10,8 @@ from pathlib import Path
 
 from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
+from services.fleet.cluster.setup import lifetimes
 from services.fleet.ctl.flags import Arguments, UsageError
-from services.fleet.features.setup import lifetimes
 from services.lib.cli.flags import Flag
 from services.lib.cli.table import table_lines
 from services.lib.cli.values import boolean

@@ -13,10 +13,10 @@ from typing import IO
 from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.options import numeric
+from services.fleet.cluster.setup import calls
 from services.fleet.ctl import arguments, local
 from services.fleet.ctl.command_table import Command
 from services.fleet.ctl.flags import Arguments, UsageError
-from services.fleet.features.setup import calls
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import boolean
 from services.lib.text.sizes import megabytes
@@ -87,7 +87,7 @@ _NOT_ENCRYPTED = (
 
 
 def save(client: Client, flags: Arguments) -> int:
-    from services.fleet.features.backup import saving
+    from services.fleet.cluster.backup import saving
 
     name, passphrase = arguments.expect(flags, "file"), _given_passphrase(flags)
     path = Path(name).expanduser().resolve()
@@ -107,8 +107,8 @@ def save(client: Client, flags: Arguments) -> int:
 
 
 def schedule(client: Client, flags: Arguments) -> int:
-    from services.fleet.features.backup import settings
-    from services.fleet.features.backup.status import Schedule
+    from services.fleet.cluster.backup import settings
+    from services.fleet.cluster.backup.status import Schedule
 
     if flags.off:
         arguments.expect(flags)
@@ -175,7 +175,7 @@ def status(client: Client, flags: Arguments) -> int:
 
 
 def verify(flags: Arguments) -> int:
-    from services.fleet.features.backup import archive
+    from services.fleet.cluster.backup import archive
 
     name = arguments.expect(flags, "file")
     with local.reporting("verify the backup"), opened(name) as file:

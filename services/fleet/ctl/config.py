@@ -15,13 +15,13 @@ from urllib.parse import quote, urlencode
 from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.labels import machine_label
+from services.fleet.cluster.group_config import groups
+from services.fleet.cluster.group_config.model import MAX_CONFIG_BYTES, too_large
 from services.fleet.ctl import config_files, config_progress
 from services.fleet.ctl.command_table import FULL, NO_BLOCK, NO_LEGEND, Command
 from services.fleet.ctl.config_arguments import pairs, parse_group, parse_number, split
 from services.fleet.ctl.config_progress import call, read_status
 from services.fleet.ctl.flags import Arguments, UsageError
-from services.fleet.features.group_config import groups
-from services.fleet.features.group_config.model import MAX_CONFIG_BYTES, too_large
 from services.lib.cli.flags import Flag
 from services.lib.cli.table import table_lines
 from services.lib.cli.values import boolean

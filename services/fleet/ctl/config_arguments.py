@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
+from services.fleet.cluster.group_config import groups
 from services.fleet.ctl.flags import UsageError
-from services.fleet.features.group_config import groups
 
 
 def pairs(args: Sequence[str]) -> dict[str, str]:

@@ -9,7 +9,7 @@ import sys
 import zlib
 
 from services.fleet.client.errors import FleetError
-from services.fleet.features.group_config.model import MAX_CONFIG_BYTES, too_large
+from services.fleet.cluster.group_config.model import MAX_CONFIG_BYTES, too_large
 from services.lib.text import textfile
 
 _GZIP = b"\x1f\x8b"

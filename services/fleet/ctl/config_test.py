@@ -17,14 +17,14 @@ from services.fleet.api.inprocess import serving
 from services.fleet.api.memory_backend import MemoryBackend
 from services.fleet.client.endpoint import connect
 from services.fleet.client.errors import ApiError
+from services.fleet.cluster.group_config.model import MAX_CONFIG_BYTES
+from services.fleet.cluster.group_config.routes import ConfigApi
+from services.fleet.cluster.group_config.testkit import World
+from services.fleet.cluster.group_config.validation import Finding, Validation
 from services.fleet.ctl import config_progress
 from services.fleet.ctl.__main__ import main as fleetctl
 from services.fleet.ctl.__main__ import parse_command_line
 from services.fleet.ctl.testkit import check_transcript
-from services.fleet.features.group_config.model import MAX_CONFIG_BYTES
-from services.fleet.features.group_config.routes import ConfigApi
-from services.fleet.features.group_config.testkit import World
-from services.fleet.features.group_config.validation import Finding, Validation
 from services.fleet.model import FleetMachine
 from services.fleet.registry import Registry, changes
 from services.lib.errors import StrakeError

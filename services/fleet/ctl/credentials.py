@@ -9,11 +9,11 @@ from urllib.parse import urlsplit
 
 from services.fleet.client import endpoint
 from services.fleet.client.errors import ApiError, FleetError
+from services.fleet.cluster.ca import certificate, joining, records, signing, token
+from services.fleet.cluster.ca.joining import Admission
+from services.fleet.cluster.ca.records import Trust
 from services.fleet.ctl import arguments
 from services.fleet.ctl.flags import Arguments
-from services.fleet.features.ca import certificate, joining, records, signing, token
-from services.fleet.features.ca.joining import Admission
-from services.fleet.features.ca.records import Trust
 from services.lib import files
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from services.fleet.features.ca import certificate
+from services.fleet.cluster.ca import certificate
 from services.lib.machine.identity import MACHINE_PREFIX
 
 _MAX_NOTICE_S, _NOTICE_FRACTION = 30 * 86400, 0.2

@@ -7,10 +7,10 @@ from urllib.parse import quote
 
 from services.fleet.client.api import Client
 from services.fleet.client.errors import FleetError
+from services.fleet.cluster.ca import grants
 from services.fleet.ctl import arguments
 from services.fleet.ctl.command_table import JSON, NO_LEGEND, Command
 from services.fleet.ctl.flags import Arguments
-from services.fleet.features.ca import grants
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import boolean
 

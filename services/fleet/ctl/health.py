@@ -25,14 +25,14 @@ from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.labels import machine_label
 from services.fleet.client.options import Options
 from services.fleet.client.units import is_global
+from services.fleet.cluster.ca import certificate, grants, wire
+from services.fleet.cluster.health import diagnosis
+from services.fleet.cluster.health.diagnosis import decode, encode
+from services.fleet.cluster.health.survey import EtcdMember, State, Surveyor
+from services.fleet.cluster.setup import markers
+from services.fleet.cluster.setup.markers import Stage
 from services.fleet.ctl import arguments
 from services.fleet.ctl.flags import Arguments
-from services.fleet.features.ca import certificate, grants, wire
-from services.fleet.features.health import diagnosis
-from services.fleet.features.health.diagnosis import decode, encode
-from services.fleet.features.health.survey import EtcdMember, State, Surveyor
-from services.fleet.features.setup import markers
-from services.fleet.features.setup.markers import Stage
 from services.lib.cli.table import table_lines
 from services.lib.errors import StrakeError
 from services.lib.machine import identity

@@ -10,11 +10,11 @@ from services.fleet.api.handler import Api
 from services.fleet.api.inprocess import serving
 from services.fleet.api.memory_backend import MemoryBackend
 from services.fleet.api.routes import Route, reply
+from services.fleet.cluster.health import diagnosis
+from services.fleet.cluster.health.survey import EtcdMember, State
+from services.fleet.cluster.setup import markers
 from services.fleet.ctl import health
 from services.fleet.ctl.__main__ import main
-from services.fleet.features.health import diagnosis
-from services.fleet.features.health.survey import EtcdMember, State
-from services.fleet.features.setup import markers
 from services.fleet.model import FleetMachine
 from services.fleet.registry.members import MemberHealth
 from services.lib.machine.identity import Paths

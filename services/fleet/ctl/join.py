@@ -7,11 +7,11 @@ import re
 import sys
 from pathlib import Path
 
+from services.fleet.cluster.ca import seed, token
+from services.fleet.cluster.ca.token import Token
+from services.fleet.cluster.setup import markers, system, worker
 from services.fleet.ctl import local
 from services.fleet.ctl.flags import Arguments, UsageError
-from services.fleet.features.ca import seed, token
-from services.fleet.features.ca.token import Token
-from services.fleet.features.setup import markers, system, worker
 from services.lib.errors import StrakeError
 from services.lib.machine import identity
 from services.lib.machine.identity import PATHS

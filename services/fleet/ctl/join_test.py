@@ -2,10 +2,10 @@
 
 import pytest
 
+from services.fleet.cluster.ca import token
+from services.fleet.cluster.setup import configs
 from services.fleet.ctl.__main__ import main
 from services.fleet.ctl.join import read_token
-from services.fleet.features.ca import token
-from services.fleet.features.setup import configs
 
 TOKEN = token.generate("c" * 64, ["192.0.2.1"])
 TEXT = TOKEN.encode()

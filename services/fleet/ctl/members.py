@@ -13,12 +13,12 @@ from services.fleet.client.api import Client, Json
 from services.fleet.client.drain import LocalMachine
 from services.fleet.client.errors import FleetError
 from services.fleet.client.labels import machine_label
+from services.fleet.cluster.ca import joining, signing
+from services.fleet.cluster.setup import calls, env_file, markers, system
 from services.fleet.ctl import arguments, backups, credentials, eviction, local, rotation, tokens
 from services.fleet.ctl.command_table import ATTEMPTS, Command
 from services.fleet.ctl.flags import Arguments
 from services.fleet.ctl.local import say
-from services.fleet.features.ca import joining, signing
-from services.fleet.features.setup import calls, env_file, markers, system
 from services.lib import files
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import boolean

@@ -13,15 +13,15 @@ from pathlib import Path
 
 from services.fleet import interfaces
 from services.fleet.addresses import AddressError
+from services.fleet.cluster.backup import archive, restoring
+from services.fleet.cluster.backup.archive import BackupError, Manifest
+from services.fleet.cluster.backup.restored_registry import RestoredCluster
+from services.fleet.cluster.ca.seed import MemberSeed
+from services.fleet.cluster.setup import clones, member, system
+from services.fleet.cluster.setup.etcd_api import LOOPBACK
 from services.fleet.ctl import arguments, backups, local
 from services.fleet.ctl.flags import Arguments, UsageError
 from services.fleet.ctl.local import say
-from services.fleet.features.backup import archive, restoring
-from services.fleet.features.backup.archive import BackupError, Manifest
-from services.fleet.features.backup.restored_registry import RestoredCluster
-from services.fleet.features.ca.seed import MemberSeed
-from services.fleet.features.setup import clones, member, system
-from services.fleet.features.setup.etcd_api import LOOPBACK
 from services.lib.machine import identity
 from services.lib.machine.identity import MEMBER_SEED, PATHS
 from services.lib.systemd import systemctl

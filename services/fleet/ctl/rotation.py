@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 
 from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
+from services.fleet.cluster.ca import own_ca
 from services.fleet.ctl import arguments, credentials
 from services.fleet.ctl.flags import Arguments, UsageError
-from services.fleet.features.ca import own_ca
 from services.lib.errors import StrakeError
 
 POLL_S, EXPLAIN_AFTER_S = 0.5, 10.0

@@ -15,10 +15,10 @@ from typing import Any
 from services.fleet import addresses
 from services.fleet.client import ssh
 from services.fleet.client.errors import FleetError
+from services.fleet.cluster.ca.seed import MemberSeed
+from services.fleet.cluster.secure.facts import ClusterFacts, SecuringError
+from services.fleet.cluster.secure.procedure import Procedure
 from services.fleet.ctl.flags import Arguments, UsageError
-from services.fleet.features.ca.seed import MemberSeed
-from services.fleet.features.secure.facts import ClusterFacts, SecuringError
-from services.fleet.features.secure.procedure import Procedure
 from services.lib.errors import StrakeError
 from services.lib.text import textfile
 from services.lib.text.controls import printable

@@ -2,11 +2,11 @@ from subprocess import CompletedProcess
 
 import pytest
 
+from services.fleet.cluster.ca.issuer import new_authority
+from services.fleet.cluster.secure.facts import ClusterFacts, SecuringError
+from services.fleet.cluster.setup import creation
 from services.fleet.ctl import secure
 from services.fleet.ctl.__main__ import main
-from services.fleet.features.ca.issuer import new_authority
-from services.fleet.features.secure.facts import ClusterFacts, SecuringError
-from services.fleet.features.setup import creation
 
 NOW = 1_800_000_000
 

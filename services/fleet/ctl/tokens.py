@@ -9,12 +9,12 @@ from urllib.parse import quote
 
 from services.fleet.client.api import Client
 from services.fleet.client.options import numeric
+from services.fleet.cluster.ca.seed import MemberSeed
+from services.fleet.cluster.setup import configs
 from services.fleet.ctl import arguments
 from services.fleet.ctl.command_table import JSON, NO_LEGEND, Command
 from services.fleet.ctl.flags import Arguments, UsageError
 from services.fleet.ctl.metadata import parse_pairs
-from services.fleet.features.ca.seed import MemberSeed
-from services.fleet.features.setup import configs
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import boolean
 

@@ -45,8 +45,8 @@ COMMANDS = (
 
 def add(client: Client, flags: Arguments) -> int:
     """Create credentials. The key is made here, and is stored before the name is taken."""
-    from services.fleet.features.ca import proof
-    from services.fleet.features.setup import creation, env_file
+    from services.fleet.cluster.ca import proof
+    from services.fleet.cluster.setup import creation, env_file
     from services.lib.certificates import pki
 
     name = arguments.expect(flags, "name")

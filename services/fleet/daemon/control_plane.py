@@ -20,9 +20,9 @@ from services.fleet.api.routes import Route
 from services.fleet.api.server import Listener
 from services.fleet.api.worker_routes import WorkerRoutes
 from services.fleet.client import settings
+from services.fleet.cluster.hosting import FeatureHost
 from services.fleet.daemon import serving
 from services.fleet.engine.leader import TTL_S, Engine
-from services.fleet.features.hosting import FeatureHost
 from services.fleet.registry import Registry, Store, StoreError
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.members import Members

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from importlib import import_module
 
-from services.fleet.features.hosting import Feature, FeatureHost
-from services.fleet.features.supervision import log_failure
+from services.fleet.cluster.hosting import Feature, FeatureHost
+from services.fleet.cluster.supervision import log_failure
 
 MODULES = {
-    "config": "services.fleet.features.group_config.feature",
-    "config.machine": "services.fleet.features.group_config.machine.feature",
-    "ca": "services.fleet.features.ca.feature",
-    "dns": "services.fleet.features.dns.feature",
-    "flannel": "services.fleet.features.flannel.feature",
-    "health": "services.fleet.features.health.feature",
-    "setup": "services.fleet.features.setup.feature",
-    "backup": "services.fleet.features.backup.feature",
-    "secure": "services.fleet.features.secure.feature",
+    "config": "services.fleet.cluster.group_config.feature",
+    "config.machine": "services.fleet.cluster.group_config.machine.feature",
+    "ca": "services.fleet.cluster.ca.feature",
+    "dns": "services.fleet.cluster.dns.feature",
+    "flannel": "services.fleet.cluster.flannel.feature",
+    "health": "services.fleet.cluster.health.feature",
+    "setup": "services.fleet.cluster.setup.feature",
+    "backup": "services.fleet.cluster.backup.feature",
+    "secure": "services.fleet.cluster.secure.feature",
 }
 """The module of each feature, by its name in the log."""
 

@@ -23,10 +23,10 @@ from services.fleet.api.routes import Route
 from services.fleet.api.server import Listener, activated, listen
 from services.fleet.client import fleet_conf, settings
 from services.fleet.client.members import MemberClient
+from services.fleet.cluster.hosting import FeatureHost
+from services.fleet.cluster.supervision import supervise
 from services.fleet.daemon import features, local_machine, serving, watchdog
 from services.fleet.daemon.worker import WorkerApi, WorkerStore
-from services.fleet.features.hosting import FeatureHost
-from services.fleet.features.supervision import supervise
 from services.fleet.metrics import Metrics
 from services.fleet.model import FleetMachine
 from services.fleet.registry import Registry

@@ -40,7 +40,7 @@ def shared_gate(users: Users, access: Callable[[], Access], paths: Paths) -> Sha
 
 
 def _ca_names(paths: Paths) -> list[str]:
-    from services.fleet.features.ca import certificate, token  # An open cluster saves the memory.
+    from services.fleet.cluster.ca import certificate, token  # An open cluster saves the memory.
 
     with suppress(OSError, ValueError):
         cas = token.fingerprints(paths.ca.read_text()).values()

@@ -24,10 +24,10 @@ from services.fleet.api.routes import Route, reply
 from services.fleet.api.server import listen, serve
 from services.fleet.api.worker_routes import WorkerRoutes
 from services.fleet.client.members import MemberClient, MemberError
+from services.fleet.cluster.ca import permissions
+from services.fleet.cluster.ca.issuer import new_authority
 from services.fleet.daemon import serving
 from services.fleet.daemon.worker import WorkerApi, commit_as_worker
-from services.fleet.features.ca import permissions
-from services.fleet.features.ca.issuer import new_authority
 from services.fleet.metrics import Metrics
 from services.fleet.model import Assignment, FleetMachine, JobState, Outcome, Placement, Removal
 from services.fleet.registry import Change, MemoryStore, Registry, StoreError

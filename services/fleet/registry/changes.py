@@ -13,7 +13,7 @@
                           registry disagrees; on the machine's lease. For a worker's, see
                           `retained_units`
     engine                the leader's machine ID and lease ID, attached to that lease
-    services, publisher   service discovery; see `services.fleet.features.dns.records`
+    services, publisher   service discovery; see `services.fleet.cluster.dns.records`
     taken                 a marker that the units of fleet 1.0 have been migrated
     asked/MACHINE/ID      {unit, lines, ...}: a request for a unit's journal or status
     answered/ID           the response to that request

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import yaml
 
-from services.fleet.features.ca.issuer import ClusterCa
-from services.fleet.features.ca.records import USER_LIFETIME_S
-from services.fleet.features.ca.seed import MemberSeed
+from services.fleet.cluster.ca.issuer import ClusterCa
+from services.fleet.cluster.ca.records import USER_LIFETIME_S
+from services.fleet.cluster.ca.seed import MemberSeed
 from services.lib.certificates import pki
 
 _CERTIFICATES = ("sample/admin.crt", "olga/user.crt")

@@ -3,8 +3,8 @@ import json
 import pytest
 import yaml
 
-from services.fleet.features.ca.issuer import new_authority
-from services.fleet.features.ca.seed import MemberSeed
+from services.fleet.cluster.ca.issuer import new_authority
+from services.fleet.cluster.ca.seed import MemberSeed
 from services.lib.certificates import pki
 from tests.compatibility.released.cluster_users import listed_at, renewed_certificates
 

@@ -1,0 +1,14 @@
+"""The cluster's services. Each has a part that runs in fleetd, which is called its feature.
+
+The layers, from top to bottom:
+
+    health               finds what stops the cluster's writes or its scheduling
+    secure               turns an open cluster into a secure one while it runs
+    backup               saves and restores a secure cluster, and recovers its quorum
+    setup                creates a secure cluster's files, and sets a machine up from its seed
+    group_config, dns    configs for groups of machines, and their rollout; service discovery
+    flannel              the container network
+    ca                   admits machines and people, renews their certificates, and evicts them
+    hosting              what fleetd offers to a feature
+    supervision, child   run a feature again after an error; run heavy work in a child process
+"""

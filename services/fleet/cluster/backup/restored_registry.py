@@ -1,0 +1,70 @@
+"""Prepares a restored registry for the machines that have kept running, so that no unit stops."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+
+from services.fleet.cluster.backup import status
+from services.fleet.cluster.ca import records
+from services.fleet.cluster.ca.records import MEMBER, WORKER, Trust
+from services.fleet.cluster.dns import records as dns
+from services.fleet.registry import Change, Guard, Store, changes
+
+_NAMES_S = 86400
+"""For this long, a machine that returns may keep the DNS names of the units that it has kept."""
+
+
+@dataclass(frozen=True, slots=True)
+class RestoredCluster:
+    """What the registry has said about the cluster."""
+
+    trust: Trust
+    other_members: tuple[str, ...]
+    """The addresses of the earlier members, apart from this machine."""
+    stranded: tuple[str, ...]
+    """The addresses of the workers that were up, if they do not know this member's address."""
+    backups_to: str
+    """The destination of the scheduled backups, which go on, or ""."""
+
+
+async def prepare(store: Store, machine_id: str, address: str, grace: int) -> RestoredCluster:
+    """`grace` is the time in seconds for which stranded workers count as up. Raises StoreError."""
+    state = await records.read(store)
+    active = {key: each for key, each in state.machines.items() if not each.revoked}
+    stranded = []
+    if address not in state.trust.members:
+        # Otherwise their units would be started elsewhere as soon as their leases have expired.
+        lease, puts = await store.grant(grace) if grace else 0, []
+        for item in (await store.read("machines/"))[0]:
+            holder = active.get(item.key.removeprefix("machines/"))
+            if holder and holder.role == WORKER and item.value:
+                stranded.append(holder.address)
+                unchanged = Guard(item.key, revision=item.revision)
+                puts.append(Change((unchanged,), ((item.key, _awaited(item.value)),), (), lease))
+        if grace and puts:
+            await store.commit(puts)
+    # Without its marker, an agent keeps the units that the registry would make it stop.
+    if markers := [Change(deletes=(item.key,)) for item in (await store.read("seen/"))[0]]:
+        await store.commit(markers)
+    restored = ((dns.RESTORED, b""),)
+    await store.commit(
+        [Change((), restored, (dns.MARKER, dns.PUBLISHER), await store.grant(_NAMES_S))]
+    )
+    others = (
+        each.address
+        for key, each in active.items()
+        if each.role == MEMBER and key != machine_id and each.address in state.trust.members
+    )
+    schedule = (await status.read(store)).schedule
+    destination = schedule.destination if schedule else ""
+    return RestoredCluster(
+        state.trust, tuple(sorted(set(others))), tuple(sorted(stranded)), destination
+    )
+
+
+def _awaited(registration: bytes) -> bytes:
+    """Mark a registration. The worker removes the mark when it registers again."""
+    with suppress(ValueError):
+        return changes.dump(changes.load(registration) | {records.AWAITED: True})
+    return registration

@@ -1,0 +1,254 @@
+"""Making this machine the only member of a cluster with given data, or a further member of it.
+
+A restored cluster always starts with one member and a new cluster ID, so no earlier member can take
+part with its old data. The others join as learners. Nothing is deleted: earlier data is set aside.
+The functions block, need root, and raise StrakeError or OSError.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import secrets
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
+from services.fleet.cluster.backup import restored_registry
+from services.fleet.cluster.backup.archive import BackupError, Manifest
+from services.fleet.cluster.backup.restored_registry import RestoredCluster
+from services.fleet.cluster.ca import records, seed, token
+from services.fleet.cluster.ca.bootstrap import NETWORK_CONFIG
+from services.fleet.cluster.ca.records import Trust
+from services.fleet.cluster.ca.seed import MemberSeed
+from services.fleet.cluster.setup import etcd_settings, markers, member, survey, system
+from services.fleet.cluster.setup.etcd_api import LOOPBACK, Etcd, MembershipError
+from services.fleet.cluster.setup.etcd_settings import InitialCluster
+from services.fleet.cluster.setup.markers import Stage
+from services.fleet.cluster.setup.survey import Survey
+from services.fleet.registry import StoreError
+from services.fleet.registry.gateway import GatewayStore
+from services.lib import files, proc
+from services.lib.machine import identity
+from services.lib.machine.identity import CLIENT_PORT, PATHS, PEER_PORT, Paths, member_url
+from services.lib.systemd import systemctl
+from services.lib.systemd.machine_id import read as read_machine_id
+
+Say = Callable[[str], object]
+
+_REVISION_BUMP = 1_000_000_000
+"""More than the writes since any backup, so that no client sees a revision twice."""
+_REVISIONS_PER_SECOND = 10_000
+"""More than a cluster can write."""
+_REVISION_EPOCH = 1_767_225_600
+"""The start of 2026. Moving it forward would repeat revisions."""
+_TIMEOUT_S, _POLL_S = 300, 1
+
+
+def local_seed() -> MemberSeed | None:
+    """Return the cluster's settings and CA, if this machine is a member or has such a config."""
+    own = identity.load()
+    if own and own.is_member:
+        found = seed.of_running(own, Trust(PATHS.ca.read_text(), members=own.members))
+        return replace(found, bootstrap=seed.load_bootstrap())
+    return given if isinstance(given := seed.load(), MemberSeed) else None
+
+
+def choose_ca(manifest: Manifest, local: MemberSeed | None, origin: str) -> MemberSeed:
+    """Return the backup's seed, but with a member's own CA if that has since replaced the backup's.
+
+    `origin` is the fingerprint of the CA with which the member has joined its cluster.
+    """
+    known = {*token.fingerprints(manifest.seed.bundle), *manifest.retired}
+    if local and origin in known and local.ca_fingerprint not in known:
+        return replace(manifest.seed, authority=local.authority, bundle=local.bundle)
+    return manifest.seed
+
+
+def look_around(found: MemberSeed, hosts: Sequence[str], address: str) -> Survey:
+    """Ask other hosts with certificates from a seed, without touching this machine's state."""
+    with tempfile.TemporaryDirectory(dir="/run") as directory:
+        paths = Paths(Path(directory))
+        member.prepare(found, address, read_machine_id(), time.time(), paths)
+        return survey.take((host for host in hosts if host != address), paths)
+
+
+@contextmanager
+def workspace() -> Iterator[Path]:
+    """Yield a private directory on the file system of etcd's data."""
+    directory = system.etcd_directories()[0]
+    directory.mkdir(0o700, parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(prefix=".restore-", dir=directory) as work:
+        yield Path(work)
+
+
+def snapshot_of(data: Path, wal: Path | None, work: Path) -> Path:
+    """Save a data directory as a snapshot in `work`."""
+    snapshot, options = work / "snapshot.db", ("--wal-dir", str(wal)) if wal else ()
+    _etcdutl("snapshot", "save", str(snapshot), "--data-dir", str(data), *options)
+    return snapshot
+
+
+def revision_bump(revision: int, now: float) -> int:
+    """Return how far to skip from a snapshot's revision, to pass those of all earlier restores."""
+    by_clock = int((now - _REVISION_EPOCH) * _REVISIONS_PER_SECOND)
+    # A snapshot is ahead of the clock only if a clock was wrong.
+    return by_clock - revision if by_clock > revision else _REVISION_BUMP
+
+
+def restore(
+    snapshot: Path, work: Path, found: MemberSeed, address: str, network: bool, grace: int, say: Say
+) -> RestoredCluster:
+    """Run the cluster from a snapshot, with this machine as its only member.
+
+    `network` is whether to enable flanneld if the cluster has a container network.
+    """
+    machine_id, peer_url, new = read_machine_id(), member_url(address, PEER_PORT), work / "data"
+    status = json.loads(_etcdutl("snapshot", "status", str(snapshot), "--write-out", "json"))
+    bump = revision_bump(status["revision"], time.time())
+    _etcdutl(
+        *("snapshot", "restore", str(snapshot), "--data-dir", str(new), "--name", address),
+        *("--initial-cluster", f"{address}={peer_url}", "--initial-advertise-peer-urls", peer_url),
+        *("--initial-cluster-token", secrets.token_hex(8)),
+        *("--bump-revision", str(bump), "--mark-compacted"),
+    )
+    with _replacing_state(say):
+        own = member.prepare(
+            replace(found, members=(address,)), address, machine_id, time.time(), PATHS
+        )
+        system.admit_etcd(etcd_settings.environment(own, InitialCluster(own.members, True)))
+        system.end_admission()
+        _install_data(new)
+        markers.HAD_DATA.set(PATHS)
+        markers.JOINING.clear(PATHS)
+        own.save()
+    say("Starting etcd")
+    etcd, prefix = Etcd(LOOPBACK, PATHS), system.registry_prefix()
+    system.start_etcd()
+    _wait(lambda: bool(etcd.members()), "etcd has not started", "journalctl -u etcd")
+    findings = asyncio.run(_prepare_registry(prefix, machine_id, address, grace))
+    if found.ca_fingerprint in findings.trust.retired:
+        system.stop(system.ETCD)
+        raise BackupError(
+            "the CA of this machine's config had been replaced when the snapshot was taken",
+            "restore it on a machine with a later config from `fleetctl member config`",
+        )
+    say("Starting fleet")
+    _start_fleet(network and etcd.get(NETWORK_CONFIG) is not None)
+
+    def is_published() -> bool:
+        value, _ = etcd.get(prefix + records.TRUST) or (b"{}", 0)
+        members = json.loads(value).get("members", ())
+        is_current = set(members) == {
+            each.address for each in etcd.members() if not each.is_learner
+        }
+        return is_current and bool(etcd.get(f"{prefix}machines/{machine_id}"))
+
+    _wait(is_published, "fleet has not taken over the cluster", "journalctl -u fleet")
+    return findings
+
+
+def join(found: MemberSeed, address: str, network: bool, say: Say) -> None:
+    """Join the members of a seed under a new ID in etcd, and wait until this machine is a voter."""
+    with _replacing_state(say):
+        is_running = identity.load() and markers.JOINING.get(PATHS) in ("", Stage.AGAIN)
+        own = member.prepare(found, address, read_machine_id(), time.time(), PATHS)
+        markers.JOINING.set(PATHS, Stage.AGAIN if is_running else Stage.NEW)
+        own.save()
+    say(f"Joining the members at {', '.join(host for host in found.members if host != address)}")
+    systemctl.run("start", system.JOIN_UNIT)
+    _start_fleet(network)
+    shown = ""
+
+    def has_joined() -> bool:
+        nonlocal shown
+        if (problem := system.shown_problem(PATHS)) and problem != shown:
+            say(shown := problem)
+        if markers.JOINING.get(PATHS):
+            systemctl.run("start", system.JOIN_UNIT)  # An earlier run may just have been ending.
+            return False
+        return not systemctl.is_active(system.JOIN_UNIT)
+
+    _wait(
+        has_joined, "this machine has not joined yet, and keeps trying", "journalctl -u fleet-join"
+    )
+
+
+@contextmanager
+def _replacing_state(say: Say) -> Iterator[None]:
+    system.stop(system.JOIN_UNIT)
+    with system.exclusive():
+        if aside := system.set_aside_etcd_data():
+            say(f"The earlier data of etcd is now in {aside}; delete it when all is well")
+        markers.OVERRIDES_SEED.set(PATHS)
+        for marker in (markers.LEFT, markers.WANTED_ROLE, markers.CLONE):
+            marker.clear(PATHS)
+        system.enable(system.ETCD, system.FLEET)
+        yield
+        system.show_problem(PATHS, "")
+
+
+def _install_data(new: Path) -> None:
+    directory, wal = system.etcd_directories()
+    if wal:
+        wal.mkdir(0o700, parents=True, exist_ok=True)
+        for path in (new / "member/wal").iterdir():
+            files.write(wal / path.name, path.read_bytes(), mode=0o600)
+            path.unlink()
+        system.give_to_etcd(wal)
+    (new / "member").rename(directory / "member")
+    system.give_to_etcd(directory)
+    files.sync_directory(directory)
+
+
+async def _prepare_registry(
+    prefix: str, machine_id: str, address: str, grace: int
+) -> RestoredCluster:
+    tls = str(PATHS.ca), str(PATHS.root_certificate), str(PATHS.key)
+    config = GatewayConfig((member_url(LOOPBACK, CLIENT_PORT),), 60.0, *tls)
+    with closing(GatewayClient(config)) as etcd:
+        try:
+            return await restored_registry.prepare(
+                GatewayStore(etcd, prefix), machine_id, address, grace
+            )
+        except StoreError as error:
+            if "space exceeded" not in error.message:
+                raise
+            raise BackupError(
+                "the restored data fills etcd's quota, so fleet cannot start",
+                "raise ETCD_QUOTA_BACKEND_BYTES with `sudo systemctl edit etcd`, stop etcd, and"
+                " repeat this command with --force",
+            ) from error
+
+
+def _start_fleet(network: bool) -> None:
+    system.restart(system.FLEET)
+    if network:
+        system.enable(system.FLANNEL)
+    units = (system.FLEET, system.FLANNEL) if network else (system.FLEET,)
+    systemctl.run("--no-block", "start", *units)
+    if not markers.JOINING.get(PATHS):
+        system.start_skipped()
+
+
+def _etcdutl(*arguments: str) -> bytes:
+    done = proc.run(["etcdutl", *arguments], check=False)
+    if done.returncode:
+        lines = done.stderr.decode(errors="replace").splitlines() or ["etcdutl has failed"]
+        hint = lines.pop().removeprefix("hint: ") if lines[1:] and "hint: " in lines[-1] else ""
+        raise BackupError(lines[-1].removeprefix("error: "), hint)
+    return done.stdout
+
+
+def _wait(condition: Callable[[], bool], problem: str, command: str) -> None:
+    deadline = time.monotonic() + _TIMEOUT_S
+    while time.monotonic() < deadline:
+        with suppress(MembershipError):
+            if condition():
+                return
+        time.sleep(_POLL_S)
+    raise BackupError(problem, "see why", command=command)

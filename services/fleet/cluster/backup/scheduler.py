@@ -1,0 +1,263 @@
+"""Makes the scheduled backups. Every member does, and the first to take a lock makes the next.
+
+A full etcd takes neither the lock nor the record, and that is when the owner is about to delete
+keys. The member that leads etcd then makes the backups alone, and records them later.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import time
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing, suppress
+from dataclasses import replace
+from typing import NamedTuple
+
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
+from services.fleet.api.routes import RequestError
+from services.fleet.cluster.backup import status
+from services.fleet.cluster.backup.status import Attempt, Outcome, Report, Schedule, Stored
+from services.fleet.cluster.ca import records
+from services.fleet.cluster.child import run_module
+from services.fleet.registry import Change, Guard, Store, StoreError
+from services.lib.machine.identity import API_PORT, Identity, member_url
+
+log = logging.getLogger("strake.fleet.backup")
+
+_MODULE = "services.fleet.cluster.backup.job"
+_POLL_S, _LOCK_POLL_S, _JOB_TIMEOUT_S = 10.0, 1.0, 3600.0
+_RELEASE_ATTEMPTS = 30
+
+
+class OwnEtcd(NamedTuple):
+    """The state of this member's etcd."""
+
+    is_full: bool = False
+    leads: bool = False
+
+
+class Scheduler:
+    """One member's part. `lease` returns the lease of its registration, or None if it has none.
+
+    The methods may raise StoreError.
+    """
+
+    def __init__(
+        self, store: Store, own: Identity, lease: Callable[[], int | None], etcd: GatewayConfig
+    ) -> None:
+        self._store, self._own, self._lease = store, own, lease
+        self._etcd = replace(etcd, servers=etcd.servers[:1])
+        self._in_turn = asyncio.Lock()
+        self._unrecorded: list[Attempt] = []
+        """The last attempts that etcd has not taken: a good one, a failed one, or both."""
+        self._superseded: Attempt | None = None
+        """What etcd had before them. If it has another record now, that one is newer."""
+        self._uploaded = Stored()
+        self._deleted: set[str] = set()
+        """With `_uploaded`, what the unrecorded attempts have changed at the destination."""
+        self._seen: Attempt | None = None
+        self._skew = 0.0
+        """How far the clock that has dated `_seen` is ahead of this member's."""
+
+    async def run(self) -> None:
+        while True:
+            try:
+                await self.run_if_due()
+            except StoreError:  # The agent logs that the registry is unreachable.
+                self._seen = None
+            await asyncio.sleep(_POLL_S)
+
+    async def run_if_due(self) -> None:
+        """Make a backup if one is due, and if it is this member's turn."""
+        async with self._in_turn:
+            await self._flush()
+        if not await self._due():
+            return
+        etcd = await self.own_etcd()
+        if etcd.leads or not etcd.is_full:
+            async with self._turn(etcd):
+                if (report := await self._due()) and report.schedule:
+                    await self._attempt(report.schedule, report)
+
+    async def own_etcd(self) -> OwnEtcd:
+        with suppress(StoreError), closing(GatewayClient(self._etcd)) as etcd:
+            found = await etcd.call("maintenance/status", {})
+            is_full = any("NOSPACE" in error for error in found.get("errors", ()))
+            return OwnEtcd(is_full, found.get("leader") == found["header"]["member_id"])
+        return OwnEtcd()
+
+    async def report(self) -> Report:
+        """Return the records, with those that this member has yet to write."""
+        report = await status.read(self._store)
+        for attempt in self._unrecorded:
+            if report.scheduled in (self._superseded, *self._unrecorded):
+                good = report.last_good if attempt.error else attempt
+                report = replace(report, last=attempt, last_good=good, scheduled=attempt)
+        if destination := self._uploaded.destination:
+            known = (report.stored or Stored()).at(destination)
+            names = dict.fromkeys((*known, *self._uploaded.names))
+            left = tuple(name for name in names if name not in self._deleted)
+            report = replace(report, stored=Stored(destination, left))
+        return report
+
+    async def run_now(self) -> Outcome:
+        """Make a backup ahead of the schedule. Raises RequestError."""
+        async with self._turn(await self.own_etcd()):
+            report = await self.report()
+            if report.schedule is None:
+                hint = "set one with `fleetctl backup schedule`, or use `fleetctl backup save`"
+                raise RequestError(409, "the cluster has no schedule for backups", hint)
+            return await self._attempt(report.schedule, report)
+
+    async def replace_schedule(self, schedule: Schedule) -> Outcome:
+        """Make a first backup with a new schedule. If that fails, the old schedule stays."""
+        async with self._locked():
+            report = await self.report()
+            await self._put(schedule)  # The backup must contain its own schedule.
+            outcome = await self._job(schedule, report)
+            if outcome.error:
+                await self._put(report.schedule)
+            else:
+                await self._put(replace(schedule, mounted=outcome.mounted))
+                await self._record(schedule, outcome, report)
+                if (old := report.stored) and old.names and not old.at(schedule.destination):
+                    left = f"the schedule no longer deletes its backups in {old.destination}"
+                    return replace(outcome, warning=outcome.warning or left)
+            return outcome
+
+    async def remove_schedule(self) -> None:
+        async with self._turn(await self.own_etcd()):
+            await self._put(None)
+
+    async def _due(self) -> Report | None:
+        report = await self.report()
+        now = self._now_for(report.scheduled)
+        if report.schedule is None:
+            return None
+        state = await records.read(self._store, records.TRUST, records.ROTATION)
+        # A rotation is worth one backup, at its end. It does not delay the regular ones.
+        issuer = report.scheduled.ca if state.rotation and report.scheduled else state.trust.issuer
+        when = status.due(report, issuer, now)
+        return report if when is not None and when <= now else None
+
+    def _now_for(self, last: Attempt | None) -> float:
+        """Return the time by the clock that dated the last backup, if this member saw it happen.
+
+        Otherwise members whose clocks differ would each find the other's backup outdated at once,
+        and their new backups would soon have replaced all older ones.
+        """
+        now = time.time()
+        if last != self._seen:
+            skew = 0.0
+            if last and self._seen and last.machine != self._own.address:
+                skew = last.time - now
+            self._skew = skew if abs(skew) > status.MAX_SKEW_S else 0.0
+            self._seen = last
+        return now + self._skew
+
+    async def _attempt(self, schedule: Schedule, report: Report) -> Outcome:
+        outcome = await self._job(schedule, report)
+        await self._record(schedule, outcome, report)
+        return outcome
+
+    async def _job(self, schedule: Schedule, report: Report) -> Outcome:
+        arguments = {
+            "schedule": schedule.to_json(),
+            "cluster": self._own.name,
+            "stored": (report.stored or Stored()).at(schedule.destination),
+            "endpoint": member_url("127.0.0.1", API_PORT),
+            "paths": str(self._own.paths.directory),
+        }
+        try:
+            stdin = json.dumps(arguments).encode()
+            child = await run_module(_MODULE, stdin=stdin, timeout=_JOB_TIMEOUT_S, stderr=None)
+            if child.returncode:
+                raise OSError(f"exit status {child.returncode}")
+            outcome = Outcome.decode(child.stdout)
+        except (OSError, ValueError) as error:
+            outcome = Outcome(error=f"{status.PROCESS_FAILED}: {str(error) or 'timed out'}")
+        if outcome.error:
+            log.error("the backup to %s has failed: %s", schedule.destination, outcome.error)
+        else:
+            log.info("saved and verified the backup %s in %s", outcome.name, schedule.destination)
+        if outcome.warning:
+            log.warning("%s", outcome.warning)
+        return outcome
+
+    async def _record(self, schedule: Schedule, outcome: Outcome, before: Report) -> None:
+        attempt = Attempt(
+            time.time(),
+            self._own.address,
+            f"{schedule.destination.rstrip('/')}/{outcome.name}",
+            outcome.error,
+            outcome.ca,
+            encrypted=bool(schedule.passphrase),
+            scheduled=True,
+            schedule=schedule.created,
+            warning=outcome.warning,
+        )
+        if before.scheduled not in self._unrecorded:
+            self._superseded = before.scheduled
+        if outcome.error:
+            self._unrecorded = [*(good for good in self._unrecorded if not good.error), attempt]
+        else:
+            self._unrecorded = [attempt]
+            self._uploaded = Stored(schedule.destination, outcome.stored)
+            earlier = (before.stored or Stored()).at(schedule.destination)
+            self._deleted = {*self._deleted, *earlier} - set(outcome.stored)
+        await self._flush()
+
+    async def _flush(self) -> None:
+        """Try to write the unrecorded attempts, but not over those that others have made since."""
+        if not self._unrecorded:
+            return
+        with suppress(StoreError):
+            report = await self.report()
+            puts = {status.STORED: report.stored.encode()} if report.stored else {}
+            if report.scheduled == self._unrecorded[-1]:
+                for attempt in self._unrecorded:
+                    puts.update(status.recording(attempt).puts)
+            await self._store.commit([Change(puts=tuple(puts.items()))])
+            self._unrecorded.clear()
+            self._deleted.clear()
+            self._uploaded = Stored()
+
+    async def _put(self, schedule: Schedule | None) -> None:
+        puts = ((status.SCHEDULE, schedule.encode()),) if schedule else ()
+        await self._store.commit([Change((), puts, () if schedule else (status.SCHEDULE,))])
+
+    def _turn(self, etcd: OwnEtcd) -> AbstractAsyncContextManager[None]:
+        if etcd.is_full:
+            return self._in_turn
+        return self._locked()
+
+    @asynccontextmanager
+    async def _locked(self) -> AsyncIterator[None]:
+        """Hold the cluster's lock. A lock that this member failed to release is still its own."""
+        own = self._own.address.encode()
+        is_free, is_own = Guard(status.RUNNING, exists=False), Guard(status.RUNNING, own)
+
+        async def take(guard: Guard) -> bool:
+            if not (lease := self._lease()):
+                raise StoreError("this member has not registered")
+            return await records.commit(
+                self._store, Change((guard,), ((guard.key, own),), (), lease)
+            )
+
+        async with self._in_turn:
+            while not (await take(is_free) or await take(is_own)):
+                await asyncio.sleep(_LOCK_POLL_S)
+            try:
+                yield
+            finally:
+                await self._release(is_own)
+
+    async def _release(self, is_own: Guard) -> None:
+        """Keep trying for a while, because no other member can make a backup meanwhile."""
+        for _ in range(_RELEASE_ATTEMPTS):
+            with suppress(StoreError):
+                await self._store.commit([Change((is_own,), deletes=(is_own.key,))])
+                return
+            await asyncio.sleep(_LOCK_POLL_S)

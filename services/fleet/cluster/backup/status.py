@@ -1,0 +1,199 @@
+"""What a cluster stores about its backups, under the registry's prefix. Workers cannot read it.
+
+backup/schedule    `Schedule`
+backup/last        the last `Attempt`
+backup/last-good   the last `Attempt` that succeeded
+backup/scheduled   the last scheduled `Attempt`
+backup/stored      `Stored`
+backup/running     the address of the member that is making a scheduled backup, with its lease
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import NamedTuple, TypeVar
+
+from services.fleet.cluster.ca.records import Record
+from services.fleet.registry import Change, Store
+
+FORMAT = 1
+"""The version of the backup file's format."""
+PREFIX = "backup/"
+SCHEDULE, LAST, LAST_GOOD = "backup/schedule", "backup/last", "backup/last-good"
+SCHEDULED, STORED, RUNNING = "backup/scheduled", "backup/stored", "backup/running"
+SOURCE_FAILED, PROCESS_FAILED = "cannot read the cluster's data", "its process has failed"
+"""How the errors begin that are not the destination's."""
+RETRY_S = 300.0
+"""A scheduled backup that has failed is tried again after this time, or after its interval."""
+MAX_SKEW_S = 60.0
+_MIN_OVERDUE_S, _MAX_OVERDUE_S = 120.0, 3600.0
+"""A backup is overdue once it is late by its interval, within these limits."""
+_R = TypeVar("_R", bound=Record)
+
+
+@dataclass(frozen=True, slots=True)
+class Schedule(Record):
+    """When the members make backups, and where they put them."""
+
+    destination: str = ""
+    """A directory or a URL. It contains no secret."""
+    every: int = 86400
+    """In seconds."""
+    keep: int = 7
+    passphrase: str = field(default="", repr=False)
+    """Empty if the backups are not encrypted."""
+    credentials: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The variables with which the members log in to the destination."""
+    created: float = 0.0
+    mounted: bool = False
+    """Whether the directory was on another file system than the member's state, as it must stay."""
+
+
+@dataclass(frozen=True, slots=True)
+class Attempt(Record):
+    """One backup, or one failure to make it."""
+
+    time: float = 0.0
+    machine: str = ""
+    """The address of the member that made a scheduled backup, or who saved another."""
+    destination: str = ""
+    error: str = ""
+    ca: str = ""
+    """The fingerprint of the CA whose key is in the backup."""
+    encrypted: bool = False
+    scheduled: bool = False
+    schedule: float = 0.0
+    """For a scheduled backup, the schedule's `created`."""
+    warning: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome(Record):
+    """What a `job` reports."""
+
+    name: str = ""
+    ca: str = ""
+    error: str = ""
+    warning: str = ""
+    stored: tuple[str, ...] = ()
+    mounted: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Stored(Record):
+    """The scheduled backups at a destination, oldest first. At a URL, no others are deleted."""
+
+    destination: str = ""
+    names: tuple[str, ...] = ()
+
+    def at(self, destination: str) -> tuple[str, ...]:
+        """Return the names, if they are at this destination, however its final slash is written."""
+        return self.names if self.destination.rstrip("/") == destination.rstrip("/") else ()
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """All of these records. One that is missing or invalid is None."""
+
+    schedule: Schedule | None = None
+    last: Attempt | None = None
+    last_good: Attempt | None = None
+    scheduled: Attempt | None = None
+    stored: Stored | None = None
+
+
+class Problem(NamedTuple):
+    """What is wrong with the backups. It is only a warning unless it is `failing`."""
+
+    message: str
+    hint: str
+    failing: bool
+
+
+async def read(store: Store) -> Report:
+    """Raises StoreError."""
+    values = {item.key: item.value for item in (await store.read(PREFIX))[0]}
+
+    def decode(kind: type[_R], key: str) -> _R | None:
+        with suppress(ValueError):
+            return kind.decode(values.get(key) or b"")
+        return None
+
+    attempts = (decode(Attempt, key) for key in (LAST, LAST_GOOD, SCHEDULED))
+    last, last_good, scheduled = attempts
+    return Report(decode(Schedule, SCHEDULE), last, last_good, scheduled, decode(Stored, STORED))
+
+
+def recording(attempt: Attempt) -> Change:
+    """Build the transaction that stores an attempt."""
+    keys = [LAST]
+    if not attempt.error:
+        keys.append(LAST_GOOD)
+    if attempt.scheduled:
+        keys.append(SCHEDULED)
+    return Change(puts=tuple((key, attempt.encode()) for key in keys))
+
+
+def due(report: Report, issuer: str, now: float) -> float | None:
+    """Return when the next scheduled backup is due, or None without a schedule."""
+    schedule, last = report.schedule, report.scheduled
+    if schedule is None:
+        return None
+    if last is None or last.schedule != schedule.created:
+        return min(now, schedule.created)
+    if last.time > now + schedule.every:  # A clock was wrong.
+        return now
+    if last.error:
+        return last.time + min(RETRY_S, schedule.every)
+    return last.time + schedule.every if last.ca == issuer else now
+
+
+def problem(report: Report, issuer: str, now: float, is_full: bool = False) -> Problem | None:
+    """Judge the backups of a cluster whose signing CA has the fingerprint `issuer`.
+
+    `is_full` is whether etcd refuses writes, and so the records may be outdated.
+    """
+    schedule, last, good = report.schedule, report.scheduled, report.last_good
+    if schedule and last and last.error and last.schedule == schedule.created:
+        message = f"the scheduled backup of {_when(last.time)} failed: {last.error}"
+        return Problem(message, f"{_remedy(last)}, then run `fleetctl backup run`", True)
+    when = due(report, issuer, now)
+    if is_full and when is not None:
+        message = (
+            "etcd is full, so backups are not recorded; only etcd's leader makes and lists them"
+        )
+        hint = "run `fleetctl backup save FILE` before you delete keys; see `fleetctl health`"
+        return Problem(message, hint, now > when)
+    allowed = min(max(schedule.every if schedule else 0, _MIN_OVERDUE_S), _MAX_OVERDUE_S)
+    if when is not None and now > when + allowed:
+        message = f"the scheduled backup has been due since {_when(when)}"
+        return Problem(message, "see `journalctl -u fleet` on the members", True)
+    save = "run `fleetctl backup run`" if schedule else "run `fleetctl backup save FILE`"
+    if good is None:
+        hint = save if schedule else f"{save}, or `fleetctl backup schedule DESTINATION`"
+        return Problem("the cluster has no backup", hint, False)
+    if good.ca != issuer:
+        return Problem("the last backup is from before the CA was rotated", save, False)
+    if good.time > now + MAX_SKEW_S:
+        message = f"the last backup is dated {_when(good.time)}, which is in the future"
+        return Problem(message, "check the members' clocks: see `fleetctl health`", False)
+    if good.warning:
+        return Problem(good.warning, "let the members delete files at the destination", False)
+    return None
+
+
+def _remedy(failed: Attempt) -> str:
+    if failed.error.startswith(SOURCE_FAILED):
+        return (
+            f"check the certificates, the clock and etcd on {failed.machine} with `fleetctl health`"
+        )
+    if failed.error.startswith(PROCESS_FAILED):
+        return f"see `journalctl -u fleet` on {failed.machine}"
+    return "repair the destination"
+
+
+def _when(seconds: float) -> str:
+    return time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(seconds))

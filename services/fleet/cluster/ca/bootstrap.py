@@ -1,0 +1,126 @@
+"""What each member does in etcd when fleetd starts. Any number of members may do it at once.
+
+It runs with the member's `root` certificate, because the member's own etcd user may not exist yet.
+"""
+
+from __future__ import annotations
+
+import logging
+import socket
+import time
+from dataclasses import replace
+from pathlib import Path
+
+from services.fleet.cluster.ca import etcd_members, grants, permissions, proof, records, token
+from services.fleet.cluster.ca.member import WORKER_ROLE, Member
+from services.fleet.cluster.ca.records import MEMBER, WORKER, Enrollment, JoinToken, Record, Trust
+from services.fleet.cluster.ca.seed import Bootstrap, load_bootstrap
+from services.fleet.registry import Change, Guard, changes
+from services.fleet.registry.gateway import GatewayStore
+from services.lib.errors import StrakeError
+from services.lib.machine.identity import ADMIN_NAME, MACHINE_PREFIX
+
+log = logging.getLogger("strake.fleet.authority")
+
+NETWORK_CONFIG = "/coreos.com/network/config"
+SECURING = Path("/var/lib/fleet/closing/in-progress")
+"""Exists while an open cluster is being secured. That procedure enables authentication itself."""
+
+
+class BootstrapError(StrakeError):
+    """This machine cannot register as a member."""
+
+
+async def run(member: Member) -> None:
+    """Create what is missing. Raises StrakeError or OSError."""
+    await member.auth.ensure_root()
+    if not SECURING.exists():
+        await member.auth.enable()
+    await member.auth.ensure_role(WORKER_ROLE, permissions.shared(member.prefix))
+    await member.auth.ensure_role(grants.ROLE)
+    await _store_trust(member)
+    await _store_seed(member, load_bootstrap(member.identity.paths))
+    await _register(member)
+
+
+async def update_workers(member: Member) -> None:
+    """Give the workers the permissions that this release has added. Raises StoreError."""
+    for machine_id, holder in (await records.read(member.store)).machines.items():
+        if holder.role == WORKER and not holder.revoked:
+            await member.update_etcd_user(MACHINE_PREFIX + machine_id)
+
+
+async def _store_trust(member: Member) -> None:
+    """Store this member's CA, if etcd is new or was restored from before a rotation."""
+    paths = member.identity.paths
+    authority = token.fingerprints(paths.authority.read_text())
+    own, certificate = next(iter(authority.items()))
+    async for state in member.attempts(records.TRUST):
+        old = state.trust
+        if own in (*old.cas, *old.retired):
+            return
+        members = tuple((await etcd_members.addresses(member.etcd)).values())
+        trust = Trust(certificate, own, members, (*old.retired, *old.cas), old.succession)
+        change = state.change({records.TRUST: trust})
+        if await records.commit(member.store, replace(change, deletes=(records.ROTATION,))):
+            return
+
+
+async def _store_seed(member: Member, seed: Bootstrap) -> None:
+    """Store the seed's settings once in the cluster's life, so that what is revoked stays so."""
+    state = await records.read(member.store)
+    if state.has(records.BOOTSTRAPPED) or seed == Bootstrap():
+        return
+    if seed.network is not None:
+        put = (NETWORK_CONFIG, changes.dump(seed.network))
+        absent = Guard(NETWORK_CONFIG, exists=False)
+        await records.commit(GatewayStore(member.etcd, ""), Change((absent,), (put,)))
+    for prefix in seed.grants:
+        try:
+            grants.check(prefix, member.prefix)
+        except grants.GrantError as error:
+            log.warning("ignoring a grant of the seed: %s", error)
+        else:
+            await grants.add(member.auth, prefix)
+    values: dict[str, Record] = {records.BOOTSTRAPPED: Record()}
+    # A cluster that was open before has workers whose own metadata selects their configs.
+    was_open = SECURING.exists() or (await member.store.read("config/groups/"))[0]
+    if seed.bound_groups and not was_open:
+        values[records.BOUND_GROUPS] = Record()
+    if seed.token_id:
+        values[records.TOKENS + seed.token_id] = JoinToken(
+            seed.token_hash, time.time(), seed.token_expires, seed.token_metadata
+        )
+    if seed.admin_proof:
+        values[records.USERS + ADMIN_NAME] = Enrollment(
+            "admin", seed.admin_public_key, seed.admin_proof, seed.admin_expires, state.trust.issuer
+        )
+    if await records.commit(member.store, state.change(values)):
+        log.info("initialized the cluster %s", member.identity.name)
+
+
+async def _register(member: Member) -> None:
+    key, name = records.MACHINES + member.machine_id, MACHINE_PREFIX + member.machine_id
+    own = Enrollment(
+        MEMBER,
+        proof=proof.digest(member.identity.paths.key.read_bytes()),
+        hostname=socket.gethostname(),
+        address=member.identity.address,
+        etcd_id=await etcd_members.own_id(member.etcd),
+    )
+    async for state in member.attempts(key, records.TRUST):
+        old = state.enrollment(name)
+        if old and old.has_valid_certificate(state.trust, time.time()):
+            _check_successor(old, own)
+        if old == own or await records.commit(member.store, state.change({key: own})):
+            break
+    await member.update_etcd_user(name)
+
+
+def _check_successor(old: Enrollment, new: Enrollment) -> None:
+    """Refuse to make an etcd user root while somebody else may have a certificate for it."""
+    if old.revoked or (old.role == WORKER and old.proof != new.proof):
+        raise BootstrapError(
+            f"this machine's ID belongs to {'an evicted' if old.revoked else 'a'} {old.role} whose"
+            " certificate is still valid: reinstall the machine with a new /etc/machine-id"
+        )

@@ -1,0 +1,136 @@
+"""Evicting a machine.
+
+The route takes away the machine's access, and leaves a record that keeps it out. The leader then
+removes what the machine had in etcd, and rotates the CA if it was a member; see `leader`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import time
+from contextlib import suppress
+from dataclasses import replace
+
+from services.fleet.api.routes import Request, RequestError, reply
+from services.fleet.cluster.ca import etcd_members, permissions, records, rotation
+from services.fleet.cluster.ca.etcd_auth import key_range
+from services.fleet.cluster.ca.member import Member
+from services.fleet.cluster.ca.records import MEMBER, Record
+from services.fleet.registry import Change, Guard, StoreError, changes
+from services.fleet.registry.gateway import GatewayStore
+from services.lib.machine.identity import MACHINE_PREFIX
+from services.lib.transport.http import HttpResponse
+
+log = logging.getLogger("strake.fleet.authority")
+
+_REBOOT_LOCK = "/coreos.com/updateengine/rebootlock/"
+_QUORUM_ERRORS = ("not enough started members", "unhealthy cluster")
+_ELECTION_ATTEMPTS = 20
+_MAX_LEASE_S = 600.0
+"""A machine chooses its lease's TTL, so the wait for its single writers has a limit."""
+
+
+async def evict(member: Member, request: Request) -> HttpResponse:
+    """The route that evicts a machine. Repeating it does no harm."""
+    return await carry_out(member, request, request.json().get("keepToken") is True)
+
+
+async def carry_out(member: Member, request: Request, keep_token: bool) -> HttpResponse:
+    """Evict the machine that a request names."""
+    machine_id, key = request.name, records.MACHINES + request.name
+    holder = (await records.read(member.store, key)).machines.get(machine_id)
+    if holder is None:
+        raise RequestError(404, "no machine has this ID", "see `fleetctl list-certificates`")
+    if holder.role == MEMBER:
+        await remove_from_etcd(member, machine_id, holder.etcd_id)
+    # This works even if etcd is full, perhaps because of this machine.
+    await member.auth.remove(MACHINE_PREFIX + machine_id)
+    async for state in member.attempts():
+        holder, revoked = state.machines.get(machine_id, holder), list[str]()
+        values: dict[str, Record | None] = {}
+        if not holder.revoked:
+            holder = replace(holder, revoked=time.time())
+            if holder.role == MEMBER:
+                newest = state.rotation.ca if state.rotation else state.trust.issuer
+                holder, revoked = replace(holder, issuer=newest), sorted(state.tokens)
+        if holder.token in state.tokens and not keep_token:
+            values[records.TOKENS + holder.token], revoked = None, [holder.token]
+        if await records.commit(member.store, state.change({key: holder, **values}, records.TRUST)):
+            break
+    await member.update_etcd_user(MACHINE_PREFIX + machine_id)
+    await member.directory.await_revocation(MACHINE_PREFIX + machine_id)
+    log.info("%s has evicted the machine %s", request.caller.name or "a local user", machine_id)
+    own_ca = holder.role == MEMBER and rotation.has_own_ca(member)
+    return reply({"revokedTokens": revoked, "losesOwnCA": own_ca})
+
+
+async def remove_from_etcd(member: Member, machine_id: str, etcd_id: str) -> None:
+    """Remove another member, unless etcd would lose its quorum. Raises RequestError."""
+    members = await etcd_members.addresses(member.etcd)
+    if etcd_id not in members:
+        return
+    if len(members) == 1:
+        raise RequestError(409, "the only member cannot be evicted", "add another member first")
+    if machine_id == member.machine_id:
+        raise RequestError(409, "a member cannot evict itself", "run this on another member")
+    down = await etcd_members.unresponsive(member.etcd)
+    down.pop(etcd_id, None)
+    if len(members) - 1 - len(down) <= (len(members) - 1) // 2:
+        hint = f"first start or evict the members that are down: {', '.join(down.values())}"
+        raise RequestError(409, "etcd would lose its quorum without this member", hint)
+    failure = StoreError("etcd has not removed the member")
+    try:
+        await etcd_members.remove(member.etcd, etcd_id)
+    except StoreError as error:
+        if any(text in error.message for text in _QUORUM_ERRORS):
+            hint = "first start or evict the members that are down"
+            raise RequestError(
+                409, "etcd would lose its quorum without this member", hint
+            ) from error
+        failure = error
+    for _ in range(_ELECTION_ATTEMPTS):  # The removed member may have been etcd's leader.
+        with suppress(StoreError):
+            if etcd_id not in await etcd_members.addresses(member.etcd):
+                return
+            break
+        await asyncio.sleep(0.5)
+    raise failure
+
+
+async def clear(member: Member, machine_id: str, evicted: float) -> bool:
+    """Remove an evicted machine's keys, and return whether all are gone. Raises StoreError.
+
+    Deleting its registration moves its units. If one of them must never run twice, that waits for
+    the machine's lease to expire, because only then is the unit known to have stopped.
+    """
+    await member.update_etcd_user(MACHINE_PREFIX + machine_id)
+    registration = f"machines/{machine_id}"
+    for permission in permissions.own(member.prefix, machine_id):
+        if permission.kind != "READ" and permission.key != (member.prefix + registration).encode():
+            deletion = {"success": [{"request_delete_range": key_range(permission)}]}
+            await member.etcd.call("kv/txn", deletion, mutating=True)
+    if time.time() < evicted + _MAX_LEASE_S and await member.store.get([registration]):
+        placed, _ = await member.store.read(f"placed/{machine_id}/")
+        if any(changes.load(item.value or b"{}").get("alone") for item in placed):
+            return False
+    gone = registration, f"changed/{machine_id}", records.role_order_key(machine_id)
+    await member.store.commit([Change(deletes=gone)])
+    return await _release_reboot_lock(GatewayStore(member.etcd, _REBOOT_LOCK), machine_id)
+
+
+async def _release_reboot_lock(store: GatewayStore, machine_id: str) -> bool:
+    """Take a machine out of the semaphore of every group; see `locksmith.semaphore`."""
+    releases = []
+    for item in (await store.read(""))[0]:
+        group, _, name = item.key.rpartition("/")
+        with suppress(ValueError, KeyError, TypeError, AttributeError, RecursionError):
+            if name == "semaphore":
+                document = json.loads(item.value or b"")
+                document["holders"].remove(machine_id)
+                document["semaphore"] += 1
+                guard, put = Guard(item.key, revision=item.revision), changes.dump(document)
+                details = f"{group}/holders/{machine_id}".removeprefix("/")
+                releases.append(Change((guard,), ((item.key, put),), (details,)))
+    return all(await store.commit(releases))

@@ -1,0 +1,41 @@
+"""The parts of this package that run in fleetd, on the machines of a secure cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from services.fleet.api.routes import Route
+from services.fleet.cluster.hosting import Feature, FeatureHost
+from services.lib.runtime.tasks import until_first_error
+
+if TYPE_CHECKING:
+    from services.fleet.cluster.ca.renewal import Renewal
+
+
+def create(host: FeatureHost) -> Feature | None:
+    if host.identity is None:
+        return None
+    # An open cluster does not pay for these in memory.
+    from services.fleet.cluster.ca.credentials import Credentials
+    from services.fleet.cluster.ca.renewal import Renewal
+    from services.fleet.cluster.ca.signer import Signer
+
+    signer = Signer()
+    credentials = Credentials(host.machine_id, host.identity.paths, signer)
+    renewal = Renewal(credentials, host.etcd, host.registry.store, host.metrics, host.retire)
+    if not host.identity.is_member:
+        return WorkerFeature(renewal)
+    from services.fleet.cluster.ca.member_feature import MemberFeature
+
+    return MemberFeature(host, host.identity, signer, renewal)
+
+
+class WorkerFeature:
+    routes: Sequence[Route] = ()
+
+    def __init__(self, renewal: Renewal) -> None:
+        self._renewal = renewal
+
+    async def run(self) -> None:
+        await until_first_error(self._renewal.follow(), self._renewal.maintain())

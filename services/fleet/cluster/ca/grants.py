@@ -1,0 +1,78 @@
+"""The key prefixes that applications on workers may use. They are the permissions of one role."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from services.fleet.cluster.ca import permissions
+from services.fleet.cluster.ca.etcd_auth import EtcdAuth
+from services.fleet.registry.migration import PREFIX as OLD_REGISTRY
+from services.lib.errors import StrakeError
+
+ROLE = "applications"
+_MAX_PREFIX = 1024
+
+
+class GrantError(StrakeError):
+    """A prefix cannot be granted or revoked."""
+
+
+def check(prefix: str, registry: str, read_only: bool = False) -> None:
+    """Refuse a prefix that overlaps the cluster's own keys. Raises GrantError."""
+    if not (0 < len(prefix) <= _MAX_PREFIX and prefix.isprintable()):
+        raise GrantError(f"a prefix must have 1 to {_MAX_PREFIX} printable characters")
+    if read_only and prefix.startswith(f"{registry}services/"):
+        return  # Service discovery publishes these keys for applications to watch.
+    for own in (registry, OLD_REGISTRY, "/coreos.com/network/", "/coreos.com/updateengine/"):
+        if own.startswith(prefix) or prefix.startswith(own):
+            raise GrantError(
+                f"{prefix} overlaps the cluster's own keys under {own}",
+                "grant a prefix that belongs to the application, such as /myapp/",
+            )
+
+
+def covering(prefix: str, granted: Mapping[str, bool], *, writable: bool = False) -> str:
+    """Return a wider grant that includes `prefix`, or "". `granted` is as from `listed`.
+
+    etcd adds permissions up, so a narrower grant can never take anything away from a wider one.
+    """
+    wider = [each for each in granted if prefix.startswith(each) and each != prefix]
+    return min((each for each in wider if not (writable and granted[each])), default="")
+
+
+def check_overlaps(prefix: str, read_only: bool, granted: Mapping[str, bool]) -> None:
+    """Refuse a grant with which a read-only prefix would be writable. Raises GrantError."""
+    if read_only and (wider := covering(prefix, granted, writable=True)):
+        raise GrantError(
+            f"{prefix} cannot be read-only, because the grant of {wider} lets workers write there",
+            f"revoke {wider}, and grant only the prefixes that workers have to write",
+        )
+    for narrower in () if read_only else sorted(granted):
+        is_in_force = granted[narrower] and not covering(narrower, granted, writable=True)
+        if is_in_force and covering(narrower, {prefix: False}):
+            raise GrantError(
+                f"{prefix} would let workers write below {narrower}, which is read-only",
+                f"grant narrower prefixes, or first run `fleetctl grant revoke {narrower}`",
+            )
+
+
+async def add(auth: EtcdAuth, prefix: str, read_only: bool = False) -> None:
+    """Grant a prefix, or change its access. Raises StoreError."""
+    await auth.grant(ROLE, permissions.under("READ" if read_only else "READWRITE", prefix))
+
+
+async def listed(auth: EtcdAuth) -> dict[str, bool]:
+    """Return whether each granted prefix is read-only. Raises StoreError."""
+    found = await auth.permissions(ROLE) or ()
+    return {each.key.decode(errors="replace"): each.kind == "READ" for each in found}
+
+
+async def revoke(auth: EtcdAuth, prefix: str) -> None:
+    """Raises GrantError or StoreError."""
+    found = [
+        p for p in await auth.permissions(ROLE) or () if p.key.decode(errors="replace") == prefix
+    ]
+    if not found:
+        raise GrantError(f"{prefix} is not granted", command="fleetctl grant list")
+    for permission in found:
+        await auth.revoke(ROLE, permission)

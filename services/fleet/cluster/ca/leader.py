@@ -1,0 +1,102 @@
+"""What the engine's leader does for the cluster. All progress is in etcd, so any leader resumes it.
+
+It publishes the members' addresses, finishes evictions and takes a rotation through its steps.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from dataclasses import replace
+
+from services.fleet.cluster.ca import etcd_members, eviction, records, rotation
+from services.fleet.cluster.ca.member import Member
+from services.fleet.cluster.ca.records import Record, Rotation, State
+from services.fleet.registry import Change
+
+log = logging.getLogger("strake.fleet.authority")
+
+TIMEOUT_S = 60.0
+"""A rotation goes on without the remaining workers if none has caught up for this long."""
+_BUSY_POLL_S, _SETTLE_S = 1.0, 0.2
+_FORGET_S = 90 * 86400
+"""After this time, the record of an eviction is deleted if it no longer keeps anything out."""
+
+
+class Leader:
+    """One leadership's work. `release` frees what a machine holds in the other features.
+
+    `member` must have a `FencedClient`, because a leader notices late that it has been replaced.
+    """
+
+    def __init__(self, member: Member, release: Callable[[str], Awaitable[None]]) -> None:
+        self._member, self._release = member, release
+        self._progress: tuple[str, int] = ("", 0)
+        self._progress_time = 0.0
+
+    async def run(self) -> None:
+        """Raises StrakeError."""
+        directory = self._member.directory
+        while True:
+            change = directory.next_change
+            busy = bool(directory.state.trust.bundle) and await self._step(directory.state.copy())
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_BUSY_POLL_S if busy else None):
+                    await change.wait()
+            await asyncio.sleep(_SETTLE_S)
+
+    async def _step(self, state: State) -> bool:
+        """Do what `state` calls for. Return whether something is left that no change announces."""
+        etcd = await etcd_members.addresses(self._member.etcd)
+        if (members := tuple(etcd.values())) != state.trust.members:
+            await self._commit(state.change({records.TRUST: replace(state.trust, members=members)}))
+            return True
+        busy = await self._finish_evictions(state)
+        if state.rotation:
+            await self._rotate(state, state.rotation, etcd)
+        elif rotation.is_due(state):
+            await rotation.begin(self._member, state)
+        else:
+            return busy
+        return True
+
+    async def _finish_evictions(self, state: State) -> bool:
+        busy, now = False, time.time()
+        oldest_token = min((each.created for each in state.tokens.values()), default=now)
+        for machine_id, holder in state.machines.items():
+            key = records.MACHINES + machine_id
+            if holder.revoked and not holder.cleared:
+                busy = True
+                if await eviction.clear(self._member, machine_id, holder.revoked):
+                    await self._release(machine_id)
+                    await self._commit(state.change({key: replace(holder, cleared=True)}))
+            elif 0 < holder.revoked < min(now - _FORGET_S, oldest_token):
+                if not holder.has_valid_certificate(state.trust, now):
+                    await self._commit(state.change({key: None}))
+        return busy
+
+    async def _rotate(self, state: State, current: Rotation, etcd: Mapping[str, str]) -> None:
+        for token_id in state.tokens:
+            gone: dict[str, Record | None] = {records.TOKENS + token_id: None}
+            await self._commit(state.change(gone))
+        workers = rotation.lagging_workers(state, await rotation.live_machines(self._member))
+        if state.tokens or rotation.lagging_members(state, etcd):
+            self._progress = ("", 0)
+            return
+        step, count = self._progress
+        if step != state.trust.issuer + current.ca or len(workers) < count:
+            self._progress = state.trust.issuer + current.ca, len(workers)
+            self._progress_time = time.monotonic()
+        if workers and time.monotonic() < self._progress_time + TIMEOUT_S:
+            return
+        if await self._commit(rotation.next_step(state, current)):
+            if workers:
+                log.warning("the CA's rotation goes on without %s", ", ".join(workers))
+            if state.trust.issuer == current.ca:
+                log.info("the cluster's CA has been rotated")
+
+    async def _commit(self, change: Change) -> bool:
+        return await records.commit(self._member.store, change)

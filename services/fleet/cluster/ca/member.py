@@ -1,0 +1,86 @@
+"""What the code that runs on members works with."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, replace
+
+from services.etcd.client.gateway import GatewayClient
+from services.fleet.api.routes import RequestError
+from services.fleet.cluster.ca import certificate, grants, permissions, records
+from services.fleet.cluster.ca.directory import Directory
+from services.fleet.cluster.ca.etcd_auth import ROOT, EtcdAuth
+from services.fleet.cluster.ca.records import MEMBER, WORKER, Enrollment, State
+from services.fleet.cluster.ca.signer import Signer, SigningError
+from services.fleet.registry import Store, StoreError
+from services.fleet.registry.gateway import GatewayStore
+from services.lib.machine.identity import ADMIN_NAME, MACHINE_PREFIX, Identity
+
+WORKER_ROLE = "worker"
+"""The etcd role with the permissions that all workers share."""
+_MAX_ATTEMPTS = 20
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """This machine as a member. The methods may raise StoreError."""
+
+    machine_id: str
+    identity: Identity
+    etcd: GatewayClient
+    prefix: str
+    """The registry's key prefix."""
+    signer: Signer
+    directory: Directory
+
+    @property
+    def store(self) -> Store:
+        return GatewayStore(self.etcd, self.prefix)
+
+    @property
+    def auth(self) -> EtcdAuth:
+        return EtcdAuth(self.etcd)
+
+    async def attempts(self, *keys: str) -> AsyncIterator[State]:
+        """Yield the current records, again and again, for a compare-and-swap loop."""
+        for attempt in range(_MAX_ATTEMPTS):
+            state = await records.read(self.store, *keys)
+            yield state
+            await asyncio.sleep(0.01 * attempt)
+        raise StoreError("too many concurrent changes", "try again")
+
+    async def issue(self, name: str, holder: Enrollment, lifetime: float) -> tuple[str, Enrollment]:
+        """Return a certificate, and the enrollment that records it. Raises RequestError."""
+        directory = str(self.identity.paths.directory)
+        try:
+            result = await self.signer.call("issue", directory, name, holder.public_key, lifetime)
+        except SigningError as error:
+            raise RequestError(400 if error.invalid else 503, error.message) from error
+        expires = certificate.read(result["certificate"]).expires
+        return result["certificate"], replace(holder, expires=expires, issuer=result["issuer"])
+
+    async def update_etcd_user(self, name: str) -> None:
+        """Make the etcd user for a common name agree with its enrollment.
+
+        The enrollment is read again afterwards, so a concurrent eviction is never undone.
+        """
+        if name == ADMIN_NAME:
+            return
+        applied: str | None = None
+        async for state in self.attempts(records.enrollment_key(name)):
+            holder = state.enrollment(name)
+            role = holder.role if holder and not holder.revoked else ""
+            if role == applied:
+                return
+            if role == WORKER:
+                if holder and holder.demoted:
+                    await self.auth.revoke_role(name, ROOT)
+                own = permissions.own(self.prefix, name.removeprefix(MACHINE_PREFIX))
+                await self.auth.ensure_role(name, own)
+                await self.auth.ensure_user(name, (name, WORKER_ROLE, grants.ROLE))
+            elif role in (MEMBER, "admin"):
+                await self.auth.ensure_user(name, (ROOT,))
+            else:
+                await self.auth.remove(name)
+            applied = role

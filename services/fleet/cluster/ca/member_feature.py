@@ -1,0 +1,88 @@
+"""The tasks of a member. Each is retried on its own, so that renewal goes on while etcd is away."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import closing, suppress
+from dataclasses import replace
+from functools import partial
+
+from services.etcd.client.gateway import GatewayClient
+from services.fleet.cluster.ca import bootstrap, routes
+from services.fleet.cluster.ca.directory import Directory
+from services.fleet.cluster.ca.leader import Leader
+from services.fleet.cluster.ca.member import Member
+from services.fleet.cluster.ca.renewal import Renewal
+from services.fleet.cluster.ca.signer import Signer
+from services.fleet.cluster.hosting import FeatureHost
+from services.fleet.cluster.supervision import supervise
+from services.fleet.registry import Guard
+from services.fleet.registry.fencing import FencedClient
+from services.fleet.registry.gateway import GatewayStore
+from services.lib.machine.identity import Identity
+from services.lib.runtime.tasks import until_first_error
+
+_REGISTRATION_WAIT_S = 15.0
+
+
+class MemberFeature:
+    def __init__(
+        self, host: FeatureHost, identity: Identity, signer: Signer, renewal: Renewal
+    ) -> None:
+        self._host, self._renewal = host, renewal
+        self._registered, self._interrupted = asyncio.Event(), asyncio.Event()
+        directory = Directory(host.registry.store, host.users.changed)
+        prefix = host.settings().etcd_key_prefix
+        self.member = Member(host.machine_id, identity, host.etcd, prefix, signer, directory)
+        self.routes = routes.create(self.member)
+        host.users.role_of = directory.role_of
+
+    async def run(self) -> None:
+        await until_first_error(
+            self._renewal.follow(),
+            supervise("the renewal of certificates", self._renewal.maintain),
+            supervise("the member's registration", self._stay_registered),
+            self._serve(),
+        )
+
+    async def _serve(self) -> None:
+        member = self.member
+        with suppress(TimeoutError):  # If this machine's etcd is down, the others may be up.
+            async with asyncio.timeout(_REGISTRATION_WAIT_S):
+                await self._registered.wait()
+        await until_first_error(
+            supervise("the list of the cluster's users", self._follow),
+            supervise("the update of roles", partial(bootstrap.update_workers, member)),
+            supervise("cluster maintenance", partial(self._host.leadership.run, self._lead)),
+        )
+
+    async def _follow(self) -> None:
+        try:
+            await self.member.directory.follow()
+        finally:
+            self._interrupted.set()
+
+    async def _stay_registered(self) -> None:
+        """Bootstrap now, and after each interruption, because etcd may have been restored.
+
+        It uses only this machine's own etcd, which an evicted member no longer has.
+        """
+        config, root = self._host.settings().etcd, self.member.identity.paths.root_certificate
+        own = replace(config, servers=config.servers[:1], certfile=str(root))
+        while True:
+            self._interrupted.clear()
+            with closing(GatewayClient(own)) as etcd:
+                await bootstrap.run(replace(self.member, etcd=etcd))
+            self._registered.set()
+            await self._interrupted.wait()
+
+    async def _lead(self, leader: Guard) -> None:
+        host = self._host
+        still_leads = GatewayStore(host.etcd, self.member.prefix).compare(leader)
+        etcd = FencedClient(host.settings().etcd, lambda: host.etcd.servers, still_leads)
+        with closing(etcd):
+            await Leader(replace(self.member, etcd=etcd), partial(self._on_eviction, etcd)).run()
+
+    async def _on_eviction(self, etcd: GatewayClient, machine_id: str) -> None:
+        for release in self._host.on_eviction:
+            await release(etcd, machine_id)

@@ -1,0 +1,109 @@
+"""Deriving a cluster's CA from a CA that the owner already has."""
+
+from __future__ import annotations
+
+from cryptography import x509
+
+from services.fleet.cluster.ca.issuer import ClusterCa, cross_sign, new_authority, self_sign
+from services.lib.certificates import pki
+from services.lib.certificates.pki import PkiError
+
+
+def is_encrypted(key: str) -> bool:
+    """Return whether a PEM key needs a passphrase, in PKCS #8 or in OpenSSL's older format."""
+    return "BEGIN ENCRYPTED PRIVATE KEY" in key or "Proc-Type: 4,ENCRYPTED" in key
+
+
+def adopt(
+    cluster: str,
+    certificates: str,
+    key: str,
+    now: float,
+    password: bytes | None = None,
+    *,
+    dedicated: bool = False,
+) -> ClusterCa:
+    """Return a cluster CA whose certificates also verify against the owner's CA.
+
+    Args:
+        certificates: the owner's CA, and optionally the CAs above it, in any order.
+        dedicated: sign with the owner's key itself, and not with a new key below it. The members
+            then hold that key, and the cluster trusts everything that it signs.
+
+    Raises:
+        PkiError: the CA cannot be used.
+    """
+    private = _load_key(key, password)
+    try:
+        chain = pki.load_certificates(certificates)
+    except PkiError as error:
+        raise PkiError(f"the CA's certificate is {error.message}") from None
+    own = next((each for each in chain if each.public_key() == private.public_key()), None)
+    if own is None:
+        raise PkiError("the CA's key does not belong to its certificate")
+    chain = _path_from(own, chain)
+    _check(chain, now, below=0 if dedicated else 1)
+    above = pki.encode_certificates(chain)
+    if dedicated:
+        # Servers accept only a self-signed certificate as the end of a chain.
+        key_id = pki.extension(own, x509.SubjectKeyIdentifier)
+        anchor = self_sign(own.subject, private, now, key_id)
+        intermediate = own.issuer != own.subject
+        return ClusterCa(anchor, pki.encode_key(private), above if intermediate else "")
+    new = new_authority(cluster, now)
+    cross_signed = cross_sign(new.certificate, own, private, now)
+    return ClusterCa(new.certificate, new.key, cross_signed + above)
+
+
+def has_name_constraints(certificates: str) -> bool:
+    """Return whether a CA may only vouch for some names, which need not be the cluster's."""
+    found = pki.load_certificates(certificates)
+    return any(pki.extension(each, x509.NameConstraints) for each in found)
+
+
+def _load_key(key: str, password: bytes | None) -> pki.PrivateKey:
+    encrypted = is_encrypted(key)
+    if encrypted and not password:
+        raise PkiError("the CA's key is encrypted", "give its passphrase")
+    try:
+        return pki.load_key(key, password if encrypted else None)
+    except PkiError as error:
+        if encrypted and isinstance(error, pki.FormatError):
+            raise PkiError("the passphrase of the CA's key is wrong") from None
+        raise PkiError(f"the CA's key cannot be used: {error.message}", error.hint) from None
+
+
+def _path_from(own: x509.Certificate, others: list[x509.Certificate]) -> list[x509.Certificate]:
+    """Return a certificate and its issuers, as far as they are among `others`."""
+    path = [own]
+    while issuers := [c for c in others if c.subject == path[-1].issuer and c not in path]:
+        path.append(issuers[0])
+    return path
+
+
+def _check(chain: list[x509.Certificate], now: float, below: int) -> None:
+    """Check that the first CA of a chain may have `below` levels of CAs under it."""
+    for depth, certificate in enumerate(chain, below):
+        name = certificate.subject.rfc4514_string()
+        constraints = pki.extension(certificate, x509.BasicConstraints)
+        usage = pki.extension(certificate, x509.KeyUsage)
+        # A version 1 certificate has no extensions, and counts as a CA if it is self-signed.
+        old_root = (
+            certificate.version is x509.Version.v1 and certificate.issuer == certificate.subject
+        )
+        if not (old_root or (constraints and constraints.ca)) or (
+            usage and not usage.key_cert_sign
+        ):
+            raise PkiError(
+                f"the certificate of {name} may not sign certificates",
+                "a CA needs basicConstraints=CA:TRUE, and keyCertSign if it has a key usage",
+            )
+        start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+        if not start.timestamp() <= now < end.timestamp():
+            period = f"from {start:%Y-%m-%d %H:%M} to {end:%Y-%m-%d %H:%M} UTC"
+            raise PkiError(f"the certificate of {name} is valid only {period}")
+        if constraints and constraints.path_length is not None and constraints.path_length < depth:
+            raise PkiError(
+                f"the path length of {name} allows no CA for the cluster below it",
+                "use a CA that does, or pass --ca-dedicated if this one serves only this cluster",
+            )

@@ -1,0 +1,255 @@
+"""Keeps a machine's certificates, its CA bundle and the members' addresses current.
+
+A member signs its own certificates, which works without etcd. A worker asks a member. The key never
+changes, so each file can be replaced on its own, and servers and clients load the new one for their
+next connection.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from services.etcd.client.gateway import GatewayClient
+from services.fleet.cluster.ca import certificate, records, token
+from services.fleet.cluster.ca.certificate import Certificate
+from services.fleet.cluster.ca.credentials import Credentials
+from services.fleet.cluster.ca.joining import REVOKED, Admission, JoinError
+from services.fleet.cluster.ca.records import Status, Trust
+from services.fleet.metrics import Metrics
+from services.fleet.registry import Change, Item, Store, StoreError
+from services.lib import files
+from services.lib.errors import StrakeError
+from services.lib.machine import identity
+from services.lib.machine.identity import CLIENT_PORT, Identity, Paths, member_url
+from services.lib.runtime.retry import Backoff
+
+log = logging.getLogger("strake.fleet.authority")
+
+EXPIRY = "fleet_certificate_expiry_timestamp_seconds"
+FAILURES = "fleet_certificate_renewal_failures_total"
+_EVICTED = b"This machine has been evicted from its cluster\n"
+_MIN_RETRY_S, _MAX_RETRY_S = 1.0, 60.0
+_MAX_SLEEP_S = 60.0
+"""Timers do not notice that the clock was set or that the machine was suspended."""
+
+
+def renewal_time(current: Certificate, lifetime: float, now: float, jitter: float) -> float:
+    """Return when to renew: after half to two thirds of the lifetime, for `jitter` from 0 to 1."""
+    if now < current.starts or current.expires - now > 2 * lifetime:
+        return now  # The clock has been set back, or the lifetime has been shortened.
+    return current.expires - lifetime * (1 / 2 - jitter / 6)
+
+
+class Renewal:
+    """`follow` and `maintain` run side by side. `retire` stops the units of an evicted machine."""
+
+    def __init__(
+        self,
+        credentials: Credentials,
+        etcd: GatewayClient,
+        store: Store,
+        metrics: Metrics,
+        retire: Callable[[], Awaitable[None]],
+    ) -> None:
+        self._credentials, self._etcd, self._store = credentials, etcd, store
+        self._metrics, self._retire, self._paths = metrics, retire, credentials.paths
+        self._status_key = records.STATUS + credentials.machine_id
+        self._wakeup = asyncio.Event()
+        self._trust: Trust | None = None
+        """What the watch has seen, or None while there is no watch."""
+        self._reported: bytes | None = None
+        self._ask = not _identity(self._paths).is_member
+        """Whether to ask a member if this machine still belongs to the cluster."""
+        self._skew, self._jitter = 0.0, random.random()
+        self._not_before = 0.0
+        """Limits the rate of renewals, if new certificates are no better than the old ones."""
+        self._error, self._retired = "", False
+        metrics.declare(EXPIRY, "gauge", "Unix time when this machine's certificate expires.")
+        metrics.declare(FAILURES, "counter", "Failed attempts to renew the certificate.")
+        metrics.add(FAILURES, 0)
+
+    async def follow(self) -> None:
+        """Watch `Trust` until cancelled."""
+        requests, asked = 0, time.monotonic()
+        while True:
+            with suppress(StoreError):
+                stored = await self._store.get([self._status_key])
+                self._reported = stored[self._status_key].value if stored else None
+                items, revision = await self._store.read(records.TRUST)
+                self._on_trust(items)
+                async for items in self._store.watch(records.TRUST, revision + 1):
+                    self._on_trust(items)
+            if self._trust is not None:
+                self._trust, requests, asked = None, 0, 0.0
+            elif time.monotonic() >= asked + Backoff(_MIN_RETRY_S, _MAX_RETRY_S).delay(
+                requests + 1
+            ):
+                # etcd does not say whether it is away or has shut this machine out.
+                self._ask, asked, requests = True, time.monotonic(), requests + 1
+                self._wakeup.set()
+            await asyncio.sleep(_MIN_RETRY_S)
+
+    def _on_trust(self, items: Sequence[Item]) -> None:
+        self._trust = records.State(items).trust
+        self._wakeup.set()
+
+    async def maintain(self) -> None:
+        """Install what has changed and renew what is due, until cancelled."""
+        failures = 0
+        while True:
+            self._wakeup.clear()
+            own = _identity(self._paths)
+            try:
+                pause, failures = await self._step(own), 0
+                self._succeed()
+            except (StrakeError, OSError, ValueError) as error:
+                longest = max(_MIN_RETRY_S, min(_MAX_RETRY_S, own.certificate_lifetime / 20))
+                failures += 1
+                pause = Backoff(_MIN_RETRY_S, longest).delay(failures) * random.uniform(1, 1.5)
+                self._fail(error)
+            if not await self._report():
+                pause = min(pause, 2 * _MIN_RETRY_S)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(min(pause, _MAX_SLEEP_S)):
+                    await self._wakeup.wait()
+
+    async def _step(self, own: Identity) -> float:
+        """Return the seconds until the next renewal."""
+        trust = self._trust
+        if self._ask and self._pause(own, trust) > 0:
+            self._ask = False
+            try:
+                trust = (await self._call(own, issue=False)).trust
+            except JoinError as error:
+                # A member that is refused otherwise has only not registered yet.
+                if error.status == REVOKED or (error.permanent and not own.is_member):
+                    self._ask = True
+                    raise
+            trust = self._trust or trust  # Not to reach a member is no failure of a renewal.
+        if trust and trust.bundle:
+            own = self._install(own, trust)
+            if own.is_member:
+                await self._adopt(trust)
+        if self._pause(own, trust) <= 0:
+            if (wait := self._not_before - time.monotonic()) > 0:
+                return wait
+            await self._renew(own)
+            own = _identity(self._paths)
+            if self._pause(own, None) <= 0:  # The CA itself is about to expire.
+                self._not_before = time.monotonic() + min(own.certificate_lifetime / 10, 3600)
+            else:
+                self._not_before = time.monotonic() + _MIN_RETRY_S
+        return max(0.0, self._pause(own, trust))
+
+    def _pause(self, own: Identity, trust: Trust | None) -> float:
+        try:
+            current = certificate.read(self._paths.certificate.read_text())
+        except (FileNotFoundError, ValueError):
+            return 0.0
+        if own.is_member:
+            if current.issuer != certificate.read(self._paths.authority.read_text()).subject:
+                return 0.0
+        elif trust and trust.bundle and current.issuer_in(trust.bundle) != trust.issuer:
+            return 0.0
+        now = time.time() + (0.0 if own.is_member else self._skew)
+        return renewal_time(current, own.certificate_lifetime, now, self._jitter) - now
+
+    async def _renew(self, own: Identity) -> None:
+        if own.is_member:
+            await self._credentials.issue_own()
+        else:
+            await self._call(own, issue=True)
+        self._jitter, self._ask = random.random(), False
+        self._etcd.close()
+        expires = certificate.read(self._paths.certificate.read_text()).expires
+        until = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(expires))
+        log.info("renewed this machine's certificate, which is valid until %s", until)
+
+    async def _call(self, own: Identity, issue: bool) -> Admission:
+        """Ask a member, and install the certificate if it sends one. Raises JoinError."""
+        try:
+            admission = await self._credentials.ask(own, issue)
+        except JoinError as error:
+            if error.status == REVOKED and not self._retired:
+                await self._retire()
+                self._retired = True
+                files.write(self._paths.problem, _EVICTED, mode=0o644)
+            raise
+        self._skew, self._retired = admission.skew, False
+        if self._paths.problem.exists() and self._paths.problem.read_bytes() == _EVICTED:
+            self._paths.problem.unlink()
+        if admission.certificate:
+            self._write_bundle(admission.bundle)
+            files.write(self._paths.certificate, admission.certificate.encode(), mode=0o644)
+            lifetime = int(admission.settings["certificate_lifetime"])
+            metadata = dict(admission.settings["metadata"])
+            if (new := replace(own, certificate_lifetime=lifetime, metadata=metadata)) != own:
+                new.save()
+        return admission
+
+    def _install(self, own: Identity, trust: Trust) -> Identity:
+        """Store the members' addresses, and the bundle unless it would shut this machine out."""
+        with suppress(FileNotFoundError, ValueError):
+            if certificate.read(self._paths.certificate.read_text()).issuer_in(trust.bundle):
+                self._write_bundle(trust.bundle)
+        if trust.members and set(trust.members) != set(own.members):
+            own = replace(_identity(self._paths), members=trust.members)
+            own.save()
+            urls = (member_url(host, CLIENT_PORT) for host in own.members)
+            self._etcd.set_discovered(urls)
+            log.info("the cluster's members are %s", ", ".join(own.members))
+        return own
+
+    def _write_bundle(self, bundle: str) -> None:
+        if self._paths.ca.read_text() != bundle:
+            files.write(self._paths.ca, bundle.encode(), mode=0o644)
+
+    async def _adopt(self, trust: Trust) -> None:
+        """On a member, switch to the new CA of a rotation once it is the one that signs."""
+        if token.fingerprint(self._paths.authority.read_text()) != trust.issuer:
+            rotation = (await records.read(self._store, records.ROTATION)).rotation
+            if rotation and rotation.ca == trust.issuer:
+                await self._credentials.adopt(rotation.sealed)
+
+    def _succeed(self) -> None:
+        if self._error:
+            log.info("this machine's certificate is in order again")
+        self._error = ""
+
+    def _fail(self, error: Exception) -> None:
+        self._metrics.add(FAILURES)
+        hint = f" ({error.hint})" if isinstance(error, StrakeError) and error.hint else ""
+        # Each attempt may reach another member, whose address begins the message.
+        if str(error).split(": ", 1)[-1] != self._error.split(": ", 1)[-1]:
+            log.warning("cannot renew this machine's certificate: %s%s", error, hint)
+            self._error = str(error)
+
+    async def _report(self) -> bool:
+        """Publish this machine's `Status`. Return False if that has to be tried again."""
+        status = Status(error=self._error)
+        with suppress(OSError, ValueError):
+            bundle = self._paths.ca.read_text()
+            current = certificate.read(self._paths.certificate.read_text())
+            cas = tuple(token.fingerprints(bundle))
+            status = Status(current.expires, current.issuer_in(bundle), cas, self._error)
+        self._metrics.set(EXPIRY, status.expires)
+        if self._trust is not None and (value := status.encode()) != self._reported:
+            try:
+                await self._store.commit([Change(puts=((self._status_key, value),))])
+            except StoreError:
+                return False
+            self._reported = value
+        return True
+
+
+def _identity(paths: Paths) -> Identity:
+    """Read the identity again, because `fleetctl join` may change it. Raises IdentityError."""
+    if own := identity.load(paths):
+        return own
+    raise identity.IdentityError(f"{paths.settings} is gone")

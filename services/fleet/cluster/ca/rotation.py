@@ -1,0 +1,149 @@
+"""Replacing the cluster's CA without downtime.
+
+A rotation changes `Trust` three times. Before the second and the third change, the leader waits
+until the machines have reported that they follow the one before.
+
+1. Every machine trusts the new CA as well as the old one. All join tokens are revoked, because they
+   name the old CA.
+2. The new CA signs, and every machine gets a certificate from it.
+3. The old CA is dropped.
+
+The leader waits for every member of etcd, because a member that stays behind loses its peers. A
+worker that stays behind catches up by itself, through `Trust.succession`.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+
+from services.fleet.api.routes import Request, RequestError, reply
+from services.fleet.cluster.ca import etcd_members, records, token
+from services.fleet.cluster.ca.member import Member
+from services.fleet.cluster.ca.records import MEMBER, WORKER, Rotation, State, Status
+from services.fleet.cluster.ca.signer import SigningError
+from services.fleet.registry import Change
+from services.lib.transport.http import HttpResponse
+
+log = logging.getLogger("strake.fleet.authority")
+
+
+def require_none(state: State) -> None:
+    """Raises RequestError unless the cluster has exactly one CA, and is going to keep it."""
+    if not state.trust.bundle:
+        raise RequestError(503, "the cluster is starting")
+    if state.rotation or is_due(state):
+        raise RequestError(409, "the CA is being rotated", "wait for it with `fleetctl rotate-ca`")
+
+
+def is_due(state: State) -> bool:
+    """Return whether a machine that is no longer a member knows the key of the CA that signs."""
+    machines = state.machines.values()
+    known = [each.issuer for each in machines if each.revoked and each.role == MEMBER]
+    known += [each.knows for each in machines if each.knows and (each.revoked or each.demoted)]
+    return state.rotation is None and state.trust.issuer in known
+
+
+def follows(state: State, machine_id: str) -> bool:
+    """Return whether a machine has reported that it follows the current `Trust`."""
+    status = state.statuses.get(machine_id, Status())
+    return status.issuer == state.trust.issuer and status.trusts == state.trust.cas
+
+
+def lagging_members(state: State, etcd: Mapping[str, str]) -> list[str]:
+    """Return the addresses of those of etcd's members that do not follow yet."""
+    done = {each.etcd_id for key, each in state.machines.items() if follows(state, key)}
+    return [address for etcd_id, address in etcd.items() if etcd_id not in done]
+
+
+def lagging_workers(state: State, live: Iterable[str]) -> list[str]:
+    """Return the IDs of the live workers that do not follow yet."""
+    workers = {
+        key for key, each in state.machines.items() if each.role == WORKER and not each.revoked
+    }
+    return [key for key in live if key in workers and not follows(state, key)]
+
+
+def next_step(state: State, rotation: Rotation) -> Change:
+    """Build the transaction for the second or the third change."""
+    trust = state.trust
+    if trust.issuer != rotation.ca:
+        return state.change({records.TRUST: replace(trust, issuer=rotation.ca)}, records.ROTATION)
+    cas = token.fingerprints(trust.bundle)
+    trust = replace(trust, bundle=cas.pop(rotation.ca), retired=(*trust.retired, *cas))
+    return state.change({records.TRUST: trust, records.ROTATION: None})
+
+
+async def begin(member: Member, state: State, given: str = "") -> bool:
+    """Make the first change, unless `state` is outdated. Raises SigningError or StoreError."""
+    identity, trust = member.identity, state.trust
+    new = await member.signer.call(
+        "prepare_rotation", str(identity.paths.directory), identity.name, given
+    )
+    if new["previous"] != trust.issuer:
+        raise SigningError("this member does not have the cluster's current CA")
+    rotation = Rotation(token.fingerprint(new["certificate"]), new["sealed"])
+    if rotation.ca in trust.retired:
+        raise SigningError("the cluster has had this CA before", invalid=True)
+    trust = replace(
+        trust,
+        bundle=trust.bundle + new["certificate"],
+        succession=trust.succession + new["endorsed"],
+    )
+    change = state.change({records.TRUST: trust, records.ROTATION: rotation})
+    if began := await records.commit(member.store, change):
+        log.info("rotating the cluster's CA to %s", rotation.ca)
+    return began
+
+
+def has_own_ca(member: Member) -> bool:
+    """Return whether the owner's CA has signed the cluster's. Raises OSError."""
+    return len(token.fingerprints(member.identity.paths.authority.read_text())) > 1
+
+
+async def live_machines(member: Member) -> list[str]:
+    """Return the IDs of the machines that are up. Raises StoreError."""
+    items, _ = await member.store.read("machines/")
+    return [item.key.removeprefix("machines/") for item in items]
+
+
+async def start(member: Member, request: Request) -> HttpResponse:
+    """The route that starts a rotation."""
+    fields = request.json()
+    given = str(fields.get("authority", ""))
+    if has_own_ca(member) and not (given or fields.get("selfSigned")):
+        hint = "pass --ca-cert and --ca-key to have it sign the new one too, or pass --self-signed"
+        raise RequestError(400, "the cluster's CA is signed by your own CA", hint)
+    async for state in member.attempts():
+        require_none(state)
+        etcd, live = await etcd_members.addresses(member.etcd), await live_machines(member)
+        up = {each.etcd_id for key, each in state.machines.items() if key in live}
+        if down := [address for etcd_id, address in etcd.items() if etcd_id not in up]:
+            hint = "a rotation needs every member: start it, or evict it"
+            raise RequestError(409, f"the member {down[0]} is down", hint)
+        try:
+            if await begin(member, state, given):
+                break
+        except SigningError as error:
+            raise RequestError(400 if error.invalid else 503, error.message) from error
+    return reply({"revokedTokens": sorted(state.tokens)}, 202)
+
+
+async def progress(member: Member, _request: Request) -> HttpResponse:
+    """The route that reports the cluster's CA and the progress of a rotation."""
+    state = await records.read(member.store)
+    etcd, live = await etcd_members.addresses(member.etcd), await live_machines(member)
+    if state.rotation:
+        phase = "reissuing" if state.trust.issuer == state.rotation.ca else "distributing"
+    else:
+        phase = "starting" if is_due(state) else "idle"
+    return reply(
+        {
+            "phase": phase,
+            "issuer": state.trust.issuer,
+            "cluster": member.identity.name,
+            "laggingMembers": lagging_members(state, etcd),
+            "laggingWorkers": lagging_workers(state, live),
+        }
+    )

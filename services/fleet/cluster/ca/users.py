@@ -1,0 +1,83 @@
+"""The routes that give people certificates, list them and revoke them."""
+
+from __future__ import annotations
+
+import re
+import time
+from dataclasses import replace
+
+from services.fleet.api.routes import Json, Request, RequestError, no_content, reply
+from services.fleet.cluster.ca import admission, records, wire
+from services.fleet.cluster.ca.member import Member
+from services.fleet.cluster.ca.records import USER_ROLES, Enrollment, Trust
+from services.lib.machine.identity import ADMIN_NAME
+from services.lib.transport.http import HttpResponse
+
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,58}")
+_PROOF_DIGEST = re.compile(r"[0-9a-f]{64}")
+
+
+async def add(member: Member, request: Request) -> HttpResponse:
+    name, fields, now = request.name, request.json(), time.time()
+    role, digest = fields.get("role"), str(fields.get("proofDigest"))
+    ttl, key = wire.count(fields, "ttl", 0), records.USERS + name
+    if not _NAME.fullmatch(name):
+        hint = "use up to 59 letters, digits, dots, dashes, underscores and @"
+        raise RequestError(400, f"{name!r} is not a valid user name", hint)
+    if role not in USER_ROLES:
+        raise RequestError(400, f"the role must be one of {', '.join(USER_ROLES)}")
+    if name == ADMIN_NAME and role != "admin":
+        raise RequestError(400, f"{ADMIN_NAME} always has the role admin")
+    if not _PROOF_DIGEST.fullmatch(digest):
+        raise RequestError(400, "the field proofDigest is missing or invalid")
+    new = Enrollment(role, str(fields.get("publicKey")), digest, until=now + ttl if ttl else 0.0)
+    common_name = records.user_common_name(name)
+    async for state in member.attempts(key, records.TRUST):
+        old = state.users.get(name)
+        still_valid = old and old.proof != digest and old.has_valid_certificate(state.trust, now)
+        if old and still_valid and name != ADMIN_NAME:
+            # etcd knows a certificate only by its name, so the old one would work again.
+            raise RequestError(
+                409,
+                f"a certificate for {name} exists and is valid until {wire.timestamp(old.expires)}",
+                "choose another name; a revoked name is free again after `fleetctl rotate-ca`",
+            )
+        issued, new = await member.issue(common_name, new, admission.user_lifetime(new, now))
+        if await records.commit(member.store, state.change({key: new})):
+            break
+    await member.update_etcd_user(common_name)
+    credentials = {"certificate": issued, "ca": state.trust.bundle, "members": state.trust.members}
+    notes = {"cluster": member.identity.name, "earlierCertificateValid": bool(still_valid)}
+    return reply(_describe(name, new, state.trust, now) | credentials | notes, 201)
+
+
+async def list_all(member: Member, _request: Request) -> HttpResponse:
+    state, now = await records.read(member.store), time.time()
+    found = sorted(state.users.items())
+    return reply({"users": [_describe(name, user, state.trust, now) for name, user in found]})
+
+
+async def revoke(member: Member, request: Request) -> HttpResponse:
+    name, key = request.name, records.USERS + request.name
+    if name == ADMIN_NAME:
+        hint = f"to replace its key, run `fleetctl user add {name}` and then `fleetctl rotate-ca`"
+        raise RequestError(400, f"{name} cannot be revoked, because the members use it too", hint)
+    async for state in member.attempts(key):
+        if (user := state.users.get(name)) is None:
+            raise RequestError(404, f"there is no user {name}", "see `fleetctl user list`")
+        revoked = replace(user, revoked=user.revoked or time.time())
+        if await records.commit(member.store, state.change({key: revoked})):
+            break
+    await member.update_etcd_user(records.user_common_name(name))
+    await member.directory.await_revocation(records.user_common_name(name))
+    return no_content()
+
+
+def _describe(name: str, user: Enrollment, trust: Trust, now: float) -> Json:
+    state = "valid" if user.issuer in trust.cas else "needs renewal"
+    return {
+        "name": name,
+        "role": user.role,
+        "state": "revoked" if user.revoked else "expired" if user.expires <= now else state,
+        "expires": wire.timestamp(user.expires),
+    }

@@ -1,0 +1,173 @@
+"""The rules by which the registry's machines, assignments and states become records. No I/O.
+
+A machine reports its units' states itself, so a state proves nothing. A unit gets a record only
+while its machine is registered and the engine has assigned the unit to that machine.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+import sys
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from services.fleet.addresses import is_ip
+from services.fleet.cluster.dns import endpoints, records
+from services.fleet.cluster.dns.records import Record
+from services.fleet.model import JobState
+from services.fleet.registry import Item, changes
+from services.fleet.registry.feed import DECODE_ERRORS
+from services.fleet.unit import Name, check_name, dns_names
+from services.fleet.unit.discovery import Port
+
+log = logging.getLogger("strake.fleet.dns")
+
+SOURCES = ("machines/", "placed/", "states/")
+_MACHINE_ID = re.compile(r"[0-9a-f]{8,64}")
+
+Copy = tuple[str, str]
+"""A unit's name, and the ID of a machine."""
+
+
+class _Machine(NamedTuple):
+    address: str
+    kept: frozenset[str]
+
+
+class Catalog:
+    """What the publisher knows. `changed` collects the copies whose record may have changed."""
+
+    def __init__(self, vouched: Iterable[Copy] = ()) -> None:
+        """`vouched` had records before the registry was lost, so their machines may keep them."""
+        self.changed: set[Copy] = set()
+        self._vouched = set(vouched)
+        self.is_restored = False
+        """While this is set, each machine is believed once about the units that it has kept."""
+        self._believed: dict[str, set[str]] = {}
+        self._machines: dict[str, _Machine] = {}
+        self._serving: dict[str, dict[str, tuple[str, tuple[Port, ...]]]] = {}
+        """The address and ports of the healthy units, by machine and unit."""
+        self._assigned: dict[Copy, bool] = {}
+        """Whether each assignment is in force, as opposed to being withdrawn."""
+        self._claims: Counter[tuple[str, str]] = Counter()
+        """The number of assignments by scope and spelling; see `_parts`."""
+        self._spellings: dict[tuple[str, str], tuple[str, ...]] = {}
+        """The spellings that compete for each scope and label."""
+
+    def apply(self, item: Item) -> None:
+        """Take in a changed key under one of `SOURCES`. An invalid value counts as deleted."""
+        try:
+            self._apply(item.key, item.value)
+        except DECODE_ERRORS as error:
+            log.warning("cannot read %s: %s", item.key, error)
+            self._apply(item.key, None)
+
+    def record(self, copy: Copy) -> Record | None:
+        """Return the record that a copy should have now."""
+        unit, machine_id = copy
+        machine = self._machines.get(machine_id)
+        serving = self._serving.get(machine_id, {}).get(unit)
+        if machine is None or serving is None:
+            return None
+        kept = not self._assigned.get(copy)
+        if kept and not (unit in machine.kept and self._may_keep(copy)):
+            return None
+        address, ports = serving[0] or machine.address, serving[1]
+        name = ".".join(self._label(*part) for part in reversed(list(_parts(unit))))
+        return Record(unit, machine_id, name, address, ports, kept) if address else None
+
+    def _may_keep(self, copy: Copy) -> bool:
+        unit, machine_id = copy
+        if copy in self._vouched:
+            return True
+        return unit in self._believed.get(machine_id, ()) and not any(
+            self._assigned.get((unit, other)) for other in self._machines
+        )
+
+    def _apply(self, key: str, value: bytes | None) -> None:
+        kind, _, rest = key.partition("/")
+        machine_id, _, unit = rest.partition("/")
+        if not _MACHINE_ID.fullmatch(machine_id):
+            return
+        copy = sys.intern(unit), sys.intern(machine_id)
+        if kind == "machines" and not unit:
+            self._set_machine(copy[1], value)
+        elif kind == "placed" and endpoints.can_have_name(unit):
+            self._set_assignment(copy, value)
+        elif kind == "states" and endpoints.can_have_name(unit):
+            self._set_state(copy, value)
+
+    def _set_machine(self, machine_id: str, value: bytes | None) -> None:
+        before = self._machines.pop(machine_id, None)
+        self.changed.update((unit, machine_id) for unit in self._serving.get(machine_id, ()))
+        if value is not None:
+            found = changes.decode_machine(machine_id, value, None)
+            address = records.address(found.address) if is_ip(found.address) else ""
+            self._machines[machine_id] = _Machine(address, frozenset(found.kept))
+            if machine_id in self._believed:
+                self._believed[machine_id] &= set(found.kept)
+            elif self.is_restored and found.kept:
+                self._believed[machine_id] = set(found.kept)
+            if before:  # A machine cannot take back a unit that it has stopped keeping.
+                self._vouched -= {(unit, machine_id) for unit in before.kept - set(found.kept)}
+
+    def _set_state(self, copy: Copy, value: bytes | None) -> None:
+        unit, machine_id = copy
+        serving = self._serving.setdefault(machine_id, {})
+        serving.pop(unit, None)
+        self.changed.add(copy)
+        if value is not None:
+            state = changes.decode_state(machine_id, check_name(unit).full, value)
+            if endpoints.is_serving(state):
+                address = records.address(state.address) if state.address else ""
+                serving[unit] = address, records.ports(state.ports)
+        if not serving:
+            del self._serving[machine_id]
+
+    def _set_assignment(self, copy: Copy, value: bytes | None) -> None:
+        existed = copy in self._assigned
+        if value is None:
+            self._assigned.pop(copy, None)
+        else:
+            self._assigned[copy] = changes.decode_assignment(value).desired is not JobState.INACTIVE
+            if self._assigned[copy]:
+                self._vouched.discard(copy)
+        self.changed.add(copy)
+        self.changed.update((copy[0], m) for m, kept in self._believed.items() if copy[0] in kept)
+        if existed != (value is not None):
+            for scope, spelling in _parts(copy[0]):
+                self._claim(scope, spelling, -1 if existed else 1)
+
+    def _claim(self, scope: str, spelling: str, count: int) -> None:
+        """Count an assignment, so that a label does not change hands while its owner is down."""
+        self._claims[scope, spelling] += count
+        key = scope, dns_names.label(spelling)
+        before = self._spellings.pop(key, ())
+        others = tuple(other for other in before if other != spelling)
+        if self._claims[scope, spelling]:
+            after = (*others, spelling)
+        else:
+            after = others
+            del self._claims[scope, spelling]
+        if after:
+            self._spellings[key] = after
+        if others and len(after) != len(before):
+            self.changed.update(
+                (unit, machine_id) for machine_id, units in self._serving.items() for unit in units
+            )
+
+    def _label(self, scope: str, spelling: str) -> str:
+        label = dns_names.label(spelling)
+        rivals = self._spellings.get((scope, label), ())
+        is_owner = dns_names.owner(label, (spelling, *rivals)) == spelling
+        return label if is_owner else dns_names.unique_label(spelling)
+
+
+def _parts(unit: str) -> Iterator[tuple[str, str]]:
+    """Yield the parts of a unit's name that become labels, each after the scope of its label."""
+    name = Name(unit)
+    yield "", sys.intern(name.prefix)
+    if name.instance:
+        yield sys.intern(name.prefix), name.instance

@@ -1,0 +1,224 @@
+"""The running containers of this machine, found without polling.
+
+An OCI runtime has a directory for each container. When one appears, the engine is asked once about
+that container. Its first process shows when it ends. The results of its health check come from a
+file of podman's, or are announced by `docker_events`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import os
+import re
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing, suppress
+from dataclasses import asdict
+from pathlib import Path
+
+from services.fleet.agent.containers import ContainerError, Containers, Engine
+from services.fleet.cluster.dns import docker_events, inspection
+from services.fleet.cluster.dns.inotify import Watcher
+from services.fleet.cluster.dns.inspection import Container
+from services.fleet.model import Health
+from services.lib import files
+from services.lib.runtime.retry import Backoff
+from services.lib.runtime.tasks import Owner
+
+log = logging.getLogger("strake.fleet.dns")
+
+_ID = re.compile(r"[0-9a-f]{64}")
+_INSPECT_TIMEOUT_S = 30.0
+_RETRY = Backoff(0.05, 30.0)
+"""The delays before an engine is asked again about a container that is not running yet."""
+
+
+class ContainerWatch:
+    """Keeps `running` and `health` current, and calls `changed` afterwards.
+
+    What the engines have said is saved to `path`, so that the next process knows it at once.
+    """
+
+    def __init__(
+        self, engines: Containers, changed: Callable[[], None], path: Path, run: Path = Path("/run")
+    ) -> None:
+        self.running: dict[str, Container] = {}
+        """The containers, by a key that differs for each run; see `_list`."""
+        self.health: dict[str, Health] = {}
+        """The health of each running container, by ID."""
+        self._engines, self._changed, self._path, self._run = engines, changed, path, run
+        self._current: set[str] = set()
+        """The keys about which no engine has to be asked."""
+        self._retries: dict[str, tuple[float, int]] = {}
+        """For other keys, the time of the next attempt and the number of failed ones."""
+        self._process_fds: dict[str, int] = {}
+        self._users = {0}
+        self._events: asyncio.Task[None] | None = None
+        self._tasks = Owner()
+        self._wakeup, self._complaint = asyncio.Event(), ""
+        with suppress(OSError, *inspection.ERRORS):
+            saved, present = json.loads(path.read_bytes()), self._list()
+            self.running = {key: inspection.restore(saved[key]) for key in saved if key in present}
+        self._read_health()
+
+    def inspect_again(self) -> None:
+        """Ask the engines about all containers, because their addresses may have changed."""
+        self._current.clear()
+        self._retries.clear()
+        self._wakeup.set()
+
+    def include_user(self, uid: int) -> None:
+        """Also follow a user's rootless containers. Other users must not keep fleetd busy."""
+        if uid not in self._users:
+            self._users.add(uid)
+            self._wakeup.set()
+
+    async def run(self) -> None:
+        """Follow the containers until cancelled. Raises OSError."""
+        loop, before = asyncio.get_running_loop(), dict(self.running)
+        try:
+            with closing(Watcher(self._wakeup)) as watcher:
+                while True:
+                    self._wakeup.clear()
+                    watcher.watch(self._paths())
+                    present = self._list()
+                    for key in {*self.running, *self._current, *self._retries} - present.keys():
+                        self._forget(key)
+                        self._current.discard(key)
+                    if self._read_health() | (before != self.running):
+                        before = dict(self.running)
+                        self._save()
+                        self._changed()
+                    self._follow_docker(bool(self._unlogged()))
+                    if await self._inspect_due(present):
+                        continue
+                    due = min((when for when, _ in self._retries.values()), default=None)
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout_at(due):
+                            await self._wakeup.wait()
+        finally:
+            self._follow_docker(wanted=False)
+            self._current.clear()
+            for descriptor in self._process_fds.values():
+                loop.remove_reader(descriptor)
+                os.close(descriptor)
+            self._process_fds.clear()
+            await self._tasks.cancel()
+
+    def _runtimes(self) -> Iterator[tuple[Engine, Path]]:
+        yield Engine("podman"), self._run / "crun"
+        yield Engine("podman"), self._run / "runc"
+        yield Engine("docker"), self._run / "docker/runtime-runc/moby"
+        for path in self._run.glob("user/[1-9]*"):
+            if path.name.isdecimal():
+                yield Engine("podman", int(path.name)), path / "crun"
+
+    def _paths(self) -> Iterator[Path]:
+        yield self._run / "user/*"
+        yield from (directory / "*" for _, directory in self._runtimes())
+        yield from (Path(c.health_file) for c in self.running.values() if c.health_file)
+
+    def _list(self) -> dict[str, Engine]:
+        """Return each container's engine. A key is the ID and the inode of the directory."""
+        found = dict[str, Engine]()
+        for engine, directory in self._runtimes():
+            with suppress(OSError), os.scandir(directory) as entries:
+                found |= {f"{e.name} {e.inode()}": engine for e in entries if _ID.fullmatch(e.name)}
+        return found
+
+    async def _inspect_due(self, present: Mapping[str, Engine]) -> bool:
+        """Ask about the containers that are new or due. Return whether there were any."""
+        loop = asyncio.get_running_loop()
+        due = [
+            key
+            for key in present.keys() - self._current
+            if present[key].uid in self._users and self._retries.get(key, (0, 0))[0] <= loop.time()
+        ]
+        self._current.update(due)
+        for engine in {present[key] for key in due}:
+            keys = {key.partition(" ")[0]: key for key in due if present[key] == engine}
+            found = await self._inspect(engine, list(keys))
+            for container_id, key in keys.items():
+                failures = self._retries.pop(key, (0, 0))[1] + 1
+                delay = _RETRY.delay(failures)
+                if found and container_id in found:
+                    self._add(key, found[container_id])
+                elif found is None or delay < _RETRY.longest:  # Otherwise it is a leftover.
+                    self._current.discard(key)
+                    self._retries[key] = loop.time() + delay, failures
+        return bool(due)
+
+    async def _inspect(self, engine: Engine, ids: list[str]) -> dict[str, Container] | None:
+        """Return those of the containers that are running, or None if the engine has failed."""
+        if engine.program == "docker" and not docker_events.is_running(self._run):
+            return None
+        try:
+            # `inspect` fails if one container has gone, but it still prints the others.
+            arguments = "container", "inspect", *ids
+            rows = await self._engines.call(engine, _INSPECT_TIMEOUT_S, *arguments, check=False)
+            found = (inspection.parse(row, engine.uid) for row in json.loads(rows))
+            return {container.id: container for container in found if container}
+        except (ContainerError, *inspection.ERRORS) as error:
+            if str(error) != self._complaint:
+                log.warning("cannot inspect the containers of %s: %s", engine.program, error)
+            self._complaint = str(error)
+            return None
+
+    def _unlogged(self) -> list[str]:
+        """Return the keys of the containers whose health is in no file."""
+        return [key for key, c in self.running.items() if c.health and not c.health_file]
+
+    def _follow_docker(self, wanted: bool) -> None:
+        if wanted and self._events is None:
+            self._events = self._tasks.start(docker_events.follow(self._run, self._on_event))
+        elif self._events is not None and not wanted:
+            self._events.cancel()
+            self._events = None
+
+    def _on_event(self) -> None:
+        self._current.difference_update(self._unlogged())
+        self._wakeup.set()
+
+    def _add(self, key: str, container: Container) -> None:
+        self._forget(key)
+        with suppress(ProcessLookupError):
+            descriptor = self._process_fds[key] = os.pidfd_open(container.pid)
+            asyncio.get_running_loop().add_reader(descriptor, self._on_exit, key)
+            self.running[key] = container
+
+    def _on_exit(self, key: str) -> None:
+        self._forget(key)
+        self._wakeup.set()
+
+    def _forget(self, key: str) -> None:
+        self.running.pop(key, None)
+        self._retries.pop(key, None)
+        if (descriptor := self._process_fds.pop(key, None)) is not None:
+            asyncio.get_running_loop().remove_reader(descriptor)
+            os.close(descriptor)
+
+    def _read_health(self) -> bool:
+        """Read the results of the health checks, and return whether any has changed."""
+        before, self.health = self.health, {}
+        for container in self.running.values():
+            health = inspection.health(container.health)
+            if container.health_file:
+                try:
+                    stored = json.loads(_read(container.health_file))
+                    health = inspection.logged_health(stored, container.retries)
+                except (OSError, *inspection.ERRORS):  # podman rewrites the file in place.
+                    health = before.get(container.id, health)
+            self.health[container.id] = health
+        return before != self.health
+
+    def _save(self) -> None:
+        fields = {key: asdict(container) for key, container in self.running.items()}
+        with suppress(OSError):  # Without the file, the next process has to wait for the engines.
+            files.write(self._path, json.dumps(fields).encode(), mode=0o600)
+
+
+def _read(path: str) -> bytes:
+    """Read a file that an unprivileged user may control, without waiting and within a limit."""
+    with open(os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW), "rb") as file:
+        return file.read(1 << 20) or b""

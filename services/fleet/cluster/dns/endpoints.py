@@ -1,0 +1,135 @@
+"""The rules for a unit's address and ports, and for whether it serves clients. There is no I/O."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from functools import lru_cache
+from ipaddress import IPv4Network, ip_address
+
+from services.fleet.cluster.dns.inspection import Container
+from services.fleet.cluster.dns.records import MAX_PORTS
+from services.fleet.model import Outcome, UnitState
+from services.fleet.unit import discovery
+from services.fleet.unit.discovery import Discovery, Port
+
+_UP = ("active", "reloading", "refreshing")
+_ALL_ADDRESSES = ("", "0.0.0.0", "::")
+
+
+def can_have_name(unit: str) -> bool:
+    """Return whether a unit is of a type that can accept connections."""
+    return unit.endswith((".service", ".socket"))
+
+
+def is_up(state: UnitState) -> bool:
+    """Return whether systemd regards fleet's unit as started."""
+    return state.active in _UP and state.outcome is not Outcome.REFUSED
+
+
+def is_serving(state: UnitState) -> bool:
+    """Return whether a unit should have records. This suits the states of older fleetds too.
+
+    A service whose program has exited counts only if its machine has reported an address for it.
+    """
+    return is_up(state) and not state.health and (state.sub != "exited" or bool(state.address))
+
+
+def locate(
+    settings: Discovery, containers: Sequence[Container], subnet: IPv4Network | None, machine: str
+) -> tuple[str, tuple[str, ...]]:
+    """Return the address and ports of a unit. The address is empty if it is the machine's.
+
+    Args:
+        settings: the unit's settings.
+        containers: its running containers.
+        subnet: this machine's part of the container network, if there is one.
+        machine: the machine's address.
+    """
+    for container in sorted(containers, key=lambda c: (not c.exposed, c.started)):
+        for address in container.addresses:
+            if subnet is not None and ip_address(address) in subnet:
+                return address, _container_ports(settings, container)
+    return "", _machine_ports(settings, containers, machine)
+
+
+def _container_ports(settings: Discovery, container: Container) -> tuple[str, ...]:
+    """Return the ports inside a container. A port of the host stands for the one behind it."""
+    exposed = _ports(container.exposed)
+    inside = {outside: port for port, _, outside in _published(container)}
+    inside |= {port: port for port in exposed}
+    # `Ports=` is about the host, and `fleetctl run` writes it without a protocol.
+    taken = {outside.number for _, _, outside in _published(container)}
+    reserved = [port for port in settings.reserved if port.number not in taken]
+    named = [inside.get(_bare(p), p)._replace(name=p.name) for p in settings.named]
+    published = sorted(port for port, _, _ in _published(container))
+    return _texts(
+        named, [_well_known(port, port) for port in (*published, *reserved, *exposed)[:MAX_PORTS]]
+    )
+
+
+def _machine_ports(
+    settings: Discovery, containers: Sequence[Container], machine: str
+) -> tuple[str, ...]:
+    """Return the ports at the machine's address. A container's port stands for the host's."""
+    pairs, taken = list[tuple[Port, Port]](), set[int]()
+    for container in containers:
+        if container.network == "host":
+            pairs += [(port, port) for port in _ports(container.exposed)]
+        for port, address, outside in _published(container):
+            taken.add(outside.number)
+            if address in (*_ALL_ADDRESSES, machine):
+                pairs.append((port, outside))
+    pairs += [(port, port) for port in settings.reserved if port.number not in taken]
+    reachable = {outside: outside for _, outside in pairs} | dict(pairs)
+    has_own_network = containers and all(found.network != "host" for found in containers)
+    named = [
+        reachable.get(_bare(port), port)._replace(name=port.name)
+        for port in settings.named
+        if _bare(port) in reachable or not has_own_network
+    ]
+    return _texts(named, [_well_known(outside, port) for port, outside in pairs[:MAX_PORTS]])
+
+
+def _texts(named: Sequence[Port], others: Sequence[Port]) -> tuple[str, ...]:
+    """List each port once, the named ones first. Their names are not given to other ports."""
+    numbers, names = set(map(_bare, named)), {(port.name, port.protocol) for port in named}
+    rest = (
+        _bare(port) if (port.name, port.protocol) in names else port
+        for port in others
+        if _bare(port) not in numbers
+    )
+    return tuple(map(str, dict.fromkeys((*named, *rest))))[:MAX_PORTS]
+
+
+def _bare(port: Port) -> Port:
+    return port._replace(name="")
+
+
+def _ports(texts: Iterable[str]) -> list[Port]:
+    found = []
+    for text in texts:
+        with suppress(ValueError):  # An image may expose anything, such as SCTP or a range.
+            found.append(discovery.port(text))
+    return sorted(found)
+
+
+def _published(container: Container) -> list[tuple[Port, str, Port]]:
+    return sorted(
+        (port, address, Port(number, port.protocol))
+        for inside, address, number in container.published
+        for port in _ports([inside])
+    )
+
+
+def _well_known(port: Port, served: Port) -> Port:
+    """Name `port` as /etc/services names the port on which the program itself listens."""
+    return port._replace(name=_service_name(served))
+
+
+@lru_cache(256)
+def _service_name(port: Port) -> str:
+    with suppress(OSError, ValueError):
+        return discovery.port(f"{socket.getservbyport(port.number, port.protocol)}:1").name
+    return ""

@@ -1,0 +1,119 @@
+"""Service discovery as a feature of fleetd."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import socket
+from contextlib import suppress
+from pathlib import Path
+
+from services.fleet.agent.containers import Containers
+from services.fleet.agent.unit_files import STATE_DIR
+from services.fleet.cluster.dns import resolver, routes, server
+from services.fleet.cluster.dns.local_units import LocalUnits
+from services.fleet.cluster.dns.mirror import Mirror
+from services.fleet.cluster.dns.pages import PagedStore
+from services.fleet.cluster.dns.zone import Zone
+from services.fleet.cluster.flannel import moves
+from services.fleet.cluster.hosting import FeatureHost
+from services.fleet.cluster.supervision import supervise
+from services.fleet.registry import StoreError
+from services.lib.errors import StrakeError
+from services.lib.runtime.tasks import until_first_error
+
+_RECORDS_ON_DISK = Path("/var/lib/fleet/dns-records")
+_PUBLISHER_TTL_S = 5
+_RETRY_DELAY_S = 0.5
+_RESOLVER_WAIT_S = 5.0
+"""Units start at most this much later so that they can resolve names from the beginning."""
+
+
+class ServiceDiscovery:
+    """Reports this machine's units, resolves those of the cluster, and may publish them."""
+
+    def __init__(self, host: FeatureHost) -> None:
+        self._host, self._settings = host, host.settings()
+        self._store = PagedStore(host.etcd, self._settings.etcd_key_prefix)
+        self._zone = Zone(self._settings.dns_domain)
+        self._mirror = Mirror(
+            self._store, self._zone, host.machine_id, STATE_DIR / "dns-records", _RECORDS_ON_DISK
+        )
+        self._sockets: list[socket.socket] = []
+        if not self._settings.disable_dns:
+            with suppress(StrakeError):  # `_serve` tries again, and reports it.
+                self._sockets = server.open_sockets()
+        self._resolves = asyncio.Event()
+        self.routes = routes.create(self._zone)
+        self._units = LocalUnits(
+            lambda: host.machine().address, self._amend, STATE_DIR, Containers()
+        )
+        self._amend()
+        host.units.observe(self._on_unit)
+        host.on_reload.append(self._amend)
+        host.start_barrier.append(self._until_resolving)
+        moves.listeners.append(self._units.containers.inspect_again)
+
+    async def run(self) -> None:
+        parts = {
+            "the search for containers": self._units.containers.run,
+            "the copy of the DNS records": self._mirror.run,
+            "the DNS server": self._serve,
+            "the setup of systemd-resolved": self._set_up_resolver,
+        }
+        if self._host.identity is None or self._host.identity.is_member:
+            parts["the publication of DNS records"] = self._publish
+        try:
+            await until_first_error(*(supervise(name, part) for name, part in parts.items()))
+        finally:
+            await self._units.close()
+
+    def _amend(self) -> None:
+        self._host.units.amend(self._units.amend)
+
+    def _on_unit(self, name: str) -> None:
+        if name not in self._host.units.local:
+            self._units.forget(name)
+
+    async def _serve(self) -> None:
+        if not self._settings.disable_dns:
+            self._sockets = self._sockets or server.open_sockets()
+            await server.serve(self._zone, self._sockets)
+
+    async def _set_up_resolver(self) -> None:
+        try:
+            if self._settings.disable_dns:
+                await resolver.undo()
+            else:
+                await resolver.maintain(
+                    self._zone.domain, STATE_DIR / "dns-upstream", self._resolves
+                )
+        finally:
+            self._resolves.set()
+
+    async def _until_resolving(self) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_RESOLVER_WAIT_S):
+                await self._resolves.wait()
+
+    async def _publish(self) -> None:
+        from services.fleet.cluster.dns import publisher  # Workers do not need it.
+
+        # A publisher that has died must be replaced before the units of its machine move.
+        ttl = min(_PUBLISHER_TTL_S, math.ceil(self._settings.agent_ttl / 2))
+
+        async def publish(_lease: int) -> None:
+            while True:
+                await self._mirror.is_current.wait()
+                with suppress(StoreError):  # The agent logs that the registry is unreachable.
+                    await publisher.run(
+                        self._store, self._host.machine_id, ttl, self._mirror.former
+                    )
+                await asyncio.sleep(_RETRY_DELAY_S)
+
+        # A machine has no lease while another one uses its ID.
+        await self._host.lease.run(publish)
+
+
+def create(host: FeatureHost) -> ServiceDiscovery:
+    return ServiceDiscovery(host)

@@ -1,0 +1,206 @@
+"""The health, the address and the ports of this machine's units."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import pwd
+import re
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from ipaddress import IPv4Network
+from pathlib import Path
+
+from services.fleet import unit as units
+from services.fleet.agent.containers import Containers
+from services.fleet.agent.unit_files import now
+from services.fleet.cluster.dns import endpoints, health_check
+from services.fleet.cluster.dns.container_watch import ContainerWatch
+from services.fleet.cluster.dns.inspection import Container
+from services.fleet.model import Health, Unit, UnitState
+from services.fleet.unit import discovery, service
+from services.fleet.unit.discovery import Discovery
+from services.lib import files
+from services.lib.runtime.tasks import Owner
+
+log = logging.getLogger("strake.fleet.dns")
+
+CONTAINER_WAIT_S = 120.0
+"""A unit whose container is not found within this time gets the machine's address."""
+_SUBNET = re.compile(r"^FLANNEL_SUBNET=(\S+)", re.MULTILINE)
+_WORST_FIRST = (Health.UNHEALTHY, Health.STARTING, Health.OK)
+
+
+@dataclass(slots=True)
+class _Run:
+    """One run of a unit, from the time at which systemd regards it as started."""
+
+    identity: str
+    """The hash of the unit file, and the time at which fleet started it."""
+    restarts: int
+    settings: Discovery
+    container_names: frozenset[str]
+    needs_container: bool
+    uid: int = 0
+    """The unit's `User=`. The rootless containers of others cannot belong to it."""
+    wait_until: float = 0.0
+    checked: Health = Health.STARTING
+    """The result of `HealthCheck=`."""
+    check: asyncio.Task[None] | None = None
+    checked_address: str = ""
+
+
+class LocalUnits:
+    """Amends the states of units. It calls `changed` if it would now amend one differently."""
+
+    def __init__(
+        self,
+        machine_address: Callable[[], str],
+        changed: Callable[[], None],
+        directory: Path,
+        engines: Containers,
+        run: Path = Path("/run"),
+    ) -> None:
+        self._machine_address, self._changed = machine_address, changed
+        self._path, self._subnet_path = directory / "dns-checks", run / "flannel/subnet.env"
+        self.containers = ContainerWatch(
+            engines, self._on_containers, directory / "dns-containers", run
+        )
+        self._subnet = self._read_subnet()
+        self._runs: dict[str, _Run] = {}
+        self._checks, self._is_closed = Owner(), False
+        self._saved: dict[str, tuple[str, Health, float]] = {}
+        """What the previous process knew about each run. Without it, records would flicker."""
+        with suppress(OSError, ValueError, TypeError, AttributeError):
+            rows = json.loads(self._path.read_bytes()).items()
+            self._saved = {name: (run, Health(found), end) for name, (run, found, end) in rows}
+
+    async def close(self) -> None:
+        """End all health checks for good. Their last results stay, also for the next process."""
+        self._is_closed = True
+        await self._checks.cancel()
+
+    def amend(self, unit: Unit, state: UnitState) -> UnitState:
+        """Return a state with the unit's current health, address and ports."""
+        if not (endpoints.can_have_name(unit.name) and endpoints.is_up(state)):
+            self.forget(unit.name)
+            return replace(state, health=Health.OK, address="", ports=())
+        run = self._run_of(unit, state)
+        containers = list(self._containers_of(unit.name, run))
+        is_detached = state.sub == "exited"
+        if not containers and not is_detached and self._awaits_container(run):
+            self._stop_check(run)
+            return replace(state, health=Health.STARTING, address="", ports=())
+        machine = self._machine_address() if containers or run.settings.check else ""
+        address, ports = endpoints.locate(run.settings, containers, self._subnet, machine)
+        healths = [self.containers.health.get(found.id, Health.OK) for found in containers]
+        if run.settings.check:
+            self._keep_checking(unit.name, run, address or machine)
+            healths.append(run.checked)
+        if is_detached:
+            address = address or machine
+        health = min(healths, key=_WORST_FIRST.index, default=Health.OK)
+        return replace(state, health=health, address=address, ports=ports)
+
+    def forget(self, name: str) -> None:
+        """End the checks of a unit that has stopped or is gone."""
+        self._saved.pop(name, None)
+        if run := self._runs.pop(name, None):
+            self._stop_check(run)
+            self._save(run)
+
+    def _run_of(self, unit: Unit, state: UnitState) -> _Run:
+        identity, run = f"{state.hash} {state.since}", self._runs.get(unit.name)
+        if run is None or run.identity != identity or run.restarts < state.restarts:
+            saved = self._saved.get(unit.name)
+            self.forget(unit.name)
+            run = self._runs[unit.name] = _new_run(unit, identity)
+            self.containers.include_user(run.uid)
+            if saved and saved[0] == identity:
+                _, run.checked, run.wait_until = saved
+                self._change_at(run.wait_until)
+        run.restarts = state.restarts
+        return run
+
+    def _containers_of(self, name: str, run: _Run) -> Iterator[Container]:
+        running = self.containers.running.values()
+        for found in running:
+            is_named = found.unit == name or found.name in run.container_names
+            if is_named and found.uid in (0, run.uid):
+                run.wait_until = 0.0
+                # A container that has joined another's network is reached through that one.
+                joined = found.network.partition("container:")[2]
+                other = next((c for c in running if joined in (c.id, c.name) and not c.uid), found)
+                yield replace(found, addresses=other.addresses, network=other.network)
+
+    def _awaits_container(self, run: _Run) -> bool:
+        """Return whether the machine's address would be wrong, because a container is to come."""
+        if not run.needs_container:
+            return False
+        if not run.wait_until:
+            run.wait_until = now() + CONTAINER_WAIT_S
+            self._change_at(run.wait_until)
+            self._save(run)
+        return now() < run.wait_until
+
+    def _change_at(self, when: float) -> None:
+        if when > now():
+            asyncio.get_running_loop().call_later(when - now() + 0.01, self._changed)
+
+    def _keep_checking(self, name: str, run: _Run, address: str) -> None:
+        if not self._is_closed and (run.check is None or run.checked_address != address):
+            self._stop_check(run)
+            report = partial(self._on_checked, run)
+            checks = health_check.follow(name, run.settings, address, run.checked, report)
+            run.check, run.checked_address = self._checks.start(checks), address
+
+    def _stop_check(self, run: _Run) -> None:
+        if run.check is not None:
+            run.check.cancel()
+            run.check, run.checked = None, Health.STARTING
+
+    def _on_checked(self, run: _Run, health: Health) -> None:
+        run.checked = health
+        self._save(run)
+        self._changed()
+
+    def _on_containers(self) -> None:
+        self._subnet = self._read_subnet()
+        self._changed()
+
+    def _read_subnet(self) -> IPv4Network | None:
+        with suppress(OSError, ValueError):
+            if match := _SUBNET.search(self._subnet_path.read_text()):
+                return IPv4Network(match[1], strict=False)
+        return None
+
+    def _save(self, changed: _Run) -> None:
+        if changed.settings.check or changed.wait_until:
+            rows = {
+                name: (run.identity, run.checked, run.wait_until)
+                for name, run in self._runs.items()
+                if run.settings.check or run.wait_until
+            }
+            with suppress(OSError):
+                files.write(self._path, json.dumps(self._saved | rows).encode(), mode=0o600)
+
+
+def _new_run(unit: Unit, identity: str) -> _Run:
+    try:
+        name, options = units.check_name(unit.name), units.parse(unit.contents)
+        settings = discovery.read(name, options)
+    except units.UnitError as error:  # An older fleetd accepts any value for keys it does not know.
+        log.warning("%s: ignoring its ports and its health check: %s", unit.name, error.message)
+        return _Run(identity, 0, Discovery(), frozenset(), needs_container=False)
+    started = frozenset(map(name.expand, service.started_containers(options)))
+    uid = _uid(name.expand(service.setting(options, "User")))
+    return _Run(identity, 0, settings, started, service.runs_container(options), uid)
+
+
+def _uid(user: str) -> int:
+    with suppress(KeyError, ValueError):
+        return int(user) if user.isdecimal() else pwd.getpwnam(user).pw_uid if user else 0
+    return 0

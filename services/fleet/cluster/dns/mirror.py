@@ -1,0 +1,237 @@
+"""A machine's copy of the records, which outlasts restarts, reboots and the absence of etcd.
+
+A registry that is new or was restored knows too few records at first. The former ones are then
+*held* until their units are published again, or until the machines have had time to report.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from collections.abc import Container
+from contextlib import suppress
+from pathlib import Path
+
+from services.fleet.agent.unit_files import now
+from services.fleet.cluster.dns import records
+from services.fleet.cluster.dns.pages import PagedStore
+from services.fleet.cluster.dns.records import Record
+from services.fleet.cluster.dns.zone import Zone
+from services.fleet.registry import Item, StoreError
+from services.fleet.registry.feed import DECODE_ERRORS
+from services.lib import files
+from services.lib.runtime.tasks import until_first_error
+
+log = logging.getLogger("strake.fleet.dns")
+
+HOLD_S = 60.0
+_MAX_HISTORY_READS = 20
+_RETRY_DELAY_S = 0.5
+_SAVE_DELAY_S, _SAVE_DELAY_PER_RECORD_S = 0.2, 0.002
+"""The pause between two saves. It grows with the zone, which bounds their share of the CPU."""
+_COPY_DELAY_S = 10.0
+"""The pause between two copies to the disk."""
+
+
+class Mirror:
+    """Keeps `zone` equal to the records in etcd.
+
+    It saves the zone to `path` for the next process, and less often to `on_disk` for the next boot.
+    """
+
+    def __init__(
+        self, store: PagedStore, zone: Zone, machine_id: str, path: Path, on_disk: Path
+    ) -> None:
+        self.is_current = asyncio.Event()
+        """Set while the zone follows etcd."""
+        self._store, self._zone, self._path, self._on_disk = store, zone, path, on_disk
+        self._marker, self._revision = "", 0
+        self._cluster = ""
+        self._held: dict[str, set[str]] = {}
+        """The keys of the held records, by unit."""
+        self._former: list[tuple[str, str]] = []
+        self._hold_until = 0.0
+        self._unsaved, self._uncopied = asyncio.Event(), asyncio.Event()
+        self._holding = asyncio.Event()
+        if path.exists():
+            self._load()
+        else:
+            self._load_after_boot(machine_id)
+
+    def former(self) -> list[tuple[str, str]]:
+        """Return the units and machines of the records in a registry that has just been lost."""
+        return self._former
+
+    async def run(self) -> None:
+        """Follow etcd until cancelled."""
+        try:
+            await until_first_error(
+                self._follow(), self._release_held(), self._keep_saved(), self._keep_copied()
+            )
+        finally:
+            if self._unsaved.is_set():
+                self._save()
+            if self._uncopied.is_set():
+                self._copy()
+
+    async def _follow(self) -> None:
+        while True:
+            with suppress(StoreError):  # The agent logs that the registry is unreachable.
+                await self._read()
+                self.is_current.set()
+                async for items in self._store.watch(records.MARKER, self._revision + 1):
+                    if any(item.key == records.MARKER and item.value is None for item in items):
+                        break
+                    for item in items:
+                        self._apply(item)
+                    self._revision = items[-1].revision
+                    self._unsaved.set()
+            self.is_current.clear()
+            await asyncio.sleep(_RETRY_DELAY_S)
+
+    async def _read(self) -> None:
+        found, marker = dict[str, Record](), ""
+
+        def receive(item: Item) -> None:
+            nonlocal marker
+            if item.key == records.MARKER:
+                marker = (item.value or b"").decode(errors="replace")
+            elif record := _decode(item):
+                # Keeping the known object avoids having two copies of the zone in memory.
+                known = self._zone.get(item.key)
+                found[item.key] = known if known is not None and known == record else record
+
+        revision = await self._store.scan(records.MARKER, receive)
+        cluster = await self._store.cluster_id(records.MARKER)
+        if (
+            self._marker not in ("", marker)
+            or self._cluster not in ("", cluster)
+            or revision < self._revision
+            or await self._has_other_history(found)
+        ):
+            self._hold()
+        for record in list(self._zone):
+            if record.key not in found and record.key not in self._held.get(record.unit, ()):
+                self._zone.delete(record.key)
+        for record in found.values():
+            self._put(record)
+        self._marker, self._revision = marker, revision
+        self._cluster = cluster
+        self._zone.is_loaded = True
+        self._unsaved.set()
+
+    async def _has_other_history(self, found: Container[str]) -> bool:
+        """Return whether a record is gone that this etcd has never had, and so has not deleted."""
+        if not self._revision:
+            return False
+        gone = [
+            record.key
+            for record in self._zone
+            if record.key not in found and record.key not in self._held.get(record.unit, ())
+        ]
+        for key in gone[:_MAX_HISTORY_READS]:
+            if await self._store.lacked(key, self._revision):
+                return True
+        return False
+
+    def _apply(self, item: Item) -> None:
+        if item.key == records.MARKER:
+            self._marker = (item.value or b"").decode(errors="replace")
+        elif record := _decode(item):
+            self._put(record)
+        else:
+            self._zone.delete(item.key)
+
+    def _put(self, record: Record) -> None:
+        for key in self._held.pop(record.unit, ()):
+            self._zone.delete(key)
+        self._zone.put(record)
+
+    def _hold(self) -> None:
+        log.info("the registry is new or was restored: keeping its DNS records for %d s", HOLD_S)
+        self._former = [(record.unit, record.machine) for record in self._zone]
+        for record in self._zone:
+            self._held.setdefault(record.unit, set()).add(record.key)
+        self._hold_until = now() + HOLD_S
+        self._holding.set()
+
+    async def _release_held(self) -> None:
+        while True:
+            await self._holding.wait()
+            while (left := self._hold_until - now()) > 0:
+                await asyncio.sleep(left)
+            await self.is_current.wait()
+            if now() >= self._hold_until:
+                for key in set[str]().union(*self._held.values()):
+                    self._zone.delete(key)
+                self._held, self._former = {}, []
+                self._holding.clear()
+                self._unsaved.set()
+
+    async def _keep_saved(self) -> None:
+        while True:
+            await self._unsaved.wait()
+            await asyncio.sleep(_SAVE_DELAY_S + _SAVE_DELAY_PER_RECORD_S * self._save())
+
+    async def _keep_copied(self) -> None:
+        while True:
+            await self._uncopied.wait()
+            self._uncopied.clear()
+            await asyncio.to_thread(self._copy)  # The disk may be slow.
+            await asyncio.sleep(_COPY_DELAY_S)
+
+    def _copy(self) -> None:
+        with suppress(OSError):  # Without the file, the next boot only has to wait for etcd.
+            self._on_disk.parent.mkdir(exist_ok=True)
+            files.write(self._on_disk, self._path.read_bytes(), mode=0o600)
+
+    def _save(self) -> int:
+        """Write a header and a line for each record, and return the number of records."""
+        self._unsaved.clear()
+        self._uncopied.set()
+        header = {
+            "cluster": self._cluster,
+            "marker": self._marker,
+            "revision": self._revision,
+            "held": bool(self._held),
+        }
+        count = 0
+        # Without the file, the next process only has to wait for etcd.
+        with suppress(OSError), files.atomic_writer(self._path, mode=0o600) as file:
+            file.write(json.dumps(header).encode() + b"\n")
+            for record in self._zone:
+                file.write(records.encode(record) + b"\n")
+                count += 1
+        return count
+
+    def _load(self) -> None:
+        with suppress(OSError, *DECODE_ERRORS), self._path.open("rb") as file:
+            header = json.loads(file.readline())
+            for line in file:
+                self._zone.put(records.decode(line))
+            self._marker, self._revision = header["marker"], header["revision"]
+            self._cluster = header.get("cluster", "")
+            self._zone.is_loaded = True
+            if header["held"]:
+                self._hold()
+
+    def _load_after_boot(self, machine_id: str) -> None:
+        """Load the records of the other machines. This one's units have ended with the reboot."""
+        with suppress(OSError, *DECODE_ERRORS), self._on_disk.open("rb") as file:
+            self._cluster = json.loads(file.readline()).get("cluster", "")
+            for record in map(records.decode, file):
+                if record.machine != machine_id:
+                    self._zone.put(record)
+            self._zone.is_loaded = True
+
+
+def _decode(item: Item) -> Record | None:
+    if item.value is None or not item.key.startswith(f"{records.MARKER}/"):
+        return None
+    try:
+        record = records.decode(item.value)
+    except DECODE_ERRORS as error:
+        log.warning("cannot read %s: %s", item.key, error)
+        return None
+    return record if record.key == item.key else None

@@ -1,0 +1,119 @@
+"""The one machine that writes the records to etcd.
+
+It has an election of its own, because the engine's leader may be a fleetd that knows no records.
+The records have no lease, so they stay while there is no publisher.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from itertools import islice
+
+from services.fleet.cluster.dns import records
+from services.fleet.cluster.dns.catalog import SOURCES, Catalog, Copy
+from services.fleet.cluster.dns.pages import PAGE_KEYS, PagedStore
+from services.fleet.cluster.dns.records import Record
+from services.fleet.registry import Change, Guard, Item, StoreError
+from services.fleet.registry.election import campaign
+from services.fleet.registry.feed import DECODE_ERRORS
+from services.lib.runtime.tasks import until_first_error
+
+log = logging.getLogger("strake.fleet.dns")
+
+
+async def run(
+    store: PagedStore, machine_id: str, ttl: int, former: Callable[[], Iterable[Copy]]
+) -> None:
+    """Campaign and publish until cancelled. Raises StoreError.
+
+    `former` returns the copies that had records in a registry that has just been lost.
+    """
+    while True:
+        await campaign(
+            store,
+            records.PUBLISHER,
+            machine_id,
+            ttl,
+            lambda guard: _Term(store, guard).run(former),
+        )
+
+
+class _Term:
+    def __init__(self, store: PagedStore, guard: Guard) -> None:
+        self._store, self._guard = store, guard
+        self._published: dict[Copy, Record] = {}
+        self._invalid: list[str] = []
+        self._catalog, self._wakeup = Catalog(), asyncio.Event()
+
+    async def run(self, former: Callable[[], Iterable[Copy]]) -> None:
+        log.info("this machine now publishes the DNS records")
+        revision = await self._store.scan(f"{records.MARKER}/", self._note_published)
+        kept = (copy for copy, record in self._published.items() if record.kept)
+        self._catalog = Catalog((*kept, *former()))
+        self._catalog.changed.update(self._published)
+        restored, since = await self._store.read(records.RESTORED)
+        self._catalog.is_restored = bool(restored)
+        revisions = [await self._store.scan(kind, self._catalog.apply) for kind in SOURCES]
+        watches = map(self._follow, SOURCES, revisions)
+        ends = self._until_replaced(revision), *([self._end_belief(since)] if restored else ())
+        await until_first_error(self._write(), *ends, *watches)
+
+    async def _end_belief(self, revision: int) -> None:
+        async for _ in self._store.watch(records.RESTORED, revision + 1, only_deletes=True):
+            self._catalog.is_restored = False
+
+    def _note_published(self, item: Item) -> None:
+        with suppress(*DECODE_ERRORS):
+            record = records.decode(item.value or b"")
+            copy = record.unit, record.machine
+            if record.key == item.key and copy not in self._published:
+                self._published[copy] = record
+                return
+        self._invalid.append(item.key)
+
+    async def _follow(self, prefix: str, revision: int) -> None:
+        async for items in self._store.watch(prefix, revision + 1):
+            for item in items:
+                self._catalog.apply(item)
+            self._wakeup.set()
+
+    async def _until_replaced(self, revision: int) -> None:
+        """Raise once the leader key is gone. Its lease outlives a deletion of the key."""
+        async for _ in self._store.watch(self._guard.key, revision + 1, only_deletes=True):
+            raise StoreError("this machine no longer publishes the DNS records")
+
+    async def _write(self) -> None:
+        await self._commit([Change((self._guard,), deletes=(key,)) for key in self._invalid])
+        await self._publish()
+        marker = ((records.MARKER, os.urandom(8).hex().encode()),)
+        await self._store.commit(
+            [Change((self._guard, Guard(records.MARKER, exists=False)), marker)]
+        )
+        while True:
+            await self._wakeup.wait()
+            self._wakeup.clear()
+            await self._publish()
+
+    async def _publish(self) -> None:
+        changed = self._catalog.changed
+        while copies := list(islice(changed, PAGE_KEYS)):
+            changed.difference_update(copies)
+            await self._commit([change for copy in copies if (change := self._change(copy))])
+
+    def _change(self, copy: Copy) -> Change | None:
+        old, new = self._published.pop(copy, None), self._catalog.record(copy)
+        if new:
+            self._published[copy] = new
+        if old == new:
+            return None
+        puts = ((new.key, records.encode(new)),) if new else ()
+        deletes = (old.key,) if old and not (new and new.key == old.key) else ()
+        return Change((self._guard,), puts, deletes)
+
+    async def _commit(self, changes: list[Change]) -> None:
+        if changes and not all(await self._store.commit(changes)):
+            raise StoreError("this machine no longer publishes the DNS records")

@@ -1,0 +1,152 @@
+"""Which subnet a machine gets, given the keys below flannel's prefix.
+
+    config            the network config
+    subnets/SUBNET    a lease. Without a TTL, it is a reservation
+    owners/SUBNET     the ID of the machine that leased the subnet last. flannel has no such key
+
+flannel recognizes a machine by its address. The owner lets it keep its subnet when the address
+changes. The owner outlives the lease, so that an absent machine's subnet is given away last.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from ipaddress import IPv4Network
+from itertools import islice
+
+from services.fleet.cluster.flannel import leases
+from services.fleet.cluster.flannel.leases import Endpoint
+from services.fleet.cluster.flannel.network_config import NetworkConfig
+from services.lib.errors import StrakeError
+
+CONFIG, SUBNETS, OWNERS = "config", "subnets/", "owners/"
+_CANDIDATES = 100
+"""A new subnet is a random one of the first so many, so that machines seldom race for one."""
+
+
+class ExhaustedError(StrakeError):
+    """No subnet is free."""
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """The value of a key, its revisions, and the ID of its etcd lease or 0."""
+
+    value: bytes
+    created: int = 0
+    modified: int = 0
+    lease: int = 0
+
+
+@dataclass(slots=True)
+class Snapshot:
+    """The keys below flannel's prefix at one revision."""
+
+    entries: dict[str, Entry] = field(default_factory=dict)
+    revision: int = 0
+
+    def under(self, directory: str) -> dict[str, Entry]:
+        """Return the entries of a directory by name, the least recently written first."""
+        found = sorted(self.entries.items(), key=lambda item: item[1].modified)
+        return {key[len(directory) :]: entry for key, entry in found if key.startswith(directory)}
+
+    def last_owner(self, name: str) -> str:
+        """Return the machine that leased a subnet last, or an empty string."""
+        entry = self.entries.get(OWNERS + name)
+        return entry.value.decode(errors="replace") if entry else ""
+
+    def owner(self, name: str) -> str:
+        """Return the machine that wrote a subnet's present lease, if that is known."""
+        lease, owner = self.entries.get(SUBNETS + name), self.entries.get(OWNERS + name)
+        return self.last_owner(name) if lease and owner and owner.modified >= lease.created else ""
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """A machine's request for a subnet."""
+
+    machine: str
+    endpoint: Endpoint
+    previous: IPv4Network | None = None
+    avoid: tuple[IPv4Network, ...] = ()
+    """The networks that the machine is attached to."""
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """The subnet for a claim, and the names of the machine's other subnets, which it gives up."""
+
+    subnet: IPv4Network
+    dropped: tuple[str, ...]
+
+
+def choose(snapshot: Snapshot, config: NetworkConfig, claim: Claim, *, secure: bool) -> Choice:
+    """Choose the machine's reservation, its lease, its previous subnet, or else a free one.
+
+    Raises:
+        ExhaustedError: no subnet is free.
+    """
+    present, owners = snapshot.under(SUBNETS), snapshot.under(OWNERS)
+    mine = [name for name in present if _is_mine(snapshot, name, claim, secure)]
+    recorded = [name for name in owners if snapshot.last_owner(name) == claim.machine]
+    others = filter(None, (leases.subnet_of(name) for name in present if name not in mine))
+    taken = [*claim.avoid, *(subnet for subnet in others if subnet.subnet_of(config.network))]
+    reserved = [name for name in mine if not present[name].lease]
+    wishes = (
+        *map(leases.subnet_of, reserved),
+        *(subnet for subnet in map(leases.subnet_of, mine) if subnet == claim.previous),
+        *map(leases.subnet_of, mine),
+        claim.previous,
+        *map(leases.subnet_of, recorded),
+    )
+    usable = (s for s in wishes if s and config.admits(s) and not any(map(s.overlaps, taken)))
+    subnet = next(usable, None) or _pick(config, taken, owners, claim)
+    kept = {leases.name_of(subnet), *(() if secure else reserved)}
+    return Choice(subnet, tuple(n for n in dict.fromkeys((*mine, *recorded)) if n not in kept))
+
+
+def holds(snapshot: Snapshot, name: str, machine: str, *, secure: bool) -> bool:
+    """Return whether a subnet's lease exists and is a machine's.
+
+    A worker can delete and recreate its key. In a secure cluster, that does not make it another's.
+    """
+    owner = snapshot.last_owner(name) if secure else snapshot.owner(name)
+    return SUBNETS + name in snapshot.entries and owner == machine
+
+
+def _is_mine(snapshot: Snapshot, name: str, claim: Claim, secure: bool) -> bool:
+    if holds(snapshot, name, claim.machine, secure=secure):
+        return True
+    entry = snapshot.entries[SUBNETS + name]
+    # A reservation follows its address to a reinstalled machine, unless the claim may be a lie.
+    by_address = not snapshot.owner(name) or not (entry.lease or secure)
+    return by_address and leases.address_of(entry.value) == claim.endpoint.address
+
+
+def _pick(
+    config: NetworkConfig, taken: Sequence[IPv4Network], owners: dict[str, Entry], claim: Claim
+) -> IPv4Network:
+    free = list(islice(_free(config, taken), _CANDIDATES + len(owners)))
+    if not free:
+        problem = f"no subnet is free between {config.subnet_min} and {config.subnet_max}"
+        if overlap := next(filter(config.network.overlaps, claim.avoid), None):
+            raise ExhaustedError(
+                f"{problem} outside of the host's network {overlap}",
+                "choose a Network that the machines do not use",
+            )
+        raise ExhaustedError(problem, "enlarge Network, or delete the leases of retired machines")
+    unused = [subnet for subnet in free if leases.name_of(subnet) not in owners]
+    return random.choice((unused or free)[:_CANDIDATES])
+
+
+def _free(config: NetworkConfig, taken: Sequence[IPv4Network]) -> Iterator[IPv4Network]:
+    size = 1 << (32 - config.subnet_len)
+    start, end = int(config.subnet_min), int(config.subnet_max) + size
+    spans = sorted((int(net.network_address), int(net.broadcast_address)) for net in taken)
+    for first, last in (*spans, (end, end)):
+        while start + size <= min(first, end):
+            yield IPv4Network((start, config.subnet_len))
+            start += size
+        start = max(start, (last // size + 1) * size)

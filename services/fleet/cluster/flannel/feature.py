@@ -1,0 +1,129 @@
+"""fleetd's part: it runs the network for flanneld, and a member leases subnets to the workers.
+
+The rest of the package is imported only when it is needed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import socket
+from collections.abc import Sequence
+from contextlib import closing, suppress
+from typing import TYPE_CHECKING
+
+from services.etcd.client.gateway import GatewayClient
+from services.fleet.api.access import Role
+from services.fleet.api.routes import Request, RequestError, Route, reply
+from services.fleet.cluster.flannel import handover, moves
+from services.fleet.cluster.hosting import FeatureHost
+from services.lib.transport.http import HttpResponse
+
+if TYPE_CHECKING:
+    from services.fleet.cluster.flannel.controller import Controller
+    from services.fleet.cluster.flannel.subnets import Subnets
+
+_SERVICE = "flanneld.service"
+_BARRIER_S = 15.0
+
+
+class Flannel:
+    """The feature."""
+
+    def __init__(self, host: FeatureHost) -> None:
+        self._host = host
+        self._allocating, self._handed_over = asyncio.Lock(), asyncio.Event()
+
+    async def await_network(self) -> None:
+        """Give a flanneld that is starting some time, so that units get their final addresses."""
+        status = (await self._host.systemd.status([_SERVICE])).get(_SERVICE)
+        if status and status.active == "activating":
+            from services.fleet.cluster.flannel.state import PATHS
+
+            if not PATHS.state.exists():  # Otherwise the container engines have the subnet.
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(_BARRIER_S):
+                        await self._handed_over.wait()
+
+    @property
+    def routes(self) -> Sequence[Route]:
+        if not (self._host.identity and self._host.identity.is_member):
+            return ()
+        return (Route("POST", "flannel/lease", Role.ADMIN, self._lease, machines=True),)
+
+    async def run(self) -> None:
+        """Serve one flanneld after another."""
+        loop = asyncio.get_running_loop()
+        with handover.bind(handover.FLEETD_SOCKET, socket.SOCK_STREAM) as listener:
+            listener.listen()
+            handover.knock()
+            while True:
+                connection, _ = await loop.sock_accept(listener)
+                reader, writer = await asyncio.open_unix_connection(sock=connection)
+                with closing(writer):
+                    if line := await reader.readline():
+                        await self._serve(line, reader, writer)
+
+    async def _serve(
+        self, line: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        from services.fleet.cluster.flannel import session
+        from services.fleet.cluster.flannel.options import Options
+
+        host, loop, request = self._host, asyncio.get_running_loop(), json.loads(line)
+
+        def write(message: str) -> None:
+            if not writer.is_closing():
+                writer.write(f"{message}\n".encode(errors="replace"))
+
+        def say(message: str) -> None:
+            loop.call_soon_threadsafe(write, message)
+
+        def started(controller: Controller) -> None:
+            controller.ready.set()  # flanneld has seen to that, so no error is fatal any more.
+            controller.notes = set(request["said"])
+            self._handed_over.set()
+            moves.announce()
+
+        options = Options.from_json(request["options"])
+        work = session.run(host.machine_id, options, host.identity, say, started, host.etcd)
+        async with asyncio.TaskGroup() as group:
+            task = group.create_task(work)
+            with suppress(ConnectionError):
+                await reader.read()
+            task.cancel()
+
+    async def _lease(self, request: Request) -> HttpResponse:
+        from services.fleet.cluster.flannel.allocation import ExhaustedError
+        from services.fleet.cluster.flannel.local import describe
+        from services.fleet.cluster.flannel.network_config import ConfigError
+        from services.fleet.cluster.flannel.session import NO_SUBNET
+        from services.fleet.cluster.flannel.subnets import decode_claim
+
+        if not request.caller.machine:
+            raise RequestError(403, "only a machine can lease a subnet")
+        try:
+            claim = decode_claim(request.caller.machine, request.json())
+        except ValueError as error:
+            raise RequestError(400, f"the lease is invalid: {error}") from None
+        try:
+            async with self._allocating:
+                acquired = await _subnets(self._host.etcd).acquire(claim)
+        except (ExhaustedError, ConfigError) as error:
+            raise RequestError(NO_SUBNET, describe(error)) from None
+        return reply({"subnet": str(acquired.subnet), "revision": acquired.revision})
+
+
+def create(host: FeatureHost) -> Flannel:
+    """Return the feature. Until flanneld starts, it only listens on a socket."""
+    feature = Flannel(host)
+    host.start_barrier.append(feature.await_network)
+    host.on_eviction.append(lambda etcd, machine_id: _subnets(etcd).release(machine_id))
+    return feature
+
+
+def _subnets(etcd: GatewayClient) -> Subnets:
+    from services.fleet.cluster.ca.etcd_auth import EtcdAuth
+    from services.fleet.cluster.flannel.subnets import Subnets
+
+    return Subnets(etcd, permissions=EtcdAuth(etcd))

@@ -1,0 +1,82 @@
+"""The network's NAT rules in nftables, and its exception from iptables' FORWARD policy."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from ipaddress import IPv4Network
+
+from services.fleet.cluster.flannel.state import State
+from services.fleet.cluster.flannel.uplink import TIMEOUT_S
+from services.lib import proc
+
+_TABLE = "table ip flannel"
+_CHAIN = "FLANNEL-FWD"
+_JUMP = f"-A FORWARD -j {_CHAIN}"
+
+
+def nat_rules(state: State, host_networks: Sequence[IPv4Network]) -> str:
+    """Return an `nft` script that replaces the table.
+
+    podman and Docker masquerade whatever leaves their bridge. The first translation of a
+    connection is final, so a chain before theirs translates the source to itself. Connections to a
+    published port are left to the engines, which must masquerade those that return to the bridge.
+    """
+    network, subnet, options = state.config.network, state.subnet, state.options
+    inside = "".join(f" ip daddr != {other}" for other in host_networks)
+    rules = [
+        "ct status dnat return",
+        f"ip saddr {subnet} ip daddr {network}{inside} snat to ip saddr",
+    ]
+    if options.ip_masq:
+        action = "masquerade" if options.ip_masq_fully_random_disable else "masquerade fully-random"
+        rules.append(f"ip saddr {subnet} ip daddr != 224.0.0.0/4 {action}")
+        if device := state.config.backend.device:
+            rules.insert(0, f'ip saddr != {network} oifname "{device}" {action}')
+    hook = "type nat hook postrouting priority srcnat - 10"
+    lines = (
+        _TABLE,
+        f"delete {_TABLE}",
+        f"{_TABLE} {{",
+        "chain postrouting {",
+        hook,
+        *rules,
+        "}\n}\n",
+    )
+    return "\n".join(lines)
+
+
+def forward_rules(network: IPv4Network | None, present: Sequence[str]) -> list[str]:
+    """Return the `iptables-restore` lines that accept a network's traffic, or that of none.
+
+    Docker sets the policy DROP in iptables' table, which a rule in another table cannot override.
+    """
+    wanted = [f"-A {_CHAIN} {side} {network} -j ACCEPT" for side in ("-s", "-d") if network]
+    lines = []
+    if [line for line in present if line.startswith(f"-A {_CHAIN} ")] != wanted:
+        lines += [f":{_CHAIN} - [0:0]", *wanted]
+    if wanted and not any(line.endswith(f" -j {_CHAIN}") for line in present):
+        lines.append(_JUMP)
+    return lines
+
+
+class Firewall:
+    """Writes rules only if they differ. Methods may raise ProgramError."""
+
+    def __init__(self) -> None:
+        self._applied = ("", "")
+        """The last script, and how `nft` listed the table after it."""
+
+    def apply_nat(self, script: str) -> None:
+        if self._applied != (script, _list_table()):
+            proc.run(["nft", "--file", "-"], stdin=script.encode(), timeout=TIMEOUT_S)
+            self._applied = script, _list_table()
+
+    def apply_forward(self, network: IPv4Network | None) -> None:
+        present = proc.run(["iptables", "--wait", "--list-rules"], timeout=TIMEOUT_S).text
+        if lines := forward_rules(network, present.splitlines()):
+            script = "\n".join(("*filter", *lines, "COMMIT\n")).encode()
+            proc.run(["iptables-restore", "--wait", "--noflush"], stdin=script, timeout=TIMEOUT_S)
+
+
+def _list_table() -> str:
+    return proc.run(["nft", "list", *_TABLE.split()], check=False, timeout=TIMEOUT_S).text

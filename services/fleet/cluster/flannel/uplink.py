@@ -1,0 +1,221 @@
+"""The host's interfaces and routes, and the choice of the interface between machines."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv4Interface, IPv4Network
+from typing import Any
+
+from services.fleet.cluster.flannel.leases import is_routable
+from services.fleet.cluster.flannel.options import Options
+from services.lib import proc
+from services.lib.errors import StrakeError
+
+TIMEOUT_S = 60.0
+"""The time limit for each program that configures the network."""
+PODMAN_BRIDGE, DOCKER_BRIDGE = "podman0", "docker0"
+_OVERLAY_PREFIXES = ("flannel", PODMAN_BRIDGE, DOCKER_BRIDGE, "cni0")
+_CONTAINER_PREFIXES = ("flannel", "podman", "docker", "cni", "br-", "veth")
+
+
+class UplinkError(StrakeError):
+    """No interface can carry the traffic between machines."""
+
+
+@dataclass(frozen=True, slots=True)
+class Interface:
+    """A network interface. `master` is its bridge."""
+
+    name: str
+    addresses: tuple[IPv4Interface, ...] = ()
+    mtu: int = 1500
+    up: bool = True
+    mac: str = ""
+    alias: str = ""
+    master: str = ""
+    index: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """An IPv4 route of the main table."""
+
+    destination: IPv4Network
+    device: str
+    gateway: str = ""
+    protocol: str = "kernel"
+    source: str = ""
+    metric: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Uplink:
+    """The interface between machines, its address, and the address that the others send to."""
+
+    interface: Interface
+    address: IPv4Address
+    public: IPv4Address
+
+
+@dataclass(frozen=True, slots=True)
+class HostNetwork:
+    """The host's interfaces and routes at one moment."""
+
+    interfaces: tuple[Interface, ...]
+    routes: tuple[Route, ...]
+
+    def interface(self, name: str) -> Interface | None:
+        return next((found for found in self.interfaces if found.name == name), None)
+
+    def attached(
+        self, network: IPv4Network, uplink: Uplink, subnet: IPv4Network | None
+    ) -> tuple[IPv4Network, ...]:
+        """Return the parts of flannel's network that the host uses for something else.
+
+        Of a host network that is larger than flannel's, these are only the host and its gateways.
+        """
+        found = [
+            address.network if address.network.subnet_of(network) else IPv4Network(address.ip)
+            for interface in self.interfaces
+            if not interface.name.startswith(_OVERLAY_PREFIXES)
+            for address in interface.addresses
+            if interface == uplink.interface or not (subnet and address.network.subnet_of(subnet))
+        ]
+        found += [IPv4Network(r.gateway) for r in self.routes if r.gateway and _is_default(r)]
+        return tuple(dict.fromkeys(net for net in found if net.subnet_of(network)))
+
+    def own_routes(self) -> list[Route]:
+        """Return the routes that lead to no container, in the kernel's order of preference."""
+        routes = (
+            route
+            for route in self.routes
+            if not route.device.startswith(_OVERLAY_PREFIXES)
+            and not (route.gateway and route.protocol == "kernel")
+        )
+        return sorted(routes, key=lambda route: (-route.destination.prefixlen, route.metric))
+
+
+def ip_json(*argv: str) -> list[dict[str, Any]]:
+    """Run `ip` or `bridge`, and return its JSON output. Raises ProgramError."""
+    return list(json.loads(proc.run([argv[0], "-json", *argv[1:]], timeout=TIMEOUT_S).text or "[]"))
+
+
+def read() -> HostNetwork:
+    """Ask the kernel. Raises ProgramError."""
+    addresses = {
+        link["ifname"]: tuple(
+            IPv4Interface((info["local"], info["prefixlen"])) for info in link["addr_info"]
+        )
+        for link in ip_json("ip", "-4", "address")
+    }
+    interfaces = tuple(
+        Interface(
+            link["ifname"],
+            addresses.get(link["ifname"], ()),
+            link["mtu"],
+            "UP" in link["flags"],
+            link.get("address", ""),
+            link.get("ifalias", ""),
+            link.get("master", ""),
+            link["ifindex"],
+        )
+        for link in ip_json("ip", "link")
+    )
+    return HostNetwork(interfaces, tuple(map(_route, ip_json("ip", "-4", "route"))))
+
+
+def _route(fields: dict[str, Any]) -> Route:
+    hop = fields.get("nexthops", [fields])[0]
+    return Route(
+        IPv4Network("0.0.0.0/0" if fields["dst"] == "default" else fields["dst"]),
+        hop.get("dev", ""),
+        hop.get("gateway", ""),
+        fields.get("protocol", "boot"),
+        fields.get("prefsrc", ""),
+        fields.get("metric", 0),
+    )
+
+
+def choose(host: HostNetwork, options: Options, members: Sequence[IPv4Address] = ()) -> Uplink:
+    """Return the interface that the options name.
+
+    The default is the one with the public address, the one that reaches a secure cluster's
+    `members`, that of the default route, or else the first one with an address.
+
+    Raises:
+        UplinkError: no interface matches.
+    """
+    candidates = [
+        (interface, address.ip)
+        for interface in host.interfaces
+        for address in sorted(interface.addresses, key=lambda address: address.is_link_local)
+        if is_routable(address.ip) and not interface.name.startswith("flannel")
+    ]
+    wanted = [*options.iface, *options.iface_regex, *filter(None, [options.iface_can_reach])]
+    matches = (
+        _named(host, options, candidates)
+        if wanted
+        else (_defaults(host, options, members, candidates))
+    )
+    for interface, address in matches:
+        return Uplink(interface, address, IPv4Address(options.public_ip or address))
+    if not wanted:
+        raise UplinkError("no interface has an IPv4 address", command="networkctl status")
+    present = ", ".join(f"{interface.name} ({address})" for interface, address in candidates)
+    raise UplinkError(
+        f"no interface with an IPv4 address matches {', '.join(wanted)}",
+        f"this machine has {present or 'none'}; an address behind NAT belongs in --public-ip",
+    )
+
+
+_Candidates = Sequence[tuple[Interface, IPv4Address]]
+
+
+def _named(
+    host: HostNetwork, options: Options, candidates: _Candidates
+) -> Iterator[tuple[Interface, IPv4Address]]:
+    for name in options.iface:
+        yield from (pair for pair in candidates if name in (pair[0].name, str(pair[1])))
+    for pattern in options.iface_regex:
+        yield from (pair for pair in candidates if re.search(pattern, str(pair[1])))
+        yield from (pair for pair in candidates if re.search(pattern, pair[0].name))
+    if options.iface_can_reach:
+        yield from _reaching(host, IPv4Address(options.iface_can_reach), candidates)
+
+
+def _defaults(
+    host: HostNetwork, options: Options, members: Sequence[IPv4Address], candidates: _Candidates
+) -> Iterator[tuple[Interface, IPv4Address]]:
+    yield from (pair for pair in candidates if str(pair[1]) == options.public_ip)
+    for member in members:
+        yield from _reaching(host, member, candidates)
+    for route in filter(_is_default, host.own_routes()):
+        yield from _on_route(route, candidates)
+    yield from (
+        (interface, address)
+        for interface, address in candidates
+        if not interface.name.startswith(_CONTAINER_PREFIXES) and not address.is_link_local
+    )
+
+
+def _reaching(host: HostNetwork, target: IPv4Address, candidates: _Candidates) -> _Candidates:
+    own = [pair for pair in candidates if pair[1] == target]
+    route = route_to(host.own_routes(), target)
+    return own or (_on_route(route, candidates) if route else [])
+
+
+def _on_route(route: Route, candidates: _Candidates) -> _Candidates:
+    on_device = (pair for pair in candidates if pair[0].name == route.device)
+    return sorted(on_device, key=lambda pair: str(pair[1]) != route.source)
+
+
+def route_to(routes: Sequence[Route], address: IPv4Address) -> Route | None:
+    """Return the route to an address, out of `HostNetwork.own_routes`."""
+    return next((route for route in routes if address in route.destination), None)
+
+
+def _is_default(route: Route) -> bool:
+    return route.destination.prefixlen == 0

@@ -1,0 +1,54 @@
+"""Whether a worker can put itself into a group with its own metadata, and so get its secrets.
+
+With the key `records.BOUND_GROUPS`, only a worker's token and an administrator decide its groups.
+New clusters have the key. Older ones get it from `fleetctl config claims deny`.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from services.fleet.api.routes import Json, Request, RequestError, reply
+from services.fleet.cluster.ca import records
+from services.fleet.cluster.group_config import store
+from services.fleet.cluster.group_config.snapshot import Snapshot
+from services.fleet.registry import Change, Store
+from services.lib.transport.http import HttpResponse
+
+
+async def show(registry: Store, _request: Request) -> HttpResponse:
+    return reply(_describe(await store.read(registry)))
+
+
+async def change(registry: Store, request: Request) -> HttpResponse:
+    """Allow or deny claims. Without `force`, a denial may take no config off a worker."""
+    fields = request.json()
+    if not isinstance(allowed := fields.get("allowed"), bool):
+        raise RequestError(400, "allowed must be true or false")
+    found = _describe(await store.read(registry))
+    if allowed:
+        await registry.commit([Change(deletes=(records.BOUND_GROUPS,))])
+    elif found["allowed"] and found["claims"] and fields.get("force") is not True:
+        commands = "".join(
+            f"\n  fleetctl metadata set {claim['id']} {claim['group']}" for claim in found["claims"]
+        )
+        raise RequestError(
+            409,
+            "workers would lose the configs of groups that they have claimed themselves",
+            f"pass --force, or first confirm each claim that is right:{commands}",
+        )
+    else:
+        await registry.commit([Change(puts=((records.BOUND_GROUPS, records.Record().encode()),))])
+    return reply(found | {"allowed": allowed})
+
+
+def _describe(snapshot: Snapshot) -> Json:
+    """List the groups with a config that a worker is in only by its own metadata."""
+    claims = [
+        {"id": node.id, "primaryIP": node.status.address, "group": group}
+        for node in snapshot.nodes().values()
+        for group, stored in sorted(snapshot.histories.items())
+        if (current := stored.current) and current.digest and node.belongs_to(group)
+        if not replace(node, granted=snapshot.granted(node.id)).belongs_to(group)
+    ]
+    return {"allowed": not snapshot.binds_groups, "claims": claims}

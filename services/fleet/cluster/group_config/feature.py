@@ -1,0 +1,45 @@
+"""Configuration from etcd as a feature of fleetd."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+
+from services.fleet.api.access import Role
+from services.fleet.api.routes import Route
+from services.fleet.cluster.hosting import FeatureHost
+from services.fleet.registry import Guard
+
+
+class Configs:
+    """The API for configs, and their rollout while this machine's engine leads."""
+
+    def __init__(self, host: FeatureHost) -> None:
+        self._host = host
+        self.routes: Sequence[Route] = ()
+        if host.identity is None or host.identity.is_member:
+            from services.fleet.cluster.group_config.readers import ungranted
+            from services.fleet.cluster.group_config.routes import ConfigApi
+
+            self.routes = ConfigApi(host.registry, partial(ungranted, host)).routes
+        if host.identity and host.identity.is_member:
+            from services.fleet.cluster.group_config import claims
+
+            store = host.registry.store
+            self.routes = (
+                *self.routes,
+                Route("GET", "cluster/group-claims", Role.VIEWER, partial(claims.show, store)),
+                Route("PUT", "cluster/group-claims", Role.ADMIN, partial(claims.change, store)),
+            )
+
+    async def run(self) -> None:
+        await self._host.leadership.run(self._lead)
+
+    async def _lead(self, guard: Guard) -> None:
+        from services.fleet.cluster.group_config.leader import Leader
+
+        await Leader(self._host.registry.store, self._host.machine_id, guard).run()
+
+
+def create(host: FeatureHost) -> Configs:
+    return Configs(host)

@@ -1,0 +1,168 @@
+"""A group's revisions and their outcomes, as stored under `config/groups/`.
+
+The API appends revisions, and the leader records their outcomes. Only the newest revision can be
+pending. The newest one that was applied is the *good* one, which machines get outside a rollout.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, field, replace
+from enum import StrEnum
+from functools import cached_property
+
+from services.fleet.cluster.group_config import keys
+from services.fleet.cluster.group_config.groups import GroupError
+from services.fleet.cluster.group_config.model import Layer
+from services.fleet.registry.changes import dump, load
+
+MAX_REVISIONS = 20
+
+
+class Outcome(StrEnum):
+    """What became of a revision."""
+
+    PENDING = "pending"
+    """It is being rolled out, or waits for a machine to try it on."""
+    APPLIED = "applied"
+    FAILED = "failed"
+    SUPERSEDED = "superseded"
+    """A newer revision was set before the rollout had ended."""
+
+
+@dataclass(frozen=True, slots=True)
+class Revision:
+    """One change of a group's config."""
+
+    number: int
+    digest: str
+    """Empty if the revision removes the config."""
+    time: float
+    author: str
+    outcome: Outcome = Outcome.PENDING
+    restores: int = 0
+    """For a rollback, the number of the revision that it repeats."""
+    machine: str = ""
+    """The ID of the machine on which it failed."""
+    address: str = ""
+    reason: str = ""
+
+
+@dataclass(frozen=True)
+class History:
+    """The revisions of one group, oldest first."""
+
+    group: str
+    revisions: tuple[Revision, ...] = ()
+    lost: Mapping[str, Layer] = field(default_factory=dict)
+    """What machines go back to if the first rollout after a loss of the registry fails."""
+
+    @cached_property
+    def good(self) -> Revision | None:
+        """The newest revision whose rollout has succeeded."""
+        return next((r for r in reversed(self.revisions) if r.outcome is Outcome.APPLIED), None)
+
+    @cached_property
+    def pending(self) -> Revision | None:
+        """The revision that is to be rolled out."""
+        return next((r for r in self.revisions[-1:] if r.outcome is Outcome.PENDING), None)
+
+    @property
+    def current(self) -> Revision | None:
+        """The revision that the group's machines have, or are getting."""
+        return self.pending or self.good
+
+    @cached_property
+    def outcomes(self) -> dict[Layer | None, Outcome]:
+        """The outcome of each layer that this history knows."""
+        return {self.layer(r): r.outcome for r in self.revisions if r.digest}
+
+    def layer(self, revision: Revision | None) -> Layer | None:
+        """Return the layer of a revision, or None if there is no config."""
+        if revision is None or not revision.digest:
+            return None
+        return Layer(self.group, revision.number, revision.digest, revision.time)
+
+    def has_lost(self, layer: Layer) -> bool:
+        """Return whether a machine's layer stems from before the registry was lost or restored."""
+        return layer not in self.outcomes and (self.good is None or layer.time > self.good.time)
+
+    def find(self, number: int) -> Revision:
+        """Return the revision with a number. Raises GroupError."""
+        for revision in self.revisions:
+            if revision.number == number:
+                return revision
+        raise GroupError(
+            f"{self.group} has no revision {number}",
+            "list the stored revisions",
+            command=f"fleetctl config history {self.group}",
+        )
+
+    def add(self, digest: str, author: str, now: float, restores: int = 0) -> History:
+        """Append a revision, unless the group has this config already.
+
+        The oldest revisions are dropped, except for the good one.
+        """
+        if self.current and self.current.digest == digest:
+            return self
+        number = 1
+        if self.revisions:
+            number = self.revisions[-1].number + 1
+            now = max(now, self.revisions[-1].time + 0.001)  # The members' clocks may differ.
+        older = [
+            replace(r, outcome=Outcome.SUPERSEDED) if r is self.pending else r
+            for r in self.revisions
+        ]
+        while len(older) >= MAX_REVISIONS:
+            del older[1 if older[0] is self.good else 0]
+        new = Revision(number, digest, now, author, restores=restores)
+        return replace(self, revisions=(*older, new))
+
+    def previous(self) -> Revision | None:
+        """Return the revision that undoes the newest one, or None for no config at all.
+
+        Raises GroupError if the newest revision is the only one that was applied.
+        """
+        if self.revisions[-1] is not self.good:
+            return self.good
+        for revision in reversed(self.revisions):
+            if revision.outcome is Outcome.APPLIED and revision.digest != self.good.digest:
+                return revision
+        raise GroupError(
+            f"{self.group} has no earlier revision that was applied",
+            "to take the config off the machines, remove it",
+            command=f"fleetctl config remove {self.group}",
+        )
+
+    def update(self, revision: Revision) -> History:
+        """Replace the revision that has the same number."""
+        revisions = (revision if r.number == revision.number else r for r in self.revisions)
+        return replace(self, revisions=tuple(revisions))
+
+
+def encode(history: History) -> bytes:
+    """Encode a history without its group's name."""
+    lost = {machine: asdict(layer) for machine, layer in history.lost.items()}
+    return dump({"revisions": list(map(asdict, history.revisions)), "lost": lost})
+
+
+def decode(group: str, value: bytes) -> History:
+    fields = load(value)
+    revisions = tuple(
+        Revision(
+            int(each["number"]),
+            str(each["digest"]),
+            float(each["time"]),
+            each["author"],
+            Outcome(each["outcome"]),
+            each["restores"],
+            each["machine"],
+            each["address"],
+            each["reason"],
+        )
+        for each in fields["revisions"]
+    )
+    if not revisions:
+        raise ValueError("no revisions")
+    lost = zip(fields["lost"], keys.decode_layers(fields["lost"].values()), strict=True)
+    return History(group, revisions, dict(lost))

@@ -1,0 +1,15 @@
+"""Hosts the machine's side of configuration from etcd in fleetd."""
+
+from __future__ import annotations
+
+from services.fleet.cluster.group_config.machine.follower import Follower
+from services.fleet.cluster.group_config.machine.jobs import Jobs
+from services.fleet.cluster.hosting import Feature, FeatureHost
+
+
+def create(host: FeatureHost) -> Feature:
+    """Return the feature. Without a config service, it only reports that."""
+    follower = Follower(host, Jobs())
+    host.start_barrier.append(follower.first_config)
+    host.on_reload.append(follower.refresh)
+    return follower

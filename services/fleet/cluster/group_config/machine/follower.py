@@ -1,0 +1,218 @@
+"""Carries out the leader's targets and reports the machine's status; see `model`."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+from contextlib import aclosing, suppress
+from dataclasses import replace
+
+from services.fleet.cluster.group_config import keys, model, texts
+from services.fleet.cluster.group_config.machine import ranges, record, relay
+from services.fleet.cluster.group_config.machine.jobs import Jobs
+from services.fleet.cluster.group_config.machine.record import Record
+from services.fleet.cluster.group_config.machine.templates import Templates
+from services.fleet.cluster.group_config.model import State, Status, Target
+from services.fleet.cluster.hosting import FeatureHost
+from services.fleet.registry import Change, Guard, StoreError
+from services.lib.errors import StrakeError
+from services.lib.runtime.tasks import until_first_error
+
+log = logging.getLogger("strake.fleet")
+
+_RETRY_S = 1.0
+_JOIN_WAIT_S, _TARGET_WAIT_S, _FIRST_CONFIG_WAIT_S = 30.0, 5.0, 120.0
+_DIGEST = re.compile("[0-9a-f]{64}")
+
+
+class Follower:
+    """The feature that runs on every machine."""
+
+    routes = ()
+
+    def __init__(self, host: FeatureHost, jobs: Jobs) -> None:
+        self._host, self._jobs, self._store = host, jobs, host.registry.store
+        self._target_key, self._status_key, self._live_key = (
+            prefix + host.machine_id for prefix in (keys.TARGETS, keys.STATUSES, keys.LIVE)
+        )
+        stored = record.load(jobs) if jobs.exist else Record(Status(state=State.UNSUPPORTED))
+        self._record, self._is_new = stored or Record(), stored is None
+        self._started_new = self._is_new
+        self._target, self._target_revision = Target(0), 0
+        self._published: bytes | None = None
+        self._writing = asyncio.Lock()
+        self._changed, self._ordered = asyncio.Event(), asyncio.Event()
+        self._announced, self._taken, self._done = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self._templates = Templates(host.etcd, jobs, self.refresh)
+
+    def refresh(self) -> None:
+        """Publish the status if it has changed."""
+        self._changed.set()
+
+    async def first_config(self) -> None:
+        """Wait, for a limited time, until a new machine has become what its groups are."""
+        status = self._record.status
+        with suppress(TimeoutError):
+            if self._started_new:
+                async with asyncio.timeout(_JOIN_WAIT_S):
+                    await self._announced.wait()
+                async with asyncio.timeout(_TARGET_WAIT_S):
+                    await self._taken.wait()
+            elif status.layers or status.state is not State.APPLYING:
+                return
+            async with asyncio.timeout(_FIRST_CONFIG_WAIT_S):
+                await self._done.wait()
+
+    async def run(self) -> None:
+        """Work until cancelled."""
+        parts = [self._host.lease.run(self._stay_in_touch)]
+        if self._jobs.exist:
+            serving = relay.serve(self._host, self._jobs.runtime)
+            parts += (serving, self._carry_out_targets(), self._templates.run())
+        await until_first_error(*parts)
+
+    # Talking to the leader
+
+    async def _stay_in_touch(self, lease: int) -> None:
+        is_live = False
+        while True:
+            with suppress(StoreError):  # the agent reports that etcd is away
+                revision = await self._announce(lease, is_live)
+                is_live = True
+                watching = self._watch_target(lease, revision)
+                await until_first_error(watching, self._publish_changes())
+            await asyncio.sleep(_RETRY_S)
+
+    async def _announce(self, lease: int, is_live: bool) -> int:
+        """Write what the registry lacks. Return the revision from which to watch the target."""
+        _, response = await ranges.read(
+            self._host.etcd, self._full_target_key, {"count_only": True}
+        )
+        async with self._writing:
+            found = await self._store.get([self._status_key, self._live_key])
+            self._published = item.value if (item := found.get(self._status_key)) else None
+        await self._read_target()
+        if self._is_new:
+            self._is_new = False
+            self._update(Record(Status(self._target.serial)))
+        await self._publish()
+        if not (is_live and self._live_key in found):
+            await self._store.commit([Change(puts=((self._live_key, b""),), lease=lease)])
+        self._announced.set()
+        self._ordered.set()
+        return int(response["header"]["revision"])
+
+    @property
+    def _full_target_key(self) -> str:
+        return self._host.settings().etcd_key_prefix + self._target_key
+
+    async def _read_target(self) -> None:
+        item = (await self._store.get([self._target_key])).get(self._target_key)
+        self._target, self._target_revision = Target(0), 0
+        if item:
+            with suppress(*keys.DECODE_ERRORS):
+                target = keys.decode_target(item.value or b"")
+                if all(_DIGEST.fullmatch(layer.digest) for layer in target.layers):
+                    self._target, self._target_revision = target, item.revision
+
+    async def _watch_target(self, lease: int, revision: int) -> None:
+        watch = ranges.changes(self._host.etcd, ranges.single(self._full_target_key), revision)
+        async with aclosing(watch) as batches:
+            async for _ in batches:
+                await self._read_target()
+                if not self._target_revision:  # the status may have been deleted with it
+                    await self._announce(lease, is_live=True)
+                self._ordered.set()
+
+    async def _publish_changes(self) -> None:
+        while True:
+            await self._changed.wait()
+            self._changed.clear()
+            await self._publish()
+
+    async def _publish(self) -> None:
+        async with self._writing:
+            if (value := self._encode(self._record)) != self._published:
+                await self._store.commit([Change(puts=((self._status_key, value),))])
+                self._published = value
+
+    def _encode(self, state: Record) -> bytes:
+        machine, status = self._host.machine(), state.status
+        metadata = status.metadata if status.state is State.APPLYING else machine.metadata
+        taken = sorted(f"{key}={metadata[key]}" for key in state.shadowed if key in metadata)
+        note = f"{','.join(taken)} is a config's, and selects no group: see `fleetctl metadata`"
+        return keys.encode_status(
+            replace(
+                status,
+                notes=(*status.notes, note) if taken else status.notes,
+                metadata=model.own_metadata(metadata, state.shadowed),
+                address=machine.address,
+                hostname=machine.hostname,
+                templates=self._templates.problems,
+            )
+        )
+
+    # Carrying out targets
+
+    async def _carry_out_targets(self) -> None:
+        while True:
+            if self._record.status.state is State.APPLYING:
+                await self._finish()
+            await self._ordered.wait()
+            self._ordered.clear()
+            if self._target.serial > self._record.status.serial:
+                await self._take(self._target, self._target_revision)
+
+    async def _take(self, target: Target, revision: int) -> None:
+        """Answer a target at once, or prepare everything for `_finish`."""
+        self._taken.set()
+        status = self._record.status
+        if target.layers == status.layers:
+            self._answer(Status(target.serial, State.APPLIED, status.layers, notes=status.notes))
+            return
+        try:
+            for digest in {layer.digest for layer in target.layers}:
+                if not self._jobs.has_text(digest):
+                    self._jobs.save_text(digest, await texts.fetch(self._host, digest))
+            begun = self._record.begin(target, dict(self._host.machine().metadata))
+            async with self._writing:
+                put = self._status_key, self._encode(begun)
+                guard = Guard(self._target_key, revision=revision)
+                self._published = None
+                if all(await self._store.commit([Change((guard,), (put,))])):
+                    self._jobs.request(target)
+                    record.save(begun, self._jobs)
+                    self._record, self._published = begun, put[1]
+        except StrakeError as error:
+            self._answer(Status(target.serial, State.POSTPONED, status.layers, error.message))
+        except OSError as error:
+            detail = f"cannot store the config: {(error.strerror or '').lower()}"
+            self._answer(Status(target.serial, State.POSTPONED, status.layers, detail))
+
+    async def _finish(self) -> None:
+        result = await self._jobs.apply(self._record.status.serial)
+        self._update(self._record.end(result, self._host.machine().metadata))
+        self._templates.reload()
+        self._done.set()
+        status = self._record.status
+        log.info("config %s%s", status.state, status.detail and f": {status.detail}")
+        self._drop_texts()
+
+    def _drop_texts(self) -> None:
+        with suppress(OSError):
+            self._jobs.keep_texts({digest for each in self._record.recent for digest in each})
+
+    def _answer(self, status: Status) -> None:
+        self._update(replace(self._record, status=status))
+        self._done.set()
+        self._drop_texts()
+
+    def _update(self, new: Record) -> None:
+        """Replace the record. On a full disk, the job's own result stands in after a restart."""
+        self._record = new
+        self._changed.set()
+        try:
+            record.save(new, self._jobs)
+        except OSError as error:
+            log.warning("cannot store the state of the config: %s", error.strerror)

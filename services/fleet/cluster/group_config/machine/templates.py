@@ -1,0 +1,92 @@
+"""Has the templates rendered whenever one of their keys changes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import aclosing, suppress
+
+from services.etcd.client.gateway import GatewayClient
+from services.fleet.cluster.group_config.machine import ranges
+from services.fleet.cluster.group_config.machine.jobs import Jobs
+from services.fleet.registry import StoreError
+from services.lib.runtime.retry import Backoff
+from services.lib.runtime.tasks import until_first_error
+
+_DEBOUNCE_S = 0.2
+_PAUSE_S = 2.5
+"""Follows each rendering. systemd gives up on a unit that is restarted six times in 10 seconds."""
+_RETRY = Backoff(2.0, 60.0)
+_GRANT_RETRY_S = 5.0
+"""etcd has no watch for permissions, so a denied key is asked for again."""
+
+
+class Templates:
+    """`problems` lists the files that are not up to date. `on_change` is called when it changes."""
+
+    def __init__(self, etcd: GatewayClient, jobs: Jobs, on_change: Callable[[], object]) -> None:
+        self._etcd, self._jobs, self._on_change = etcd, jobs, on_change
+        self._stale, self._replaced = asyncio.Event(), asyncio.Event()
+        self.problems: tuple[str, ...] = ()
+
+    def reload(self) -> None:
+        """Follow the templates of another config, which has just been applied."""
+        self._report(self._jobs.last_rendering()[0])
+        self._replaced.set()
+
+    async def run(self) -> None:
+        """Work until cancelled."""
+        while True:
+            self._replaced.clear()
+            if not (names := self._jobs.watched()):
+                self._report(())
+                await self._replaced.wait()
+                continue
+            with suppress(_ReplacedError):
+                await until_first_error(self._wait(), self._render(), *map(self._watch, names))
+
+    async def _wait(self) -> None:
+        await self._replaced.wait()
+        raise _ReplacedError
+
+    async def _watch(self, name: str) -> None:
+        was_denied = False
+        while True:
+            try:
+                keys, response = await ranges.read(self._etcd, name, {"count_only": True})
+                was_denied = False
+                self._stale.set()
+                revision = int(response["header"]["revision"])
+                async with aclosing(ranges.changes(self._etcd, keys, revision)) as batches:
+                    async for batch in batches:
+                        if any(ranges.covers(name, key) for key in batch):
+                            self._stale.set()
+            except ranges.DeniedError:
+                if not was_denied:
+                    self._stale.set()
+                was_denied = True
+            except StoreError:
+                pass  # the agent reports that etcd is away, and the files stay as they are
+            await asyncio.sleep(_GRANT_RETRY_S if was_denied else _RETRY.first)
+
+    async def _render(self) -> None:
+        failures = 0
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_RETRY.delay(failures) if failures else None):
+                    await self._stale.wait()
+            await asyncio.sleep(_DEBOUNCE_S)
+            self._stale.clear()
+            problems, retry = await self._jobs.render()
+            self._report(problems)
+            failures = failures + 1 if retry else 0
+            await asyncio.sleep(_PAUSE_S)
+
+    def _report(self, problems: tuple[str, ...]) -> None:
+        if problems != self.problems:
+            self.problems = problems
+            self._on_change()
+
+
+class _ReplacedError(Exception):
+    """The machine has another config."""

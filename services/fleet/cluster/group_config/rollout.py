@@ -1,0 +1,279 @@
+"""The rollout: a state machine that turns a snapshot and the time into transactions.
+
+At most one machine has the *turn*. It is given, in this order, to a machine that has a failed
+revision, to one that has missed a good revision, and to the next one of a pending revision. Only
+the last is a *trial*, whose failure fails the revision. A machine gets a pending revision only in
+a trial, so a failed revision reaches no further machine. A machine that joins or leaves a group
+needs no turn, because it gets only good revisions.
+
+All decisions follow from the snapshot, and each transaction requires the keys that it depends on to
+be unchanged. A new leader therefore continues where the last one stopped. Only its timeouts start
+again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+from services.fleet.cluster.group_config import history, keys
+from services.fleet.cluster.group_config.history import History, Outcome, Revision
+from services.fleet.cluster.group_config.model import Layer, State, Target, Turn
+from services.fleet.cluster.group_config.snapshot import (
+    OVERRIDES,
+    Node,
+    Snapshot,
+    awaits,
+    in_order,
+)
+from services.fleet.cluster.group_config.timers import Timers
+from services.fleet.registry import Change
+from services.lib.runtime.retry import Backoff
+
+ANSWER_S = 30.0
+"""A machine that has not taken its target after this long is passed over."""
+SILENCE_S = 30.0
+"""A machine that is applying a config may be down for this long, as when fleetd restarts."""
+APPLY_S = 20 * 60.0
+"""The limit for applying a target. It exceeds the machine's own timeouts."""
+DOWN_S = 10.0
+"""A rollout does not end without a machine that has been down for less than this."""
+FORGET_S = 7 * 86400.0
+"""A machine's keys are deleted after it has been down for this long. It can write them again."""
+RETRY_S, MAX_RETRY_S = 5.0, 300.0
+"""The delay before a machine that was passed over gets its target again. It doubles each time."""
+MAX_RETRIES = 3
+"""A rollout ends without a machine that has postponed its target this many more times."""
+_MAX_REASON = 500
+
+
+class _Order(NamedTuple):
+    node: Node
+    layers: tuple[Layer, ...]
+    trial: History | None = None
+    """The group whose pending revision is among the layers for the first time."""
+
+
+@dataclass
+class _Survey:
+    """What one step has found out about the machines."""
+
+    nodes: list[Node]
+    expected: list[Node] = field(default_factory=list)
+    """Those without which a rollout does not end."""
+    ready: list[Node] = field(default_factory=list)
+    """Those that can take a target now, in the order in which they get the turn."""
+    behind: list[_Order] = field(default_factory=list)
+    """The orders that wait for the turn, apart from trials."""
+    prompt: dict[str, _Order] = field(default_factory=dict)
+    """The orders that need no turn, by machine."""
+
+
+class Rollout:
+    """One leader's term. After `step`, call it again on a change, or at `timers.deadline`."""
+
+    def __init__(self, snapshot: Snapshot, leader: str = "") -> None:
+        self.timers = Timers()
+        self._snapshot, self._leader = snapshot, leader
+        self._retries: dict[str, tuple[int, int]] = {}
+        """For each machine that was passed over: the revision of its `live` key, and a count."""
+
+    def step(self, now: float) -> list[Change]:
+        """Return the transactions that are due. `now` is in seconds, on a monotonic clock."""
+        self.timers.begin_step(now)
+        snapshot, nodes = self._snapshot, self._snapshot.nodes()
+        changes = [self._forget(m) for m in snapshot.statuses if m not in nodes]
+        survey = _Survey(list(nodes.values()))
+        for node in nodes.values():
+            if self._is_expected(node):
+                survey.expected.append(node)
+            if not node.live and self.timers.expired(FORGET_S, "down", node.id):
+                changes.append(self._forget(node.id))
+            elif node.ordered:
+                changes += self._withdraw_if_ignored(node)
+            elif self._is_ready(node):
+                survey.ready.append(node)
+        survey.ready.sort(key=self._position)
+        for node in survey.ready:
+            if not snapshot.has_given_up(node):
+                order = _Order(node, snapshot.wanted(node))
+                if self._needs_no_turn(node, order.layers):
+                    survey.prompt[node.id] = order
+                elif order.layers != node.status.layers:
+                    survey.behind.append(order)
+        if snapshot.turn:
+            changes += self._follow(snapshot.turn, nodes.get(snapshot.turn.machine))
+            survey.prompt.pop(snapshot.turn.machine, None)
+        elif finished := list(self._finish(survey)):
+            changes += finished
+        elif queue := [*survey.behind, *self._trials(survey)]:
+            order = min(queue, key=lambda each: each.node.passed_over)
+            changes.append(self._give(order, turn=True))
+            survey.prompt.pop(order.node.id, None)
+        return changes + [self._give(order, turn=False) for order in survey.prompt.values()]
+
+    # Machines
+
+    def _is_ready(self, node: Node) -> bool:
+        """Return whether a machine can be given a target now."""
+        if not node.live or node.busy or node.status.state is State.UNSUPPORTED:
+            return False
+        if not node.passed_over:
+            self._retries.pop(node.id, None)
+            return True
+        target, live = (self._snapshot.revision(p + node.id) for p in (keys.TARGETS, keys.LIVE))
+        # A fleetd that has ignored one target would probably hold up the others again.
+        first = 2 * ANSWER_S if node.unresponsive and live < target else RETRY_S
+        delay = Backoff(first, MAX_RETRY_S).delay(self._retried(node) + 1)
+        return self.timers.expired(delay, "resting", node.id, target)
+
+    def _is_expected(self, node: Node) -> bool:
+        """Return whether a rollout should wait for a machine instead of ending without it."""
+        if node.status.state is State.UNSUPPORTED:
+            return False
+        if not node.live:
+            return not self.timers.expired(DOWN_S, "down", node.id)
+        if node.status.state is State.APPLYING:
+            return not self._is_overdue(node)
+        return not (node.stuck or node.unresponsive or self._retried(node) >= MAX_RETRIES)
+
+    def _is_overdue(self, node: Node) -> bool:
+        return self.timers.expired(APPLY_S, "applying", node.id, node.status.serial)
+
+    def _retried(self, node: Node) -> int:
+        """Return how often in a row a machine was passed over since its fleetd has registered."""
+        registration, count = self._retries.get(node.id, (0, 0))
+        return count if registration == self._snapshot.revision(keys.LIVE + node.id) else 0
+
+    def _position(self, node: Node) -> tuple[bool, ...]:
+        """Return the sort key for turns. The machines that the cluster depends on come last."""
+        outcomes = set(map(self._snapshot.outcome, node.status.layers))
+        return (
+            node.passed_over,
+            Outcome.FAILED not in outcomes,
+            Outcome.SUPERSEDED not in outcomes,
+            node.is_member,
+            node.id == self._leader,
+        )
+
+    def _needs_no_turn(self, node: Node, wanted: tuple[Layer, ...]) -> bool:
+        """Return whether a machine is new, or has joined or left a group."""
+        if node.status.state is State.IDLE:
+            return True  # It waits for a target, even an empty one, before it starts units.
+        own, new = ({layer.group for layer in layers} for layers in (node.status.layers, wanted))
+        for group in new - own:
+            last = self._snapshot.history(group).revisions[-1]
+            if last.digest or last.outcome is not Outcome.FAILED:  # Or a removal is being undone.
+                return True
+        return any(not node.belongs_to(group) for group in own - new)
+
+    def _give(self, order: _Order, *, turn: bool) -> Change:
+        """Build the transaction that gives a machine a target, and possibly the turn."""
+        node, layers, trial = order
+        if node.passed_over:
+            registration = self._snapshot.revision(keys.LIVE + node.id)
+            self._retries[node.id] = registration, self._retried(node) + 1
+        serial = max(node.status.serial, node.target.serial if node.target else 0) + 1
+        puts = [(keys.TARGETS + node.id, keys.encode_target(Target(serial, layers)))]
+        read = [prefix + node.id for prefix in (keys.TARGETS, keys.STATUSES, OVERRIDES)]
+        record = Turn(node.id, serial)
+        if trial and trial.pending:
+            record = Turn(node.id, serial, trial.group, trial.pending.number)
+            read.append(keys.GROUPS + trial.group)
+            if (own := node.layer(trial.group)) and trial.has_lost(own):
+                noted = replace(trial, lost={**trial.lost, node.id: own})
+                puts.append((keys.GROUPS + trial.group, history.encode(noted)))
+        if turn:
+            read.append(keys.TURN)
+            puts.append((keys.TURN, keys.encode_turn(record)))
+        return Change(self._snapshot.unchanged(*read), tuple(puts))
+
+    def _withdraw_if_ignored(self, node: Node) -> Iterator[Change]:
+        target, status = keys.TARGETS + node.id, keys.STATUSES + node.id
+        if not node.live:
+            yield Change(self._snapshot.unchanged(target, status), (), (target,))
+        elif self.timers.expired(ANSWER_S, "ordered", self._snapshot.unchanged(target)):
+            withdrawn = keys.encode_target(Target(0))
+            yield Change(self._snapshot.unchanged(target, status), ((target, withdrawn),))
+
+    def _forget(self, machine: str) -> Change:
+        self._retries.pop(machine, None)
+        names = tuple(prefix + machine for prefix in (keys.TARGETS, keys.STATUSES, keys.LIVE))
+        return Change(self._snapshot.unchanged(*names), (), names)
+
+    # Turns
+
+    def _follow(self, turn: Turn, node: Node | None) -> Iterator[Change]:
+        """End the turn if its machine has answered, has been passed over, or is overdue."""
+        reason = ""
+        if node and node.ordered:
+            return
+        if node and node.status.serial == turn.serial:
+            if node.status.state is State.FAILED:
+                reason = node.status.detail or "the machine gave no reason"
+            elif node.status.state is State.APPLYING:
+                reason = self._why_lost(node)
+                if not reason:
+                    return
+        read = (keys.TURN, keys.STATUSES + turn.machine, keys.TARGETS + turn.machine)
+        if not (node and reason and turn.group):
+            yield Change(self._snapshot.unchanged(*read), (), (keys.TURN,))
+            return
+        stored, key = self._snapshot.history(turn.group), keys.GROUPS + turn.group
+        puts = []
+        for revision in stored.revisions:
+            if revision.number == turn.revision:
+                failed = replace(
+                    revision,
+                    outcome=Outcome.FAILED,
+                    machine=node.id,
+                    address=node.status.address[:_MAX_REASON],
+                    reason=reason[:_MAX_REASON],
+                )
+                puts.append((key, history.encode(stored.update(failed))))
+        deletes = keys.TURN, keys.TARGETS + node.id
+        yield Change(self._snapshot.unchanged(*read, key), tuple(puts), deletes)
+
+    def _why_lost(self, node: Node) -> str:
+        """Return why a machine that is applying its target is given up, or an empty string."""
+        if self._is_overdue(node):
+            return f"the machine did not finish within {APPLY_S / 60:.0f} minutes"
+        if not node.live and self.timers.expired(SILENCE_S, "down", node.id):
+            return "the machine lost contact with the cluster while it applied the config"
+        return ""
+
+    def _finish(self, survey: _Survey) -> Iterator[Change]:
+        """Mark the pending revisions as applied that have no machine left to wait for."""
+        for revision, stored in self._pending():
+            if _is_proven(stored, survey) and not any(awaits(n, stored) for n in survey.expected):
+                done = replace(stored, lost={}).update(replace(revision, outcome=Outcome.APPLIED))
+                key = keys.GROUPS + stored.group
+                guards = self._snapshot.unchanged(key, keys.TURN)
+                yield Change(guards, ((key, history.encode(done)),))
+
+    def _trials(self, survey: _Survey) -> Iterator[_Order]:
+        """Yield the next trial of each pending revision."""
+        for revision, stored in self._pending():
+            expected = {node.id for node in survey.expected if awaits(node, stored)}
+            ready = [node for node in survey.ready if awaits(node, stored)]
+            regular = [node for node in ready if node.id in expected]
+            candidates = [node for node in regular if node.id not in survey.prompt]
+            if not candidates and not _is_proven(stored, survey):
+                # Somebody has to be first, even a new machine or one that has failed before.
+                candidates = regular if expected else ready
+            for node in candidates[:1]:
+                base = node.status.layers if node.stuck else self._snapshot.wanted(node)
+                others = [layer for layer in base if layer.group != stored.group]
+                yield _Order(node, in_order((*others, stored.layer(revision))), stored)
+
+    def _pending(self) -> list[tuple[Revision, History]]:
+        """Return the pending revisions, oldest first."""
+        found = [(each.pending, each) for each in self._snapshot.histories.values() if each.pending]
+        return sorted(found, key=lambda pair: (pair[0].time, pair[1].group))
+
+
+def _is_proven(stored: History, survey: _Survey) -> bool:
+    """Return whether a machine has applied a pending revision. A removal needs no proof."""
+    layer = stored.layer(stored.pending)
+    return layer is None or any(layer in node.status.layers for node in survey.nodes)

@@ -1,0 +1,27 @@
+"""How a machine gets the file of a layer."""
+
+from __future__ import annotations
+
+from base64 import b64decode
+
+from services.fleet.cluster.group_config import keys
+from services.fleet.cluster.group_config.model import digest_of
+from services.fleet.cluster.hosting import FeatureHost
+from services.fleet.registry import StoreError
+
+
+async def fetch(host: FeatureHost, digest: str) -> bytes:
+    """Return a config that this machine's target names. Raises StoreError.
+
+    A worker cannot read configs in etcd, and asks a member.
+    """
+    if host.identity and not host.identity.is_member:
+        data = b64decode((await host.members.call("GET", f"config-texts/{digest}"))["data"])
+    else:
+        item = (await host.registry.store.get([keys.TEXTS + digest])).get(keys.TEXTS + digest)
+        if item is None:
+            raise StoreError("the registry no longer has the config")
+        data = item.value or b""
+    if digest_of(data) != digest:
+        raise StoreError("the stored config does not match its checksum")
+    return data

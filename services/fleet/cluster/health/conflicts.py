@@ -1,0 +1,109 @@
+"""Finds second holders of an identity: clones of members, and members from before a restore.
+
+They are named, but not told to stop. After a drill on spare machines, the earlier members are the
+ones in production. Only the members of a secure cluster run this.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+
+from services.fleet.cluster.ca import certificate, records, token
+from services.fleet.cluster.ca.records import MEMBER, Trust
+from services.fleet.cluster.setup.etcd_api import LOOPBACK, CertificateError, Etcd, MembershipError
+from services.fleet.registry import Store
+from services.lib.machine.identity import CLIENT_PORT, Identity
+from services.lib.machine.problems import Problem
+
+_KIND = "second-cluster"
+_NOTICE_S = 60
+
+
+class ConflictSearch:
+    """One member's search. `prefix` is the registry's."""
+
+    def __init__(self, own: Identity, prefix: str) -> None:
+        self._own, self._prefix = own, prefix
+        self._former: set[str] = set()
+        self._trust = Trust()
+
+    async def read(self, store: Store) -> list[Problem]:
+        """Note the former members, and return what others have reported. Raises StoreError."""
+        state = await records.read(store, records.TRUST)
+        state.apply((await store.read(records.MACHINES))[0])
+        self._trust = state.trust
+        enrolled = {holder.address for holder in state.machines.values() if holder.role == MEMBER}
+        self._former = enrolled - {"", *state.trust.members}
+        found = []
+        for item in (await store.read(records.CLONES))[0]:
+            host = item.key.removeprefix(records.CLONES)
+            original = (item.value or b"").decode(errors="replace")
+            message = f"{host} is a clone of the member {original}, and has the CA's key"
+            found.append(Problem("clone", message, f"give {host} a factory reset", subject=host))
+        for item in (await store.read(records.SUCCESSORS))[0]:
+            host = item.key.removeprefix(records.SUCCESSORS)
+            message = (
+                f"this cluster was restored on {host}, so there are two, and units may run twice"
+            )
+            hint = (
+                f"run `sudo fleetctl member rejoin {host}` on each member of this one, or shut"
+                f" them down; if the restore was a drill, shut down {host}"
+            )
+            found.append(Problem(_KIND, message, hint, "critical", host))
+        return found
+
+    async def probe(self, unhealthy: Iterable[str]) -> list[Problem]:
+        """Ask the former members, and the present ones that are `unhealthy`, for their cluster."""
+        hosts = sorted({*self._former, *unhealthy} - {self._own.address})
+        found = await asyncio.gather(*(asyncio.to_thread(self._examine, host) for host in hosts))
+        return _rated([problem for problem in found if problem])
+
+    def _examine(self, host: str) -> Problem | None:
+        other = Etcd(host, self._own.paths)
+        try:
+            theirs = other.cluster_id()
+            if not theirs or Etcd(LOOPBACK, self._own.paths).cluster_id() in ("", theirs):
+                return None
+        except CertificateError:
+            return self._with_retired_ca(other) if host in self._former else None
+        except (MembershipError, OSError):
+            return None
+        if host not in self._former:
+            message = (
+                f"the members {host} and {self._own.address} have the data of different clusters"
+            )
+            hint = "run `sudo fleetctl member rejoin` on the one with data from before the restore"
+            return Problem(_KIND, message, hint, "critical", host)
+        with suppress(MembershipError):
+            other.put_for(self._prefix + records.SUCCESSORS + self._own.address, b"", _NOTICE_S)
+        message = (
+            f"the former member {host} runs etcd for another cluster, from before a restore,"
+            " so units may run twice"
+        )
+        hint = (
+            f"shut it down, or run `sudo fleetctl member rejoin {self._own.address}` on it;"
+            " if the restore was a drill, shut down this cluster instead"
+        )
+        return Problem(_KIND, message, hint, "critical", host)
+
+    def _with_retired_ca(self, other: Etcd) -> Problem | None:
+        """An evicted member refuses all requests, but its certificate names an earlier CA."""
+        with suppress(MembershipError, ValueError):
+            endorsed = token.fingerprints(self._trust.succession).values()
+            retired = {certificate.read(pem).issuer for pem in endorsed}
+            if certificate.read(other.certificate_at(CLIENT_PORT)).issuer in retired:
+                message = (
+                    f"the former member {other.host} still serves etcd, so units may run twice"
+                )
+                hint = "shut it down, or give it a factory reset"
+                return Problem(_KIND, message, hint, subject=other.host)
+        return None
+
+
+def _rated(found: Collection[Problem]) -> list[Problem]:
+    """One evicted member may just have missed its eviction. Several may have a quorum."""
+    if len(found) > 1:
+        return [problem._replace(severity="critical") for problem in found]
+    return list(found)

@@ -1,0 +1,306 @@
+"""Turns facts about a cluster into problems, each with its cause and the next step.
+
+A problem is critical if the cluster cannot write or schedule, or if it has lost a member.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from services.etcd.client.gateway import Json
+from services.fleet.client.labels import machine_label
+from services.fleet.cluster.health.survey import EtcdMember, State
+from services.lib.machine.problems import Problem
+from services.lib.text.sizes import megabytes_of
+
+WARN_AT, RESERVED_FROM, FULL_AT = 0.7, 0.8, 0.95
+"""Parts of etcd's quota. In a secure cluster, the last two limit the writes of workers."""
+_MAX_REQUEST_BYTES = 3 << 19
+_FREE_SPACE = (
+    "as the administrator, delete the keys that are not needed (`etcdctl del`), drop their history"
+    " (`etcdctl compact REVISION`, with the revision from `etcdctl endpoint status -w fields`),"
+    " and run `etcdctl defrag --cluster`"
+)
+_MAX_NAMES = 5
+MAX_SKEW_S = 30
+_CHECK_CLOCK = "check `timedatectl`, because certificates, tokens and backups depend on the time"
+_FIELDS = ("kind", "message", "hint", "severity", "subject")
+
+
+def has_quorum(members: Iterable[EtcdMember]) -> bool:
+    return any(each.state is State.HEALTHY and not each.learner for each in members)
+
+
+def alarms(members: Sequence[EtcdMember]) -> list[str]:
+    """Return the cluster's alarms. A member whose disk fails leaves the quorum with its own."""
+    return sorted({name for each in members if each.state is State.HEALTHY for name in each.alarms})
+
+
+def of_etcd(members: Sequence[EtcdMember], secure: bool) -> list[Problem]:
+    """Return the problems of the quorum, of single members and of space."""
+    if not has_quorum(members):
+        return [_no_quorum(members, secure)]
+    voters = [each for each in members if not each.learner]
+    # More members than this client can see are up, so it says nothing that it cannot see one.
+    is_partial = 2 * sum(each.state is State.HEALTHY for each in voters) <= len(voters)
+    found = [
+        problem._replace(severity="warning") if is_partial and each.state is State.DOWN else problem
+        for each in members
+        if (problem := _of_member(each, secure))
+    ]
+    return [*found, *_of_space(members, secure)]
+
+
+def _no_quorum(members: Sequence[EtcdMember], secure: bool) -> Problem:
+    voters = [each for each in members if not each.learner]
+    causes = "; ".join(f"{each.host} {_cause(each)}" for each in voters)
+    running = sum(each.state is State.NO_QUORUM for each in voters)
+    if not running and secure and "permission denied" in causes:
+        message = f"the cluster has not given this machine access to etcd: {causes}"
+        hint = (
+            "on a machine that has just joined, wait until fleet has finished its setup"
+            " (`journalctl -u fleet`); an evicted machine has to join again"
+        )
+        return Problem("etcd-access", message, hint, "critical")
+    if not running and any(each.state is State.DENIED for each in voters):
+        hint = "check the clock, the certificates and `journalctl -u fleet`; an evicted machine has"
+        message = f"etcd and this machine do not accept each other: {causes}"
+        return Problem("etcd-access", message, f"{hint} to join again", "critical")
+    hint = "start the members that are down (`journalctl -u etcd`)"
+    if 2 * running > len(voters):
+        hint = "let the members reach each other's port 2380, and see `journalctl -u etcd` on them"
+    elif not running and secure:
+        hint += (
+            "; if they have new addresses, run `sudo fleetctl member refresh ADDRESS`; if all are"
+            " lost, run `sudo fleetctl backup restore FILE` on a new one"
+        )
+    elif secure:
+        hint += "; if they are lost for good, run `sudo fleetctl member recover` on a survivor"
+    else:
+        hint += "; if they are lost for good, restore a snapshot with `etcdutl snapshot restore`"
+    what = "etcd has no quorum" if running else "no etcd member responds"
+    message = f"{what}, so nothing can be changed or scheduled: {causes}"
+    return Problem("etcd-quorum", message, hint, "critical")
+
+
+def _cause(member: EtcdMember) -> str:
+    if member.state is State.NO_QUORUM and "NOSPACE" in member.alarms:
+        return "is not part of a quorum, and its store or its disk is full"
+    text = {
+        State.NO_QUORUM: "runs, but is not part of a quorum",
+        State.DOWN: "does not respond",
+        State.UNSTARTED: "was added, but has never started",
+        State.FOREIGN: "is not at its address",
+        State.DENIED: "refuses the connection",
+        State.UNKNOWN: "has no URL that can be used from here",
+        State.HEALTHY: "is healthy",
+    }[member.state]
+    return f"{text} ({member.detail})" if member.detail else text
+
+
+def _of_member(member: EtcdMember, secure: bool) -> Problem | None:
+    host = member.host
+    remove = f"fleetctl evict {host}" if secure else f"etcdctl member remove {member.id}"
+    check = f"on {host}, check the address, the ports 2379 and 2380 and `journalctl -u etcd`"
+    if member.learner:
+        message = f"the etcd member {host} is a learner, which does not vote: it {_cause(member)}"
+        promote = f"once it has caught up, run `etcdctl member promote {member.id}`"
+        hint = check if secure or member.state is not State.HEALTHY else promote
+        if secure:
+            hint = f"a joining member is promoted once it has caught up; if this lasts, {check}"
+        return Problem("etcd-learner", message, hint, subject=host)
+    if member.state is State.HEALTHY and member.detail:
+        return Problem(
+            "etcd-address", f"the etcd member {host} {_cause(member)}", check, subject=host
+        )
+    if member.state in (State.HEALTHY, State.UNKNOWN):
+        return None
+    message = f"the etcd member {host} {_cause(member)}"
+    hint = f"{check}; if it is lost for good, run `{remove}`"
+    return Problem("etcd-member", message, hint, "critical", host)
+
+
+def _of_space(members: Sequence[EtcdMember], secure: bool) -> Iterator[Problem]:
+    raised, fullest = alarms(members), fullest_of(members)
+    usage = f" ({describe_space(fullest)})" if fullest else ""
+    if "CORRUPT" in raised:
+        message = "etcd has found corrupt data, and refuses all requests"
+        hint = "replace the member that `etcdctl alarm list` names, then run `etcdctl alarm disarm`"
+        yield Problem("cluster-corrupt", message, hint, "critical")
+    if "NOSPACE" in raised:
+        message = f"etcd is full{usage}, so nothing can be changed or scheduled"
+        yield Problem(
+            "cluster-full", message, f"{_FREE_SPACE} and `etcdctl alarm disarm`", "critical"
+        )
+    elif fullest and fullest.size >= WARN_AT * fullest.quota:
+        size, quota = fullest.size, fullest.quota
+        if secure and (
+            size >= RESERVED_FROM * quota or size + _MAX_REQUEST_BYTES > FULL_AT * quota
+        ):
+            refused = "all writes" if size >= FULL_AT * quota - 4096 else "large writes"
+            message = f"etcd is nearly full{usage}, and refuses {refused} from workers"
+            yield Problem("cluster-space", message, _FREE_SPACE, "critical")
+        else:
+            message = f"etcd is filling up{usage}, and takes no writes once it is full"
+            yield Problem("cluster-space", message, _FREE_SPACE)
+
+
+def fullest_of(members: Iterable[EtcdMember]) -> EtcdMember | None:
+    """Return the member that will reach its quota first, if any quota is known."""
+    known = [each for each in members if each.quota]
+    return max(known, key=lambda each: each.size / each.quota) if known else None
+
+
+def describe_space(member: EtcdMember) -> str:
+    percent = 100 * member.size // member.quota
+    return f"{megabytes_of(member.size, member.quota, '.0f')}, {percent}%"
+
+
+def of_clocks(members: Sequence[EtcdMember]) -> Iterator[Problem]:
+    """Name the clocks that differ from those of most members."""
+    skews = {member.host: member.skew for member in members if member.skew is not None}
+    for host, skew in skews.items():
+        difference = skew - _usual(skews.values())
+        if abs(difference) > MAX_SKEW_S:
+            message = f"the clock of the member {host} is {_relation(difference)} the others"
+            yield Problem("clock", message, _CHECK_CLOCK, subject=host)
+    if ahead := own_skew(members):
+        message = f"this machine's clock is {_relation(ahead)} the members'"
+        yield Problem("own-clock", message, _CHECK_CLOCK)
+
+
+def own_skew(members: Sequence[EtcdMember]) -> int:
+    """Return by how many seconds this machine's clock is ahead, or 0 if a member agrees with it."""
+    skews = [member.skew for member in members if member.skew is not None]
+    if skews and all(abs(skew) > MAX_SKEW_S for skew in skews):
+        return -_usual(skews)
+    return 0
+
+
+def machine_clock(machine_id: str, label: str, skew: int) -> Problem:
+    message = f"the clock of the machine {label} is {_relation(skew)} the members'"
+    return Problem("machine-clock", message, _CHECK_CLOCK, subject=machine_id)
+
+
+def _usual(skews: Iterable[int]) -> int:
+    """Return the median. Of two, take the one that is closer to this machine's clock."""
+    ordered = sorted(skews)
+    return min(ordered[(len(ordered) - 1) // 2], ordered[len(ordered) // 2], key=abs)
+
+
+def _relation(skew: int) -> str:
+    direction = "ahead of" if skew > 0 else "behind"
+    for unit, seconds in (("days", 86400), ("hours", 3600), ("minutes", 60)):
+        if abs(skew) >= 2 * seconds:
+            return f"{abs(skew) / seconds:.0f} {unit} {direction}"
+    return f"{abs(skew)} seconds {direction}"
+
+
+def no_scheduler() -> Problem:
+    hint = "on a member, check `systemctl status fleet`, and that `disable_engine` is not set"
+    message = "no machine runs fleet's scheduler, so no unit is placed or moved"
+    return Problem("no-scheduler", message, hint, "critical")
+
+
+def of_machines(machines: Sequence[Json]) -> Iterator[Problem]:
+    """Judge the running machines, as the API lists them."""
+    if not machines:
+        hint = "see `journalctl -u fleet` on a machine"
+        yield Problem("no-machine", "no machine is registered", hint, "critical")
+    elif all(each.get("cordoned") for each in machines):
+        message = "every machine is cordoned, so no unit can be placed"
+        yield Problem("all-cordoned", message, "run `fleetctl uncordon MACHINE`", "critical")
+    for each in machines:
+        label = machine_label(each["id"], each.get("primaryIP", ""))
+        if each.get("diskFull"):
+            message = f"the disk of {label} is full, so it gets only units that fit nowhere else"
+            yield Problem("machine-disk", message, "free space in /var there", subject=each["id"])
+        if kept := each.get("kept"):
+            message = f"{label} keeps units that the registry has lost or changed: {_some(kept)}"
+            hint = "decide about them with `fleetctl recover`"
+            yield Problem("kept-units", message, hint, subject=each["id"])
+
+
+def of_units(units: Iterable[Json], machines: Sequence[Json]) -> Iterator[Problem]:
+    """Name the units that should run and have no running machine. `units` has no global ones."""
+    running = {each["id"] for each in machines}
+    waiting = [
+        unit["name"]
+        for unit in units
+        if unit.get("desiredState", "inactive") != "inactive" and not unit.get("finished")
+        if unit.get("machineID") not in running
+    ]
+    if waiting:
+        message = f"units are waiting for a machine: {_some(waiting)}"
+        yield Problem("waiting-units", message, f"run `fleetctl explain {waiting[0]}`")
+
+
+def of_enrolled(rows: Iterable[Json]) -> Iterator[Problem]:
+    """Judge the machines of a secure cluster, as `list-certificates` shows them."""
+    for row in rows:
+        label, is_member = machine_label(row["id"], row["address"]), row["role"] == "member"
+        evict = f"if it is lost for good, run `fleetctl evict {row['id'][:8]}`"
+        if row["state"] == "down":
+            message = f"fleet is not running on the {row['role']} {label}, or cannot reach etcd"
+            hint = f"check `systemctl status fleet` and the clock there; {evict}"
+            yield Problem(
+                "machine-down", message, hint, "critical" if is_member else "warning", row["id"]
+            )
+        elif row["state"] in ("removed", "replaced"):
+            message = f"the former member {label} is not evicted, so its disk controls the cluster"
+            hint = f"run `sudo fleetctl member rejoin` on it, or `fleetctl evict {row['id'][:8]}`"
+            yield Problem("former-member", message, hint, subject=row["id"])
+        elif row["state"] == "up" and row["problem"]:
+            hint, is_over = "see `journalctl -u fleet` there", "expired" in row["problem"]
+            message = f"the certificate of {label} needs attention: {row['problem']}"
+            yield Problem(
+                "certificate", message, hint, "critical" if is_over else "warning", row["id"]
+            )
+
+
+def of_grants(useless: Mapping[str, str]) -> Iterator[Problem]:
+    """`useless` maps read-only prefixes to the wider grants that make them writable."""
+    for prefix, wider in useless.items():
+        message = (
+            f"{prefix} was granted read-only, but the grant of {wider} lets workers write there"
+        )
+        hint = f"run `fleetctl grant revoke {wider}`, and grant narrower prefixes"
+        yield Problem("grant-overlap", message, hint, subject=prefix)
+
+
+def open_claims(why: str = "") -> Problem:
+    message = "root on a worker can claim any group in its fleet.conf, and read that group's config"
+    if why:
+        return Problem("group-claims", f"{message}, because {why}", "update all members")
+    return Problem("group-claims", message, "run `fleetctl config claims deny`")
+
+
+def expiry(what: str, expires: float, notice_s: float, now: float, hint: str) -> Problem:
+    """Return the problem of a certificate, which is hidden until `notice_s` before its end."""
+    if expires <= now:
+        return Problem(
+            "certificate-expiry", f"{what} expired on {date(expires)}", hint, "critical", what
+        )
+    message = f"{what} expires on {date(expires)}"
+    return Problem("certificate-expiry", message, hint, "warning", what, expires - notice_s)
+
+
+def encode(found: Iterable[Problem]) -> list[Json]:
+    """Return the API's form of the problems that are due, the critical ones first."""
+    due = (each for each in found if each.not_before <= time.time())
+    ordered = sorted(due, key=lambda each: each.severity != "critical")
+    return [{name: getattr(each, name) for name in _FIELDS} for each in ordered]
+
+
+def decode(rows: Iterable[Json]) -> list[Problem]:
+    return [Problem(*(row[name] for name in _FIELDS)) for row in rows]
+
+
+def date(seconds: float) -> str:
+    return time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(seconds))
+
+
+def _some(names: Sequence[str]) -> str:
+    more = len(names) - _MAX_NAMES
+    return ", ".join(names[:_MAX_NAMES]) + (f" and {more} more" if more > 0 else "")

@@ -1,0 +1,340 @@
+"""Watches the cluster from this machine, and tells the log, the login message and the API.
+
+A member surveys etcd itself. A worker asks a member, and surveys etcd only if that fails or a
+person asks, so that a large cluster does not keep etcd busy with handshakes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from services.fleet import architecture
+from services.fleet.api import schema
+from services.fleet.api.access import Role
+from services.fleet.api.routes import Json, Request, Route, reply
+from services.fleet.client.members import MemberError
+from services.fleet.cluster.health import diagnosis, notices
+from services.fleet.cluster.health.diagnosis import decode, encode
+from services.fleet.cluster.health.survey import EtcdMember, State, Surveyor
+from services.fleet.cluster.hosting import FeatureHost
+from services.fleet.registry import StoreError, changes
+from services.lib.machine import problems
+from services.lib.machine.identity import API_PORT, Identity
+from services.lib.machine.problems import Problem
+from services.lib.runtime.tasks import until_first_error
+from services.lib.transport.http import HttpResponse
+
+if TYPE_CHECKING:
+    from services.fleet.cluster.health.conflicts import ConflictSearch
+
+log = logging.getLogger("strake.fleet")
+
+_MEMBER_INTERVAL_S, _INTERVAL_S = 10.0, 30.0
+_CONFIRM_S = 8.0
+"""A new problem counts only if it is still there after this time, which outlasts an election."""
+_READ_S = 8.0
+_CA_NOTICE_S = 90 * 86400
+_OVERDUE = 0.25
+"""A machine renews its certificate before only this part of the lifetime is left."""
+_OF_THIS_MACHINE = (
+    "not-registered",
+    "no-member-api",
+    "metadata-overridden",
+    "certificate-expiry",
+    "own-clock",
+)
+_CUT_OFF = ("etcd-quorum", "etcd-access", "no-registry")
+_NOT_AT_LOGIN = ("no-backup", "group-claims", "etcd-learner", "metadata-overridden", "machine-disk")
+_POSTED_BY_ETCD = {"cluster-full": "etcd-nospace", "cluster-corrupt": "etcd-corrupt"}
+_NOT_FOUND = 404
+
+
+@dataclass(slots=True)
+class Report:
+    """The result of one check. `facts` has what else is known, in the API's form."""
+
+    members: Sequence[EtcdMember] = ()
+    problems: list[Problem] = field(default_factory=list)
+    facts: Json = field(default_factory=dict)
+    doubts_clock: bool = False
+    """Whether this worker's clock differs from that of the member that it has asked."""
+
+
+class Monitor:
+    """The feature. `current` has the confirmed problems, by kind and subject."""
+
+    def __init__(self, host: FeatureHost, directory: Path = problems.DIRECTORY) -> None:
+        self._host, self._directory = host, directory
+        self._is_worker = host.identity is not None and not host.identity.is_member
+        self._surveyor, self._checking = Surveyor(host.settings().etcd), asyncio.Lock()
+        self._conflicts: ConflictSearch | None = None
+        if host.identity and host.identity.is_member:
+            from services.fleet.cluster.health import conflicts  # Others save the memory.
+
+            self._conflicts = conflicts.ConflictSearch(
+                host.identity, host.settings().etcd_key_prefix
+            )
+        self._seen: set[tuple[str, str]] = set()
+        self._logged: dict[tuple[str, str], Problem] = {}
+        self._posted: list[Problem] | None = None
+        self.current: dict[tuple[str, str], Problem] = {}
+        self.routes = (
+            Route("GET", "health", Role.VIEWER, self._health, local=True, diagnostic=True),
+            Route("GET", "problems", Role.VIEWER, self._problems, local=True, diagnostic=True),
+            Route("POST", notices.PATH, Role.ADMIN, self._receive_notices, machines=True),
+        )
+
+    async def _health(self, _request: Request) -> HttpResponse:
+        report, identity = await self.check(fresh=True), self._host.identity
+        fields = {
+            "servedBy": self._host.machine_id,
+            "cluster": identity.name if identity else None,
+            "members": [member.to_json() for member in report.members],
+            "problems": encode(report.problems),
+        }
+        return reply(report.facts | fields)
+
+    async def _problems(self, _request: Request) -> HttpResponse:
+        return reply({"problems": encode(self.current.values()), "time": time.time()})
+
+    async def _receive_notices(self, request: Request) -> HttpResponse:
+        return await notices.receive(self._host.registry.store, request)
+
+    async def send_notices(self, report: Report) -> None:
+        """Tell the cluster if this machine has a wrong clock, or another machine's ID."""
+        host = self._host
+        skew = diagnosis.own_skew(report.members)
+        is_clone = bool(host.join_error())
+        if not (skew or is_clone):
+            return
+        with suppress(StoreError):  # The next check tries again.
+            if self._is_worker:
+                await host.members.call("POST", notices.PATH, {"skew": skew, "clone": is_clone})
+            else:
+                address = host.machine().address
+                await notices.post(host.registry.store, host.machine_id, address, skew, is_clone)
+
+    async def run(self) -> None:
+        is_member = self._host.identity is not None and not self._is_worker
+        pause = _CONFIRM_S  # The agent and the engine are still starting.
+        while True:
+            await asyncio.sleep(pause)
+            report = await self.check()
+            is_settled = self.publish(report.problems)
+            await self.send_notices(report)
+            interval = _MEMBER_INTERVAL_S if is_member or self.current else _INTERVAL_S
+            pause = interval if is_settled else _CONFIRM_S
+
+    def publish(self, found: Iterable[Problem]) -> bool:
+        """Log and post what two checks in a row have found. Return False if one is unconfirmed."""
+        now, by_key = time.time(), {(each.kind, each.subject): each for each in found}
+        due = {key: each for key, each in by_key.items() if each.not_before <= now}
+        confirmed = {key: each for key, each in due.items() if key in self._seen}
+        for key, each in confirmed.items():
+            told = self._logged.get(key)
+            if not told or (told.severity, told.hint) != (each.severity, each.hint):
+                log.warning("%s; %s", each.message, each.hint)
+                self._logged[key] = each
+        # A machine that is cut off cannot tell whether the other problems have ended.
+        if {kind for kind, _ in due}.isdisjoint((*_CUT_OFF, "no-member-api")):
+            for key in self._logged.keys() - due.keys():
+                log.info("no longer a problem: %s", self._logged.pop(key).message)
+        self.current, self._seen = confirmed, set(due)
+        others = {each.kind for each in problems.posted(now, self._directory)}
+        posting = [
+            each
+            for each in (*confirmed.values(), *(p for p in by_key.values() if p.not_before > now))
+            if each.kind not in _NOT_AT_LOGIN and _POSTED_BY_ETCD.get(each.kind) not in others
+        ]
+        if posting != self._posted and problems.post("fleet-health", posting, self._directory):
+            self._posted = posting
+        return len(confirmed) == len(due)
+
+    async def check(self, fresh: bool = False) -> Report:
+        """Examine the cluster. With `fresh`, nothing is taken from an earlier check."""
+        report, identity = Report(), self._host.identity
+        if not self._is_worker:
+            await self._survey(report, fresh)
+            if diagnosis.has_quorum(report.members):
+                await self._read_registry(report)
+            if self._conflicts:
+                out = (m.host for m in report.members if m.state is not State.HEALTHY)
+                report.problems += await self._conflicts.probe(out)
+        elif fresh:
+            await until_first_error(self._survey(report, fresh), self._ask_member(report, "health"))
+            if diagnosis.has_quorum(report.members):
+                await self._read_registry(report)
+        else:
+            asked, read = await until_first_error(
+                self._ask_member(report, "problems"), self._read_registry(report)
+            )
+            if report.doubts_clock or not (asked and read):
+                await self._survey(report, fresh)
+        if identity:
+            report.problems += _of_certificates(identity, report.facts)
+        own_notice = ("machine-clock", self._host.machine_id)  # Here it is `own-clock`.
+        report.problems = _without_consequences(
+            [found for found in report.problems if (found.kind, found.subject) != own_notice]
+        )
+        return report
+
+    async def _survey(self, report: Report, fresh: bool) -> None:
+        report.members = await self._surveyor.survey(self._host.etcd.servers, fresh)
+        report.problems += diagnosis.of_etcd(report.members, self._host.identity is not None)
+        report.problems += diagnosis.of_clocks(report.members)
+
+    async def _ask_member(self, report: Report, path: str) -> bool:
+        """Add what a member knows about the cluster. Return whether one could say."""
+        try:
+            found = await self._host.members.call("GET", path)
+        except StoreError as error:
+            if not (isinstance(error, MemberError) and error.status == _NOT_FOUND):
+                message = (
+                    f"this worker cannot use a member's API, or renew its certificate: {error}"
+                )
+                hint = (
+                    f"check that fleet runs on the members, and that their port {API_PORT} is open;"
+                    " if they have new addresses, run `sudo fleetctl member refresh ADDRESS`"
+                )
+                report.problems.append(Problem("no-member-api", message, hint, "critical"))
+            return False
+        told = decode(found["problems"])
+        if any(each.kind in _CUT_OFF for each in told):
+            return False  # Only that member may be cut off, so this machine has to look itself.
+        report.problems += (each for each in told if each.kind not in _OF_THIS_MACHINE)
+        if "time" in found and not any(problem.kind == "clock" for problem in told):
+            report.doubts_clock = abs(found["time"] - time.time()) > diagnosis.MAX_SKEW_S
+        report.facts |= {name: found[name] for name in ("scheduler", "backup") if name in found}
+        return True
+
+    async def _read_registry(self, report: Report) -> bool:
+        """Add the problems of scheduling. Only ranges are read, which even a full etcd allows."""
+        try:
+            async with asyncio.timeout(_READ_S):
+                await self._check_registration(report)
+                if not self._is_worker:
+                    await self._check_scheduler(report)
+                    posted, _ = await self._host.registry.store.read(notices.PREFIX)
+                    report.problems += notices.problems(posted)
+                if self._conflicts:
+                    report.problems += await self._conflicts.read(self._host.registry.store)
+                    await self._check_backups(report)
+        except (StoreError, TimeoutError) as error:
+            message = f"fleet cannot read its registry: {str(error) or 'request timed out'}"
+            hint = "see `journalctl -u fleet`, and check fleet's credentials for etcd"
+            report.problems.append(Problem("no-registry", message, hint, "critical"))
+            return False
+        return True
+
+    async def _value(self, key: str) -> bytes | None:
+        items, _ = await self._host.registry.store.read(key)
+        return next((item.value for item in items if item.key == key), None)
+
+    async def _check_registration(self, report: Report) -> None:
+        host = self._host
+        stored, overrides = await until_first_error(
+            *(self._value(f"{kind}/{host.machine_id}") for kind in ("machines", "changed"))
+        )
+        if stored is None or host.join_error():
+            message = "this machine is not registered, so it gets no units"
+            hint = "see `journalctl -u fleet`"
+            if host.join_error():
+                message, hint = f"{message}: {host.join_error()}", "give each machine its own ID"
+            report.problems.append(Problem("not-registered", message, hint, "critical"))
+            return
+        own = changes.decode_machine(host.machine_id, stored, overrides)
+        # All machines can be cordoned only if this one is, so the others are seldom read.
+        machines = await host.registry.machines() if own.cordoned else (own,)
+        report.problems += diagnosis.of_machines(list(map(schema.machine_json, machines)))
+        from_token = host.identity.metadata if host.identity else {}
+        for key, value in {**host.settings().metadata, **architecture.declared()}.items():
+            if value not in ("", own.metadata.get(key), from_token.get(key)) and overrides:
+                message = (
+                    f"{key}={value} in this machine's own metadata is overridden by the cluster"
+                )
+                hint = (
+                    f"run `fleetctl metadata set {own.id[:8]} {key}={value}`, or remove the setting"
+                )
+                if key in changes.load(overrides).get("metadata", {}):
+                    report.problems.append(
+                        Problem("metadata-overridden", message, hint, subject=key)
+                    )
+
+    async def _check_scheduler(self, report: Report) -> None:
+        leader = (await self._value("engine") or b"").decode(errors="replace").partition(" ")[0]
+        report.facts["scheduler"] = leader
+        layout = (await self._value("version") or b"").decode(errors="replace")
+        if layout not in ("", str(changes.LAYOUT_VERSION)):
+            message = f"the registry has the layout {layout}, which this fleetd does not support"
+            report.problems.append(
+                Problem("registry-layout", message, "update this machine", "critical")
+            )
+        if not leader:
+            report.problems.append(diagnosis.no_scheduler())
+        elif self._host.identity:
+            from services.fleet.cluster.ca import records
+            from services.fleet.cluster.group_config import keys
+
+            status = await self._value(keys.STATUSES + leader)
+            if await self._value(records.BOUND_GROUPS) is None:
+                report.problems.append(diagnosis.open_claims())
+            elif status and keys.BINDS_GROUPS.encode() not in status:
+                report.problems.append(diagnosis.open_claims("the scheduler's fleetd is too old"))
+
+    async def _check_backups(self, report: Report) -> None:
+        from services.fleet.cluster.backup import status
+        from services.fleet.cluster.ca import records
+
+        with suppress(StoreError, ValueError):  # A full etcd is reported as such.
+            issuer = records.Trust.decode(await self._value(records.TRUST) or b"{}").issuer
+            found = await status.read(self._host.registry.store)
+            last = found.last_good
+            report.facts["backup"] = last and {
+                "time": last.time,
+                "destination": last.destination,
+                "encrypted": last.encrypted,
+            }
+            is_full = "NOSPACE" in diagnosis.alarms(report.members)
+            if problem := status.problem(found, issuer, time.time(), is_full):
+                text = problem.message, problem.hint
+                failing = Problem("backup", *text, "critical")
+                report.problems.append(failing if problem.failing else Problem("no-backup", *text))
+
+
+def _of_certificates(identity: Identity, facts: Json) -> Iterator[Problem]:
+    from services.fleet.cluster.ca import certificate, token  # An open cluster saves the memory.
+
+    now, paths = time.time(), identity.paths
+    try:
+        own = certificate.read(paths.certificate.read_text()).expires
+        cas = token.fingerprints(paths.ca.read_text()).values()
+        ca = facts["caExpires"] = max(certificate.read(pem).expires for pem in cas)
+    except (OSError, ValueError) as error:
+        message = f"this machine's certificates cannot be read: {error}"
+        yield Problem("certificate-expiry", message, "see `journalctl -u fleet`", "critical")
+        return
+    hint = "fleet should have renewed it: see `journalctl -u fleet`"
+    notice = _OVERDUE * identity.certificate_lifetime
+    yield diagnosis.expiry("the machine's cluster certificate", own, notice, now, hint)
+    yield diagnosis.expiry("the cluster's CA", ca, _CA_NOTICE_S, now, "run `fleetctl rotate-ca`")
+
+
+def _without_consequences(found: Sequence[Problem]) -> list[Problem]:
+    """Drop duplicates, and the problems that only follow from one of etcd."""
+    unique = list({(each.kind, each.subject): each for each in found}.values())
+    kinds = {each.kind for each in unique}
+    if kinds.isdisjoint(("etcd-quorum", "etcd-access", "cluster-full", "cluster-corrupt")):
+        return unique
+    following = ("no-registry", "not-registered", "no-scheduler")
+    return [each for each in unique if each.kind not in following]
+
+
+def create(host: FeatureHost) -> Monitor:
+    return Monitor(host)

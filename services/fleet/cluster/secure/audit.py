@@ -1,0 +1,93 @@
+"""What a cluster that has just been secured contains, apart from what the procedure has added."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from services.etcd.client.gateway import GatewayClient
+from services.fleet.cluster.ca import etcd_members, grants, permissions, records
+from services.fleet.cluster.ca.etcd_auth import ROOT, EtcdAuth
+from services.fleet.cluster.ca.member import WORKER_ROLE
+from services.fleet.cluster.ca.permissions import Permission
+from services.fleet.cluster.ca.seed import Bootstrap
+from services.fleet.cluster.group_config import keys as config_keys
+from services.fleet.registry.gateway import GatewayStore
+from services.lib.machine.identity import ADMIN_NAME, MACHINE_PREFIX
+
+_SUBNETS = b"/coreos.com/network/subnets/"
+
+
+async def audit(
+    etcd: GatewayClient,
+    prefix: str,
+    seed: Bootstrap,
+    ca: str,
+    members: Sequence[str],
+    workers: Sequence[str],
+) -> dict[str, list[str]]:
+    """Return the findings by kind. `members` and `workers` are machine IDs. Raises StoreError."""
+    store = GatewayStore(etcd, prefix)
+    state = await records.read(store)
+    peers = await etcd_members.addresses(etcd)
+    known = {state.machines[each].etcd_id for each in members if each in state.machines}
+
+    async def names(directory: str) -> list[str]:
+        return [item.key.removeprefix(directory) for item in (await store.read(directory))[0]]
+
+    return {
+        "units": await names("units/"),
+        "config groups": await names(config_keys.GROUPS),
+        "etcd members": [address for each, address in peers.items() if each not in known],
+        "etcd users": await _users(etcd, members, workers),
+        "etcd roles": await _roles(etcd, prefix, seed.grants, workers),
+        "machines": sorted(state.machines.keys() - {*members, *workers}),
+        "people": [
+            name
+            for name, person in state.users.items()
+            if (name, person.proof) != (ADMIN_NAME, seed.admin_proof)
+        ],
+        "join tokens": [
+            name for name, each in state.tokens.items() if each.hash != seed.token_hash
+        ],
+        "certificate authorities": [each for each in state.trust.cas if each != ca],
+    }
+
+
+async def _users(
+    etcd: GatewayClient, members: Collection[str], workers: Sequence[str]
+) -> list[str]:
+    expected = {name: {ROOT} for name in (ROOT, *(MACHINE_PREFIX + each for each in members))}
+    for name in (MACHINE_PREFIX + each for each in workers):
+        expected[name] = {name, WORKER_ROLE, grants.ROLE}
+    found = []
+    for name in (await etcd.call("auth/user/list", {})).get("users", ()):
+        roles = (await etcd.call("auth/user/get", {"name": name})).get("roles", ())
+        if name not in expected or not expected[name].issuperset(roles):
+            found.append(f"{name} (roles: {', '.join(roles) or 'none'})")
+    return found
+
+
+async def _roles(
+    etcd: GatewayClient, prefix: str, granted: Sequence[str], workers: Sequence[str]
+) -> list[str]:
+    expected: dict[str, list[Permission]] = {
+        ROOT: [],
+        WORKER_ROLE: permissions.shared(prefix),
+        grants.ROLE: [permissions.under("READWRITE", each) for each in granted],
+        **{MACHINE_PREFIX + each: permissions.own(prefix, each) for each in workers},
+    }
+    found = []
+    for name in (await etcd.call("auth/role/list", {})).get("roles", ()):
+        keys = [
+            each.key.decode(errors="backslashreplace")
+            for each in await EtcdAuth(etcd).permissions(name) or ()
+            if not _is_expected(each, expected.get(name, []))
+        ]
+        if keys or name not in expected:
+            found.append(f"{name} (keys: {', '.join(keys) or 'none'})")
+    return found
+
+
+def _is_expected(permission: Permission, expected: Sequence[Permission]) -> bool:
+    is_subnet_lease = permission.key.startswith(_SUBNETS) and not permission.range_end
+    return is_subnet_lease or permission in expected

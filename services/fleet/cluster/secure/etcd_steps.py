@@ -1,0 +1,138 @@
+"""The steps that read or change etcd's contents. They run on a member, and raise StoreError."""
+
+from __future__ import annotations
+
+import time
+from base64 import b64decode, b64encode
+from dataclasses import asdict
+from typing import Any
+from urllib.parse import urlsplit
+
+from services.etcd.client.errors import ResponseError
+from services.etcd.client.gateway import GatewayClient
+from services.fleet.cluster.ca import grants, permissions, records
+from services.fleet.cluster.ca.etcd_auth import EtcdAuth
+from services.fleet.cluster.ca.member import WORKER_ROLE
+from services.fleet.cluster.secure.facts import ClusterFacts
+from services.fleet.registry import Change, changes, migration
+from services.fleet.registry.gateway import GatewayStore
+from services.lib.machine.identity import MACHINE_PREFIX, USER_PREFIX
+
+MAX_PREFIXES = 100
+_SYSTEM_PREFIXES = (
+    migration.PREFIX,
+    "/coreos.com/network/",
+    "/coreos.com/updateengine/",
+    "~etcd-v2/",
+)
+_TOKEN_LIFETIME_S = 6 * 3600
+
+
+class EtcdSteps:
+    """`prefix` is the registry's."""
+
+    def __init__(self, etcd: GatewayClient, prefix: str) -> None:
+        self._etcd, self._prefix = etcd, prefix
+        self._store, self._auth = GatewayStore(etcd, prefix), EtcdAuth(etcd)
+
+    async def describe(self) -> dict[str, Any]:
+        members = (await self._etcd.call("cluster/member/list", {"linearizable": True}))["members"]
+        hosts = {each["ID"]: urlsplit(each["peerURLs"][0]).hostname or "" for each in members}
+        learners = [each["ID"] for each in members if each.get("isLearner")]
+        if await self._has_auth() is None:
+            return asdict(ClusterFacts(hosts, {}, True, learners))
+        live, holders = await self._read("machines/"), await self._read("holder/")
+        # Grants from before the procedure began are not the owner's, and will be removed.
+        has_begun = await self._store.get([records.BOOTSTRAPPED])
+        granted = tuple(await grants.listed(self._auth)) if has_begun else ()
+        prefixes = await self._application_prefixes()
+        facts = ClusterFacts(
+            members=hosts,
+            machines={name: _address(value) for name, value in live.items()},
+            has_auth=bool(await self._has_auth()),
+            learners=learners,
+            absent=sorted((await self._read("seen/")).keys() - live.keys()),
+            held={holder: unit for unit, holder in holders.items() if holder not in live},
+            prefixes=[each for each in prefixes if not each.startswith(granted)],
+        )
+        return asdict(facts)
+
+    async def clear_reserved(self) -> dict[str, Any]:
+        """Remove what would give rights in the secure cluster. Anybody may have put it there."""
+        removed = []
+        for kind, field, names in (("user", "name", "users"), ("role", "role", "roles")):
+            for name in (await self._etcd.call(f"auth/{kind}/list", {})).get(names, ()):
+                is_shared = kind == "role" and name in (WORKER_ROLE, grants.ROLE)
+                if is_shared or name.startswith((MACHINE_PREFIX, USER_PREFIX)):
+                    await self._etcd.call(f"auth/{kind}/delete", {field: name})
+                    removed.append(f"the {kind} {name}")
+        own = permissions.under("WRITE", self._prefix + records.PREFIX)
+        deleted = await self._etcd.call("kv/deleterange", _range(own.key, own.range_end))
+        if "deleted" in deleted:
+            removed.append(f"the keys under {own.key.decode()}")
+        return {"removed": removed}
+
+    async def store_token(self, token_id: str, digest: str, limit: int) -> None:
+        now = time.time()
+        stored = records.JoinToken(digest, now, now + _TOKEN_LIFETIME_S, limit=limit)
+        await self._store.commit([Change(puts=((records.TOKENS + token_id, stored.encode()),))])
+
+    async def delete_token(self, token_id: str) -> None:
+        await self._store.commit([Change(deletes=(records.TOKENS + token_id,))])
+
+    async def enable_auth(self) -> None:
+        await self._auth.enable()
+
+    async def _has_auth(self) -> bool | None:
+        """Return whether authentication is enabled, or None if it keeps this client out."""
+        try:
+            return bool((await self._etcd.call("auth/status", {})).get("enabled"))
+        except ResponseError as error:
+            if error.is_member_failure:
+                raise
+            return None
+
+    async def _read(self, prefix: str) -> dict[str, str]:
+        items, _ = await self._store.read(prefix)
+        return {
+            item.key.removeprefix(prefix): (item.value or b"").decode(errors="replace")
+            for item in items
+        }
+
+    async def _application_prefixes(self) -> list[str]:
+        """Return the top-level directories of the other keys. It reads one key of each."""
+        own = [each.encode() for each in (self._prefix, *_SYSTEM_PREFIXES)]
+        found: list[str] = []
+        start = b"\0"
+        while len(found) < MAX_PREFIXES:
+            request = _range(start, b"\0") | {"limit": 1, "keys_only": True}
+            if not (keys := (await self._etcd.call("kv/range", request)).get("kvs")):
+                break
+            top = _top_directory(b64decode(keys[0]["key"]), own)
+            start = (
+                top[:-1] + b"0" if top.endswith(b"/") and not _is_above(top, own) else top + b"\0"
+            )
+            if top not in own and not _is_above(top + b"/", own):  # v2 stores its directories
+                found.append(top.decode(errors="backslashreplace"))
+        return found
+
+
+def _top_directory(key: bytes, own: list[bytes]) -> bytes:
+    """Return the shortest directory of a key that has none of `own` below it, or else the key."""
+    ends = (index + 1 for index, byte in enumerate(key) if byte == ord("/"))
+    return next((key[:end] for end in ends if not _is_above(key[:end], own)), key)
+
+
+def _is_above(directory: bytes, own: list[bytes]) -> bool:
+    return any(each.startswith(directory) and each != directory for each in own)
+
+
+def _range(key: bytes, range_end: bytes) -> dict[str, Any]:
+    return {"key": b64encode(key).decode(), "range_end": b64encode(range_end).decode()}
+
+
+def _address(machine: str) -> str:
+    try:
+        return str(changes.load(machine.encode()).get("address", ""))
+    except (ValueError, AttributeError):
+        return ""

@@ -1,0 +1,289 @@
+"""The two services that turn a machine's seed into its place in a cluster.
+
+`fleet-setup.service` runs before etcd and fleetd at every boot, and never waits for the network.
+If there is work that does, it starts `fleet-join.service`, which retries until that work is done.
+Later, fleetd starts that service for a new address or role, and etcd's unit for lost data.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from services.fleet import interfaces
+from services.fleet.cluster.ca import records, seed, token
+from services.fleet.cluster.ca.joining import JoinError
+from services.fleet.cluster.ca.seed import MemberSeed, SeedError
+from services.fleet.cluster.ca.token import Token
+from services.fleet.cluster.setup import clones, markers, member, membership, roles, system, worker
+from services.fleet.cluster.setup.bootstrap_probe import BootstrapProbeServer
+from services.fleet.cluster.setup.etcd_api import LOOPBACK, Etcd, MembershipError
+from services.fleet.cluster.setup.markers import Stage
+from services.lib.errors import StrakeError
+from services.lib.machine import identity
+from services.lib.machine.identity import PATHS, Identity, Paths
+from services.lib.systemd import systemctl
+from services.lib.systemd.machine_id import read as read_machine_id
+
+log = logging.getLogger("strake.fleet.setup")
+
+ADDRESS_GRACE_S = 60
+"""How long a member waits for its address to come back before it takes another."""
+_FAST_RETRIES, _FAST_RETRY_S, _RETRY_S = 60, 2.0, 15.0
+_REGISTRATION_WAIT_S = 240
+_QUIET_CONFIRMATIONS = 12
+"""etcd gets about this many seconds to start and catch up, before that is reported as a problem."""
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """The machine's seed and state. `boot` and `join` return the exit status of their service."""
+
+    paths: Paths = PATHS
+    seeds: Path = seed.DIRECTORY
+    sleep: Callable[[float], None] = time.sleep
+
+    def boot(self) -> int:
+        try:
+            own = identity.load(self.paths)
+            if self._has_work(own):
+                systemctl.run("--no-block", "start", system.JOIN_UNIT)
+            if own is not None:
+                self._report(self._unused_seed(own))
+                if own.is_member and member.refresh(own, read_machine_id(), time.time()):
+                    log.info("issued new certificates for this member")
+            system.guard_against_rollback()
+        except (StrakeError, OSError) as error:
+            self._report(f"This machine's cluster setup failed: {system.describe(error)}")
+            return 1
+        return 0
+
+    def join(self) -> int:
+        probe_server = BootstrapProbeServer(self.paths)
+        try:
+            self._await_address()
+            return self._keep_trying(probe_server)
+        finally:
+            probe_server.stop()
+
+    def _has_work(self, own: Identity | None) -> bool:
+        if own is None:
+            return not markers.LEFT.get(self.paths)
+        if any(
+            marker.get(self.paths)
+            for marker in (markers.WANTED_ROLE, markers.JOINING, markers.CLONE)
+        ):
+            return True
+        return own.is_member and interfaces.is_elsewhere(own.address)
+
+    def _keep_trying(self, probe_server: BootstrapProbeServer) -> int:
+        reported, delays = "", _delays()
+        while True:
+            try:
+                with system.exclusive():
+                    joined = self._attempt(probe_server)
+                self._report("")
+                if joined:
+                    self._announce(joined)
+            except (StrakeError, OSError) as error:
+                if isinstance(error, membership.FoundersMissing):
+                    with suppress(OSError):  # This machine's etcd has the port, and answers.
+                        probe_server.start()
+                final = isinstance(error, SeedError) or (
+                    isinstance(error, JoinError) and error.permanent
+                )
+                state = "cannot join" if final else "is still trying to join"
+                line = f"This machine {state} its cluster: {system.describe(error)}"
+                if line != reported:
+                    self._report(reported := line)
+                if final:
+                    return 1
+                self.sleep(next(delays))
+            else:
+                if not (joined and markers.WANTED_ROLE.get(self.paths)):  # ordered meanwhile
+                    return 0
+
+    def _attempt(self, probe_server: BootstrapProbeServer) -> Identity | None:
+        """Return the machine's identity if this attempt has got it a place in the cluster."""
+
+        def admit(variables: Mapping[str, str]) -> None:
+            probe_server.stop()
+            system.admit_etcd(variables)
+
+        own, is_admitted = identity.load(self.paths), False
+        if own is None:
+            if markers.LEFT.get(self.paths):
+                return None
+            own, is_admitted = self._first_join(admit), True
+        if clones.is_clone(own, self.sleep):
+            raise clones.stay_out(own, seed.own_subnet(self.paths, self.seeds))
+        own = self._change_role(own)
+        has_joined = own.is_member and self._settle(own, admit, is_admitted)
+        system.start_skipped()
+        if not own.is_member and markers.JOINING.get(self.paths):
+            worker.confirm(own)
+            markers.JOINING.clear(self.paths)
+            has_joined = True
+        return own if has_joined else None
+
+    def _announce(self, own: Identity) -> None:
+        """Say that the machine has joined, once `fleetctl` works on it."""
+        for _ in range(_REGISTRATION_WAIT_S):
+            if not system.is_up_or_starting(system.FLEET):
+                log.info("joined the cluster %s as a %s; fleet is not started", own.name, own.role)
+                return
+            if self._is_registered(own):
+                log.info("joined the cluster %s as a %s", own.name, own.role)
+                return
+            self.sleep(1)
+        log.warning("%s has admitted this machine, but fleet has not registered it", own.name)
+
+    def _is_registered(self, own: Identity) -> bool:
+        prefix, machine_id = system.registry_prefix(), read_machine_id()
+        keys = [f"{prefix}machines/{machine_id}"]
+        if own.is_member:  # Reading this needs the rights of a member.
+            keys.append(prefix + records.MACHINES + machine_id)
+        for host in (LOOPBACK,) if own.is_member else own.members:
+            with suppress(MembershipError):
+                return all(map(Etcd(host, self.paths).machine_can_read, keys))
+        return False
+
+    def _first_join(self, admit: member.ConfigureEtcd) -> Identity:
+        found = seed.load(self.seeds)
+        if found is None:
+            raise SeedError(f"there is no seed in {self.seeds}")
+        if isinstance(found, Token):
+            own = worker.join(found, read_machine_id(), self.paths)[0]
+            markers.JOINING.set(self.paths, Stage.AGAIN)
+            return own
+        if directory := system.etcd_data():
+            raise SeedError(
+                f"{directory} holds the data of an earlier etcd member",
+                "to run the cluster with that data, use `sudo fleetctl member recover`; to secure"
+                " an open cluster, use `fleetctl secure`; or move the data away and reboot",
+            )
+        return member.join(found, read_machine_id(), time.time(), admit, self.paths)
+
+    def _change_role(self, own: Identity) -> Identity:
+        wanted = markers.WANTED_ROLE.get(self.paths)
+        try:
+            if wanted == "worker":
+                own = roles.demote(own, read_machine_id())
+                system.restart(system.FLEET)
+                log.info("this machine is now a worker of the cluster %s", own.name)
+            elif wanted == "member" and not own.is_member:
+                own = roles.promote(own, read_machine_id(), time.time())
+        except roles.Withdrawn as error:
+            log.warning("this machine stays a %s: %s", own.role, error)
+        markers.WANTED_ROLE.clear(self.paths)
+        return own
+
+    def _settle(self, own: Identity, admit: member.ConfigureEtcd, is_admitted: bool) -> bool:
+        """Bring a member's etcd into the cluster, at the address that the machine has now.
+
+        Return whether it had to join.
+        """
+        paths, machine_id = self.paths, read_machine_id()
+        stage, subnet = markers.JOINING.get(paths), seed.own_subnet(paths, self.seeds)
+        if not is_admitted and (stage or markers.HAD_DATA.get(paths)) and not self._has_data():
+            if not stage:
+                log.warning("etcd has lost its data, so it joins again as a new member")
+                markers.JOINING.set(paths, stage := Stage.AGAIN)
+            own = member.enter_again(own, subnet, machine_id, time.time(), admit)
+        elif member.has_lost_address(own):
+            own = self._move(own, subnet, machine_id)
+        if not stage:
+            return False
+        system.start_etcd()
+        voters = self._confirm(own)
+        markers.HAD_DATA.set(paths)
+        system.end_admission()
+        replace(identity.load(paths) or own, members=voters).save()
+        markers.JOINING.clear(paths)
+        if stage == Stage.AGAIN:
+            system.restart(system.FLEET)
+        return True
+
+    def _has_data(self) -> bool:
+        """Also ask etcd, because a flag or a config file may give it another data directory."""
+        with suppress(MembershipError):
+            if system.etcd_data() or Etcd(LOOPBACK, self.paths).last_known_members():
+                return True
+        return False
+
+    def _confirm(self, own: Identity) -> tuple[str, ...]:
+        prefix = system.registry_prefix()
+        try:
+            for _ in range(_QUIET_CONFIRMATIONS):
+                try:
+                    return membership.confirm(own.address, own.members, prefix, self.paths)
+                except membership.Removed:
+                    raise
+                except MembershipError:
+                    self.sleep(1)
+            return membership.confirm(own.address, own.members, prefix, self.paths)
+        except membership.Removed:
+            system.set_aside_etcd_data()  # The next attempt asks for a new place.
+            raise
+
+    def _move(self, own: Identity, subnet: str, machine_id: str) -> Identity:
+        moved, etcd = member.move(
+            own, subnet, machine_id, time.time(), system.configure_etcd, system.etcd_member_id()
+        )
+        log.info("this member's address changed from %s to %s", own.address, moved.address)
+        system.restart(system.FLEET)
+        with suppress(MembershipError):  # The old registration also expires by itself.
+            key = f"{system.registry_prefix()}machines/{machine_id}"
+            member.move_registration(etcd, key, own.address, moved.address)
+        units = system.ETCD, system.FLANNEL
+        systemctl.run("--no-block", "--job-mode=ignore-requirements", "try-restart", *units)
+        return moved
+
+    def _await_address(self) -> None:
+        """Give an interface that is slow to come up the time to get its address."""
+        own = identity.load(self.paths)
+        if own and clones.is_clone(own, self.sleep):
+            return
+        for _ in range(ADDRESS_GRACE_S):
+            if own is None or not (own.is_member and member.has_lost_address(own)):
+                return
+            self.sleep(1)
+
+    def _unused_seed(self, own: Identity) -> str:
+        """Return why the seed is ignored, if it asks for something else than the state has."""
+        if markers.OVERRIDES_SEED.get(self.paths):
+            return ""
+        try:
+            found = seed.load(self.seeds)
+        except StrakeError as error:
+            return f"This machine ignores its seed: {system.describe(error)}"
+        if found is None:
+            return ""
+        known = {*token.fingerprints(self.paths.ca.read_text())}
+        if self.paths.origin.exists():
+            known.add(self.paths.origin.read_text())
+        if found.ca_fingerprint not in known:
+            wanted = "another cluster"
+        elif isinstance(found, MemberSeed) != own.is_member:
+            wanted = "a worker" if own.is_member else "a member"
+        else:
+            return ""
+        return (
+            f"This machine stays a {own.role} of the cluster {own.name}, although its config is"
+            f" for {wanted} (a factory reset lets it start over)"
+        )
+
+    def _report(self, line: str) -> None:
+        if line:
+            log.error("%s", line)
+        system.show_problem(self.paths, line)
+
+
+def _delays() -> Iterator[float]:
+    yield from [_FAST_RETRY_S] * _FAST_RETRIES
+    while True:
+        yield _RETRY_S

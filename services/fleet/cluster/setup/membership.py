@@ -1,0 +1,217 @@
+"""A machine's way into etcd's membership: as a founder, as an addition, or as a replacement.
+
+All members have the same seed, so a machine asks the others which of these it is. Two rules make
+that safe, and `membership_test` checks them:
+
+- A machine without data gets a vote under an ID that has run only if no reachable member knows that
+  it ran, and most founders have no data either.
+- Every other machine joins as a learner, which has no vote. It is promoted when it has caught up,
+  and while all voters respond, so it never costs the cluster its quorum.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from services.fleet.cluster.ca import records
+from services.fleet.cluster.setup import survey
+from services.fleet.cluster.setup.etcd_api import (
+    LOOPBACK,
+    Etcd,
+    Member,
+    MembershipError,
+    UnreachableError,
+)
+from services.fleet.cluster.setup.etcd_settings import InitialCluster
+from services.fleet.cluster.setup.survey import Survey
+from services.lib.machine.identity import CLIENT_PORT, PEER_PORT, Paths
+
+RECOVER = "if most members are lost for good, run `sudo fleetctl member recover` on a survivor"
+RESTORE = "if all members are lost, run `sudo fleetctl backup restore FILE` here"
+
+
+class FoundersMissing(MembershipError):
+    """Too few founders have said that they have no data."""
+
+
+class Removed(MembershipError):
+    """The cluster has a quorum, and no member at this machine's address."""
+
+
+def enter(address: str, hosts: Sequence[str], token: str, paths: Paths) -> InitialCluster:
+    """Make a place for a machine without etcd data, and return how its etcd has to start.
+
+    It is safe to call this again after it has failed or was interrupted. Raises MembershipError.
+
+    Args:
+        hosts: the members that the machine knows of.
+        token: the token with which `hosts` found the cluster, or "" if this machine must not.
+    """
+    others = [host for host in hosts if host != address]
+    seen = survey.take(others, paths)
+    may_found = bool(token) and address in hosts
+    founding = InitialCluster(tuple(hosts), existing=False, token=token)
+    if seen.quorum:
+        etcd, members = seen.quorum
+        own = _at(address, members)
+        if own and own.has_started:
+            _check_is_gone(etcd, own, members)
+        if own and (own.has_started or (own.is_founder and not may_found)):
+            # It has lost its votes and its log, so it must come back under a new ID. So must a
+            # survivor of an earlier cluster with the same IDs, which the members have heard from.
+            etcd.remove(own)
+            members.remove(own)
+            own = None
+        if own is None:
+            _check_voters(members, paths)
+            _check_no_learner(members)
+            members = etcd.add_learner(address)
+        elif own.is_founder and may_found:
+            return founding
+        return _existing(members)
+    entries = [_at(address, view) for view in seen.views.values()]
+    if seen.refusals or seen.without_etcd or any(not own or own.has_started for own in entries):
+        raise _no_quorum(seen, others)
+    if entries and not any(own and own.is_founder for own in entries):
+        return _existing(next(iter(seen.views.values())))  # `etcdctl member add` has made a place.
+    if not may_found:
+        raise _no_quorum(seen, others)
+    if not entries and 1 + len(seen.blank) <= len(hosts) // 2:
+        silent = ", ".join(host for host in others if host not in seen.blank)
+        raise FoundersMissing(
+            f"it is waiting for a quorum of the members, and {silent} did not respond",
+            f"start them, and open their ports {CLIENT_PORT} and {PEER_PORT}",
+        )
+    return founding
+
+
+def confirm(address: str, hosts: Sequence[str], prefix: str, paths: Paths) -> tuple[str, ...]:
+    """Return the voters once this machine's etcd is one of them, and has a quorum.
+
+    A learner is promoted on the way. `prefix` is the registry's. Raises MembershipError.
+    """
+    try:
+        return _voters(Etcd(LOOPBACK, paths).members())
+    except MembershipError as error:
+        # etcd opens its client port when it has caught up.
+        has_caught_up = not isinstance(error, UnreachableError)
+    others = [host for host in hosts if host != address]
+    seen = survey.take(others, paths)
+    if not seen.quorum:
+        raise _no_quorum(seen, others)
+    etcd, members = seen.quorum
+    if (own := _at(address, members)) is None:
+        raise Removed(f"the cluster has no member at {address} any more")
+    if not (has_caught_up and own.is_learner):
+        raise MembershipError(
+            "its etcd has not caught up with the others",
+            f"check that the members can reach port {PEER_PORT} of {address}",
+            command="journalctl -u etcd",
+        )
+    _check_voters(members, paths)
+    if etcd.get(prefix + records.ROTATION):
+        # The members would soon refuse the certificates of this one.
+        raise MembershipError("the cluster's CA is being rotated")
+    etcd.promote(own)
+    return _voters(Etcd(LOOPBACK, paths).members())
+
+
+def move(member_id: int, old: str, new: str, others: Sequence[str], paths: Paths) -> Etcd:
+    """Tell the cluster that a member has a new address, and return the etcd that was told.
+
+    Its entry is found by `member_id`, because a replacement may have the old address. Only if the
+    ID is unknown, and so 0, the address decides. Raises MembershipError.
+    """
+    seen = survey.take((*others, LOOPBACK), paths)
+    if not seen.quorum:
+        raise MembershipError(
+            f"the address changed from {old} to {new}, but no member with a quorum responds",
+            "if most members have new addresses, run `sudo fleetctl member recover` on one, and"
+            " `sudo fleetctl member rejoin ADDRESS` with its address on the others",
+        )
+    etcd, members = seen.quorum
+    if member_id:
+        own = next((member for member in members if member.id == member_id), None)
+    else:
+        own = _at(old, members) or _at(new, members)
+    if own is None:
+        raise Removed(
+            f"the cluster no longer has the member that this machine was at {old}",
+            command="sudo fleetctl member rejoin",
+        )
+    if own.address != new:
+        _check_is_gone(etcd, own, members)
+    etcd.update(own, new)
+    return etcd
+
+
+def find_witness(etcd: Etcd, member: Member, members: Sequence[Member]) -> str:
+    """Return a host that reaches `member`, or "". Raises MembershipError if `etcd` is silent."""
+    if member.id in etcd.connected_peers():
+        return etcd.host
+    for other in members:
+        if other.address not in (etcd.host, member.address):
+            with suppress(MembershipError):
+                if member.id in Etcd(other.address, etcd.paths).connected_peers():
+                    return other.address
+    return ""
+
+
+def _check_is_gone(etcd: Etcd, member: Member, members: Sequence[Member]) -> None:
+    """Refuse to take the place of a member that is running."""
+    if witness := find_witness(etcd, member, members):
+        raise MembershipError(
+            f"a member still runs at {member.address}, where {witness} reaches it",
+            "if this machine is a copy of it, give this one a factory reset",
+        )
+
+
+def _at(address: str, members: Sequence[Member]) -> Member | None:
+    return next((member for member in members if member.address == address), None)
+
+
+def _voters(members: Sequence[Member]) -> tuple[str, ...]:
+    return tuple(member.address for member in members if not member.is_learner)
+
+
+def _existing(members: Sequence[Member]) -> InitialCluster:
+    return InitialCluster(tuple(member.address for member in members), existing=True)
+
+
+def _no_quorum(seen: Survey, others: Sequence[str]) -> MembershipError:
+    if running := (*seen.views, *seen.without_etcd):
+        return MembershipError(
+            f"it is waiting for a quorum, which the member {running[0]} does not have",
+            f"start the others, and check the ports {CLIENT_PORT} and {PEER_PORT}; {RECOVER}",
+        )
+    for refusal in seen.refusals.values():
+        return refusal
+    if not others:
+        return MembershipError("its etcd has no data, and there is no other member", RESTORE)
+    return MembershipError(
+        f"it is waiting for a quorum, and none of the members {', '.join(others)} responds",
+        f"check the ports {CLIENT_PORT} and {PEER_PORT}; {RESTORE}",
+    )
+
+
+def _check_voters(members: Sequence[Member], paths: Paths) -> None:
+    """Refuse to raise the quorum while a voter is down, or out of this machine's reach."""
+    running = survey.take(_voters(members), paths).views
+    for member in members:
+        if not member.is_learner and member.address not in running:
+            raise MembershipError(
+                f"the member {member.address} is down, or its port {PEER_PORT} is blocked",
+                "start that member or open the port; if it is lost, remove it",
+                command=f"etcdctl member remove {member.id:x}",
+            )
+
+
+def _check_no_learner(members: Sequence[Member]) -> None:
+    for member in members:
+        if member.is_learner:
+            raise MembershipError(
+                f"members join one at a time, and {member.address} has not finished",
+                "if that machine is lost, remove it",
+                command=f"etcdctl member remove {member.id:x}",
+            )

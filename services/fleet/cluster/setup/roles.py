@@ -1,0 +1,76 @@
+"""A machine's part in its promotion or demotion. See `ca.roles` for the members' part.
+
+Each function can be repeated after an interruption, and raises StrakeError or OSError.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from services.fleet.client.errors import ApiError
+from services.fleet.cluster.ca import joining, signing
+from services.fleet.cluster.ca.joining import Admission, JoinError
+from services.fleet.cluster.ca.seed import MemberSeed
+from services.fleet.cluster.setup import calls, markers, member, system
+from services.fleet.cluster.setup.markers import Stage
+from services.lib import files
+from services.lib.certificates import pki
+from services.lib.errors import StrakeError
+from services.lib.machine.identity import MACHINE_PREFIX, Identity
+
+_GONE, _IS_MEMBER = 410, 400
+
+
+class Withdrawn(StrakeError):
+    """The order has expired, or the cluster cannot carry it out."""
+
+
+def promote(own: Identity, machine_id: str, now: float) -> Identity:
+    """Give a worker the state of a member that has yet to enter etcd."""
+    seed, paths = MemberSeed.decode(_accept(own, machine_id)["seed"]), own.paths
+    system.set_aside_etcd_data()
+    address = member.own_address(seed.subnet, seed.members)
+    promoted = replace(member.prepare(seed, address, machine_id, now, paths), metadata=own.metadata)
+    markers.OVERRIDES_SEED.set(paths)
+    markers.JOINING.set(paths, Stage.AGAIN)
+    system.enable("etcd.service")
+    promoted.save()
+    return promoted
+
+
+def demote(own: Identity, machine_id: str) -> Identity:
+    """Turn a member into a worker, and delete what only members may have."""
+    paths = own.paths
+    if own.is_member:
+        try:
+            admission = _renew(own, machine_id)
+        except JoinError as error:
+            if error.status != _IS_MEMBER:
+                raise
+            _accept(own, machine_id)
+            admission = _renew(own, machine_id)
+        markers.OVERRIDES_SEED.set(paths)
+        files.write(paths.ca, admission.bundle.encode(), mode=0o644)
+        files.write(paths.certificate, admission.certificate.encode(), mode=0o644)
+        members = tuple(host for host in admission.members if host != own.address)
+        own = replace(own, role="worker", address="", members=members)
+        own.save()
+    system.retire_etcd(paths)
+    return own
+
+
+def _renew(own: Identity, machine_id: str) -> Admission:
+    key, bundle = own.paths.key.read_bytes(), own.paths.ca.read_text()
+    others = [host for host in own.members if host != own.address]
+    return joining.renew(others, MACHINE_PREFIX + machine_id, key, bundle, signing.successor)
+
+
+def _accept(own: Identity, machine_id: str) -> dict[str, str]:
+    request = {"publicKey": pki.public_key(own.paths.key.read_text())}
+    try:
+        with calls.other_members(own) as client:
+            return calls.call(client, "POST", f"machines/{machine_id}/role/accept", request)
+    except ApiError as error:
+        if error.code == _GONE:
+            raise Withdrawn(error.message) from error
+        raise

@@ -1,0 +1,70 @@
+"""What answers at the members' addresses. Silence at etcd's client port alone proves nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from services.fleet.cluster.setup.etcd_api import (
+    CertificateError,
+    Etcd,
+    Member,
+    MembershipError,
+    UnreachableError,
+)
+from services.lib.machine.identity import Paths
+
+_T = TypeVar("_T")
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """The answers of some hosts."""
+
+    quorum: tuple[Etcd, list[Member]] | None = None
+    """A member that has a quorum, and its list of members."""
+    views: dict[str, list[Member]] = field(default_factory=dict)
+    """The lists of the hosts where etcd runs. Without a quorum, they may be outdated."""
+    blank: tuple[str, ...] = ()
+    """The hosts that have no data, and wait to found the cluster."""
+    without_etcd: tuple[str, ...] = ()
+    """The hosts that run fleetd as a member, but whose etcd does not answer."""
+    refusals: dict[str, CertificateError] = field(default_factory=dict)
+    running: tuple[str, ...] = ()
+    """The hosts where an etcd answers at all, even if it has another CA."""
+
+
+def take(hosts: Iterable[str], paths: Paths) -> Survey:
+    """Ask all hosts at the same time. Raises OSError if this machine's files are unreadable."""
+    servers = [Etcd(host, paths) for host in dict.fromkeys(hosts)]
+    with ThreadPoolExecutor(3 * len(servers) or 1) as pool:
+        current = pool.map(lambda etcd: _outcome(etcd.members), servers)
+        known = pool.map(lambda etcd: _outcome(etcd.last_known_members), servers)
+        fleets = pool.map(lambda etcd: _outcome(etcd.check_fleet), servers)
+        answers = list(zip(servers, current, known, fleets, strict=True))
+    quorum: tuple[Etcd, list[Member]] | None = None
+    views, blank, without_etcd, refusals, running = {}, [], [], {}, []
+    for etcd, members, view, fleet in answers:
+        if any(each and not isinstance(each, UnreachableError) for each in (members, view)):
+            running.append(etcd.host)
+        if isinstance(members, list):
+            quorum = quorum or (etcd, members)
+        if isinstance(view, list) and view:
+            views[etcd.host] = view
+        elif isinstance(view, list):
+            blank.append(etcd.host)
+        elif fleet is None:
+            without_etcd.append(etcd.host)
+        for answer in (members, view, fleet):
+            if isinstance(answer, CertificateError):
+                refusals[etcd.host] = answer
+    return Survey(quorum, views, tuple(blank), tuple(without_etcd), refusals, tuple(running))
+
+
+def _outcome(call: Callable[[], _T]) -> _T | MembershipError:
+    try:
+        return call()
+    except MembershipError as error:
+        return error

@@ -1,0 +1,110 @@
+"""Notices what a machine would otherwise notice only when it boots, and starts `fleet-join`."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+
+from services.fleet import interfaces
+from services.fleet.addresses import is_ip
+from services.fleet.api.routes import Route
+from services.fleet.cluster.ca import records
+from services.fleet.cluster.ca.records import RoleOrder
+from services.fleet.cluster.hosting import FeatureHost
+from services.fleet.cluster.setup import markers, survey, system
+from services.fleet.cluster.setup.etcd_api import LOOPBACK
+from services.fleet.cluster.supervision import supervise
+from services.fleet.registry import Item, StoreError
+from services.lib.machine import identity
+from services.lib.machine.identity import CLIENT_PORT, Identity, member_url
+from services.lib.runtime.tasks import until_first_error
+from services.lib.systemd import systemctl
+
+log = logging.getLogger("strake.fleet.setup")
+
+_ADDRESS_POLL_S, _PLACE_POLL_S, _RETRY_S = 5.0, 30.0, 2.0
+_REMOVED = (
+    "This machine's etcd is no longer a member of its cluster, which was recovered or has removed"
+    " it (to add it again: sudo fleetctl member rejoin)"
+)
+
+
+class Watch:
+    """Follows the orders to change the role, and on a member its address and its place in etcd."""
+
+    routes: Sequence[Route] = ()
+
+    def __init__(self, host: FeatureHost, own: Identity) -> None:
+        self._host, self._own, self._paths = host, own, own.paths
+
+    async def run(self) -> None:
+        parts = {"the watch for a new role": self._follow_orders}
+        if self._own.is_member:
+            parts["the check of the member's address"] = self._check_address
+            parts["the check of the member's place"] = self._check_place
+        await until_first_error(*(supervise(name, part) for name, part in parts.items()))
+
+    async def _follow_orders(self) -> None:
+        store, key = self._host.registry.store, records.role_order_key(self._host.machine_id)
+        while True:
+            with suppress(StoreError):  # The agent logs that the registry is unreachable.
+                items, revision = await store.read(key)
+                await self._obey(items)
+                async for items in store.watch(key, revision + 1):
+                    await self._obey(items)
+            await asyncio.sleep(_RETRY_S)
+
+    async def _obey(self, items: Sequence[Item]) -> None:
+        with suppress(ValueError, IndexError):
+            order, own = RoleOrder.decode(items[-1].value or b""), identity.load(self._paths)
+            if own and order.role != own.role and not order.accepted and time.time() < order.until:
+                log.info("an administrator wants this machine to become a %s", order.role)
+                markers.WANTED_ROLE.set(self._paths, order.role)
+                await _start_joining()
+
+    async def _check_address(self) -> None:
+        address = self._own.address
+        while is_ip(address):
+            await asyncio.sleep(_ADDRESS_POLL_S)
+            if not interfaces.is_own(address):
+                await _start_joining()
+        while True:  # A host name follows its machine, but not a clone.
+            await asyncio.sleep(_PLACE_POLL_S)
+            if await asyncio.to_thread(interfaces.is_elsewhere, address):
+                await _start_joining()
+
+    async def _check_place(self) -> None:
+        while True:
+            await asyncio.sleep(_PLACE_POLL_S)
+            is_shown = system.shown_problem(self._paths) == _REMOVED
+            if not await self._host.etcd.health(member_url(LOOPBACK, CLIENT_PORT)):
+                if is_shown:
+                    system.show_problem(self._paths, "")
+            elif not system.shown_problem(self._paths):
+                await self._check_membership()
+
+    async def _check_membership(self) -> None:
+        """Notice that this member was removed, or that a copy took its place while it was off."""
+        own = identity.load(self._paths)
+        if not (own and own.is_member) or markers.JOINING.get(self._paths):
+            return
+        others = [host for host in own.members if host != own.address]
+        quorum = (await asyncio.to_thread(survey.take, others, self._paths)).quorum
+        listed = [entry.address for entry in quorum[1]] if quorum else []
+        if not listed or own.address in listed:
+            return
+        from services.fleet.cluster.setup import clones  # It loads a large library.
+
+        if twin := await asyncio.to_thread(clones.twin_among, own, listed):
+            markers.CLONE.set(self._paths, twin)
+            await _start_joining()
+        else:
+            log.error("%s", _REMOVED)
+            system.show_problem(self._paths, _REMOVED)
+
+
+async def _start_joining() -> None:
+    await systemctl.run_async("--no-block", "start", system.JOIN_UNIT)
