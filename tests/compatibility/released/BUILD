@@ -16,7 +16,7 @@ python_sources(
 
 resource(name="architectures", source="architectures.py.in")
 
-resource(name="brand", source="brand.py.in")
+resources(name="brand", sources=["brand*.py.in"])
 
 resource(name="old-agent", source="old_agent.py.in")
 

@@ -16,9 +16,10 @@ The samples are too large for the repository. The directory has this layout:
     COMMIT/etcd-v2.tar.xz       a member with v2 keys and users, and a discovery service
     COMMIT/oci-export.tar.xz    the output of `./strake export oci`
     COMMIT/secure-cluster.tar.xz what a member of a secure cluster stored in /etc and /var
-    COMMIT/gear.tar.xz          what gear stored in /etc and /var, and a volume backup
+    COMMIT/gear.tar.xz          what gear stored in /etc and /var, and its backups
     COMMIT/cluster-backup.tar.xz a plain and an encrypted backup of a cluster
     COMMIT/brand.tar.xz         a brand with its keys, pipelines, repository and git tags
+    COMMIT/brand-rules.tar.xz   the same, with published rules, a hotfix and a mirror
 
 Each check returns a one-line summary, or raises an error.
 

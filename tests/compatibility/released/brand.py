@@ -12,16 +12,26 @@ from tests.compatibility.released import recorded
 from tests.harness.scenario import expect_equal
 from tools.workspace import repo_root
 
-_PROGRAM = Path(__file__).with_name("brand.py.in")
 _PUSH_SECRETS = ("DEPLOY_KEY", "PUSH_TOKEN")
 
 
 def check(archive: Path, work: Path) -> str:
     """Run this tree's commands on the sample, with fake builds."""
-    sample, root = recorded.unpack(archive, work), repo_root()
-    argv = (sys.executable, "-c", _PROGRAM.read_text(), sample, work / "vendor")
-    proc.run(argv, base=os.environ, env={"PYTHONPATH": str(root)}, cwd=root)
+    _run_program("brand.py.in", archive, work)
     return "its outputs are the same, and it takes a hotfix, a promotion and a cut"
+
+
+def check_rules(archive: Path, work: Path) -> str:
+    """Run this tree's commands on a sample that has published rules and a mirror."""
+    _run_program("brand_rules.py.in", archive, work)
+    return "its outputs are the same, its rules hold, and it takes a second hotfix"
+
+
+def _run_program(name: str, archive: Path, work: Path) -> None:
+    sample, root = recorded.unpack(archive, work), repo_root()
+    program = Path(__file__).with_name(name).read_text()
+    argv = (sys.executable, "-c", program, sample, work / "vendor")
+    proc.run(argv, base=os.environ, env={"PYTHONPATH": str(root)}, cwd=root)
 
 
 def expect_pipelines(file: Path, output: str) -> None:

@@ -109,7 +109,10 @@ def check_gear(archive: Path, system: System, work: Path) -> str:
         _update_deployment(system)
         return f"{summary}, shop.json updated"
     _restore_volume(system, expected)
-    return f"{summary}, db.zip restored and deployed"
+    if not (expected.parent / "files/shop.zip").exists():
+        return f"{summary}, db.zip restored and deployed"
+    _restore_project(system, expected)
+    return f"{summary}, db.zip and shop.zip restored and deployed"
 
 
 def _update_deployment(system: System) -> None:
@@ -143,6 +146,19 @@ def _restore_volume(system: System, expected: Path) -> None:
     for name in ("shop-db-1", "shop-web-1"):
         expect_in(name, running)
     recorded.expect_output(expected / "volume.txt", output("sh list-volume.sh shop_rows"))
+
+
+def _restore_project(system: System, expected: Path) -> None:
+    """Restore the backup of the whole project, and compare its addresses, files and directories."""
+
+    def output(command: str) -> str:
+        return system.run(f"cd {_SAMPLE}/files && {command}").text
+
+    output("gear restore shop shop.zip --replace && gear deploy shop/compose.yaml")
+    recorded.expect_output(expected / "state.txt", output("sh list-state.sh"))
+    recorded.expect_output(expected / "volume.txt", output("sh list-volume.sh shop_rows"))
+    expect_in("Nothing to change", output("gear deploy --dry-run shop/compose.yaml 2>&1"))
+    expect_in("shop-web-1", output("gear deploy --dry-run --rollback shop/compose.yaml 2>&1"))
 
 
 def _install(archive: Path, system: System, folder: str) -> None:

@@ -49,6 +49,7 @@ def data_checks(samples: Path) -> list[Check]:
         "*/fleet": cluster_data.check_fleet_registry,
         "**/repository": release_data.check_repository,
         "*/brand.tar.xz": brand.check,
+        "*/brand-rules.tar.xz": brand.check_rules,
         "*/product": release_data.check_product,
         "*/oci-export.tar.xz": release_data.check_oci_export,
         "*/etcd-v2.tar.xz": etcd_v2_data.check,

@@ -12,6 +12,8 @@ from pathlib import Path
 
 import httpx
 
+from services.lib.omaha.messages import UpdateCheck
+from services.lib.omaha.wire import parse_response
 from services.lib.proc import ProgramFailed
 from tests.compatibility.released import recorded
 from tests.compatibility.released.programs import get, program, server
@@ -30,6 +32,8 @@ def check_sqlite(archive: Path, work: Path) -> str:
         released = _routes(archive.with_name("update-server-openapi.json").read_text())
         expect_equal(released - _routes(get(f"{url}/openapi.json")), set(), "the lost routes")
         _call_routes(url, released, _tokens(sample / "expected"))
+        if (checks := sample / "expected/next-checks.jsonl").exists():
+            summary += f", {_compare_update_checks(url, checks)}"
     if (backup := sample / "backup.db").exists():
         restored = f"--data-dir={work / 'restored'}"
         program("update-server", "restore", backup, restored, "--no-pause")
@@ -91,6 +95,24 @@ def _compare_listings(url: str, expected: Path) -> str:
     accepted = [user for user in ("vera", "revoked") if is_accepted(user)]
     expect_equal(accepted, ["vera"], "the accepted tokens")
     return summary
+
+
+def _compare_update_checks(url: str, file: Path) -> str:
+    """Send the machines' next update checks in their recorded order, and compare the responses."""
+    checks = [json.loads(line) for line in file.read_text().splitlines()]
+    with httpx.Client(base_url=url, timeout=60, trust_env=False) as http:
+        for check in checks:
+            response = http.post("/v1/update/", content=check["request"])
+            expect(response.is_success, f"{check['machine']}: {response.text}")
+            (app,) = parse_response(response.content).apps
+            offer = app.update_check or UpdateCheck(error="no update check")
+            reason = offer.reason.code if offer.reason else ""
+            expect_equal(
+                (offer.error, offer.version, reason, offer.hold_reboot),
+                ("", check["version"], check["reason"], check["hold_reboot"]),
+                f"the response to {check['machine']}",
+            )
+    return f"{len(checks)} update checks"
 
 
 def _routes(openapi: str) -> set[str]:

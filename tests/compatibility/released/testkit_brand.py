@@ -1,0 +1,43 @@
+"""Open the sample of a released brand with fake builds, for the programs that `brand` runs."""
+
+import datetime
+import shutil
+
+import pytest
+
+from cli.testkit import ok
+from release.workflows.hotfix.testkit import Vendor
+from tests.compatibility.released import brand, recorded
+
+
+def open_brand(sample, work):
+    """Return a vendor whose checkout and repository are the sample's. This patches the process."""
+    patch = pytest.MonkeyPatch()
+    vendor = Vendor.in_directory(work, patch)
+    vendor.now = datetime.datetime.now(datetime.UTC)
+    tree = vendor.tree
+    tree.name = "acme"
+    tree.overrides.clear()
+    history = str(sample / "history.bundle")
+    tree.git("fetch", "-q", history, "main:sample", "refs/tags/*:refs/tags/*")
+    tree.git("reset", "-q", "--hard", "sample")
+    shutil.copytree(sample / "tree", tree.root, dirs_exist_ok=True)
+    # The sample's locks name invented packages, which the fake build lacks and no mirror has.
+    patch.setattr("release.workflows.cut.architectures.image_packages", lambda *_: ())
+    patch.setattr("cli.commands.releases.cut._archive", lambda *_: None)
+    patch.delenv("STRAKE_KEYS")
+    patch.setenv("STRAKE_BRAND", "acme")
+    patch.setenv("STRAKE_REPOSITORY", str(sample / "releases"))
+    return vendor
+
+
+def compare_outputs(vendor, sample, ignored=()):
+    """Run each recorded command and compare its output. Commit the pipelines that they write."""
+    for file, command in recorded.commands(sample / "expected").items():
+        printed = ok(*command.partition("./strake ")[2].split()).stdout
+        if file.name.startswith("ci-"):
+            brand.expect_pipelines(file, printed)
+        else:
+            recorded.expect_output(file, printed, ignored)
+    vendor.tree.git("add", ".github", ".gitlab-ci.yml")
+    vendor.tree.git("commit", "--allow-empty", "-qm", "Generate the pipelines again")
