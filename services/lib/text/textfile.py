@@ -1,7 +1,8 @@
 """Read hand-edited UTF-8 text files.
 
 A byte-order mark and CRLF or CR line endings are accepted. Any other encoding raises a one-line
-error with the position and, if it can be guessed, the intended character.
+error with the position and, if it can be guessed, the intended character. So does a file of more
+than `MAX_BYTES`, which is not read to its end.
 """
 
 from __future__ import annotations
@@ -11,6 +12,9 @@ import re
 from pathlib import Path
 
 from services.lib.errors import StrakeError
+from services.lib.text.sizes import mebibytes
+
+MAX_BYTES = 16 << 20
 
 _OTHER_BOMS = (
     (codecs.BOM_UTF32_LE, "UTF-32"),
@@ -24,7 +28,7 @@ _LINE_END = re.compile(r"\r\n?")
 
 
 class TextError(StrakeError):
-    """A file is missing, unreadable or not UTF-8 text."""
+    """A file is missing, unreadable, too large or not UTF-8 text."""
 
 
 def read(
@@ -33,16 +37,19 @@ def read(
     """Return the contents of a text file, with line endings normalized to LF.
 
     Args:
-        error: the exception class to raise if the file is unreadable or not UTF-8.
+        error: the exception class to raise if the file is unreadable, too large or not UTF-8.
         missing: an exception to raise instead if the file does not exist.
     """
     try:
-        data = path.read_bytes()
+        with path.open("rb") as file:
+            data = file.read(MAX_BYTES + 1)
     except OSError as cause:
         if missing and isinstance(cause, FileNotFoundError) and not path.is_symlink():
             raise missing from cause
         reason = (cause.strerror or "input error").lower()
         raise error(f"{path}: cannot be read: {reason}") from cause
+    if len(data) > MAX_BYTES:
+        raise error(f"{path}: larger than {mebibytes(MAX_BYTES)}, the limit for a text file")
     return decode(data, str(path), error)
 
 

@@ -59,3 +59,16 @@ def test_unreadable_files(tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to("gone")
     with pytest.raises(TextError, match="link: cannot be read"):
         textfile.read(tmp_path / "link", missing=absent)
+
+
+def test_a_file_may_be_as_large_as_the_limit(tmp_path: Path) -> None:
+    (tmp_path / "x.toml").write_bytes(b"#" * textfile.MAX_BYTES)
+    assert len(textfile.read(tmp_path / "x.toml")) == textfile.MAX_BYTES
+
+
+def test_a_huge_or_endless_file_is_refused(tmp_path: Path) -> None:
+    with (tmp_path / "x.toml").open("wb") as sparse:
+        sparse.truncate(3 << 30)
+    for path in (tmp_path / "x.toml", Path("/dev/zero")):
+        with pytest.raises(TextError, match="larger than 16 MiB"):
+            textfile.read(path)

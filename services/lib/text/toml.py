@@ -129,6 +129,8 @@ class Table:
     def integer(self, key: str, minimum: int = 0, default: int | None = None) -> int:
         """Return an integer, which must be at least `minimum`."""
         value = self._get(key, int, "an integer", default)
+        if value.bit_length() > 64:
+            self.fail(f"{key} must be an integer of at most 64 bits")
         if key in self._data and value < minimum:
             self.fail(f"{key} = {value} must be an integer, at least {minimum}")
         return value
@@ -236,6 +238,8 @@ _QUOTES = ("Pi", "Pf", "Ps")
 
 def _explain(text: str, message: str) -> str:
     """Rewrite a tomllib error for users, pointing out lookalike and invisible characters."""
+    if "integer string conversion" in message:
+        return _explain_long_number(text)
     position = _POSITION.fullmatch(message)
     if position is None:
         return message
@@ -255,6 +259,13 @@ def _explain(text: str, message: str) -> str:
         name = unicodedata.name(found, "a control character")
         problem, advice = f"U+{ord(found):04X}, {name}", _suggest_replacement(found)
     return f"{problem} (at line {row}, column {column}){': ' if advice else ''}{advice}"
+
+
+def _explain_long_number(text: str) -> str:
+    """Describe a number that has too many digits for Python. tomllib gives no position for it."""
+    longest = max(re.finditer("[0-9][0-9_]*", text), key=lambda number: len(number[0]))
+    row = text.count("\n", 0, longest.start()) + 1
+    return f"a number is too long (at line {row}): if it is text, put it in quotes"
 
 
 def _is_quote(char: str) -> bool:

@@ -125,7 +125,6 @@ def test_errors_name_the_file_and_key(old: str, new: str, message: str, hint: st
         ("a = x", "invalid value (at line 1, column 5): put strings in quotes"),
         ('a = "x', "unterminated string (at line 1, column 7)"),
         ("a = 1\na = 2", "duplicate key (at line 2, column 6)"),
-        (f"a = {'9' * 5000}", "Exceeds the limit"),
     ],
 )
 def test_syntax_errors_are_explained(text: str, message: str) -> None:
@@ -153,3 +152,13 @@ def test_custom_error_class_and_ignored_keys() -> None:
 @given(st.text())
 def test_quote_round_trip(text: str) -> None:
     assert tomllib.loads(f"a = {toml.quote(text)}") == {"a": text}
+
+
+def test_a_number_with_thousands_of_digits_names_its_line() -> None:
+    with pytest.raises(TextError, match=r"^t: a number is too long \(at line 2\)"):
+        toml.parse(f"a = 1\nb = {'7' * 5000}", "t")
+
+
+def test_a_hexadecimal_number_that_is_too_long_to_print_is_refused() -> None:
+    with pytest.raises(TextError, match="a must be an integer of at most 64 bits"):
+        toml.parse(f"a = 0x{'f' * 5000}", "t").integer_mapping(0, 10)
