@@ -1,6 +1,7 @@
 """The generated pages are current, and the pages that the source tree names exist."""
 
 import re
+from fnmatch import fnmatch
 
 import pytest
 
@@ -19,6 +20,12 @@ def test_the_generated_pages_are_current(tmp_path):
     for name in ("docs", "README.md"):
         (tmp_path / name).symlink_to(ROOT / name)
     assert list(outdated(tmp_path, strake)) == [], "run: ./strake docs generate"
+
+
+def test_git_marks_exactly_the_generated_pages_as_generated():
+    patterns = re.findall(r"(?m)^/docs/(\S+) linguist-gen", (TREE / ".gitattributes").read_text())
+    marked = {path for path in PAGES if any(fnmatch(path, pattern) for pattern in patterns)}
+    assert marked == PAGES.keys() - WRITTEN.keys()
 
 
 @pytest.mark.parametrize("page", [README, *WRITTEN.values()], ids=lambda page: page.path)
