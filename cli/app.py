@@ -90,10 +90,13 @@ def strake(context: click.Context) -> None:
     """Build, test, release and benchmark Strake.
 
     \b
-    ./strake boot            build the image, boot it, and log in on its console
-    ./strake boot --check    boot it headless; exit 0 if it is healthy
-    ./strake cut alpha       publish a release of the current commit
-    ./strake refresh         re-sign expiring metadata; run this daily
+    ./strake doctor                         check that this host can build and boot
+    ./strake boot --flavor metal            build the image, boot it, and log in
+    ./strake brand new acme --metal-only    give the system your own name
+    ./strake cut alpha --brand acme         publish a release of the current commit
+
+    The metal flavor has Debian's kernel, and builds in minutes. The first build of the default
+    flavor compiles a kernel, which takes about an hour of CPU time.
 
     Build results are cached by content in $XDG_CACHE_HOME/strake (~/.cache/strake). The cache can
     be deleted at any time.

@@ -16,6 +16,8 @@ _MEANT = {
     **{name: f"./strake run {name}" for name in PROGRAMS},
 }
 """Commands that people expect from other tools, and the command that does each job here."""
+_ON_A_MACHINE = ("status", "health", "update", "upgrade", "rollback", "pin", "unpin", "history")
+"""Commands that people look for here, although `strakectl` manages a running machine."""
 
 
 class SuggestingGroup(click.Group):
@@ -34,6 +36,9 @@ class SuggestingGroup(click.Group):
             meant = " ".join([ctx.command_path, *args[1:], "--help"])
         elif typed in _MEANT:
             meant = _MEANT[typed].replace("./strake", program)
+        elif typed in _ON_A_MACHINE:
+            meant = f"strakectl {typed.replace('upgrade', 'update')}"
+            raise click.UsageError(f"No such command {name!r}. On a machine, run {meant!r}", ctx)
         else:
             names = self.list_commands(ctx)
             raise click.exceptions.NoSuchCommand(name, possibilities=names, ctx=ctx)

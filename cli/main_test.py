@@ -70,8 +70,13 @@ def _strake(*words: str) -> subprocess.CompletedProcess[str]:
             ("keys", "shwo"),
             "error: no such command 'shwo'. Did you mean 'show'?\nhint: ./strake keys --help",
         ),
+        (
+            ("status",),
+            "error: no such command 'status'. On a machine, run 'strakectl status'\n"
+            "hint: ./strake --help",
+        ),
     ],
-    ids=["command", "argument", "in a group"],
+    ids=["command", "argument", "in a group", "of a machine"],
 )
 def test_usage_errors_have_the_standard_format(words: tuple[str, ...], expected: str) -> None:
     done = _strake(*words)

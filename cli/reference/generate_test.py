@@ -37,6 +37,13 @@ def test_a_new_key_of_update_conf_needs_a_description(monkeypatch):
         settings.update_conf_keys()
 
 
+def test_the_type_of_an_optional_key_is_not_guessed():
+    (row,) = (
+        row for row in settings.brand_toml(ROOT).splitlines() if row.startswith("| `formats`")
+    )
+    assert "(optional)" in row and "| A list" in row
+
+
 def test_a_new_key_of_brand_toml_needs_a_description(monkeypatch):
     read = brand.read_brand
 

@@ -31,7 +31,8 @@ class _RecordingTable(toml.Table):
         self._prefix, self._keys = prefix, keys
 
     def _record(self, key: str, kind: str, *, optional: bool) -> None:
-        self._keys.setdefault(self._prefix + key, (kind, optional))
+        known_kind, was_optional = self._keys.get(self._prefix + key, ("", False))
+        self._keys[self._prefix + key] = (known_kind or kind, was_optional or optional)
 
     def string(
         self,
@@ -54,11 +55,11 @@ class _RecordingTable(toml.Table):
         return super().strings(key, string_format, default)
 
     def __contains__(self, key: str) -> bool:
-        self._record(key, "true or false", optional=True)  # `date` corrects the type.
+        self._record(key, "", optional=True)  # The type is known only once the key is read.
         return super().__contains__(key)
 
     def date(self, key: str) -> datetime.date:
-        self._keys[self._prefix + key] = ("a date without quotes, such as 2030-01-01", True)
+        self._record(key, "a date without quotes, such as 2030-01-01", optional=False)
         return super().date(key)
 
     def boolean(self, key: str) -> bool:
@@ -75,10 +76,17 @@ def brand_toml(root: Path) -> str:
     directory = root / BRANDS / DEFAULT_BRAND
     sample = tomllib.loads((directory / "brand.toml").read_text("utf-8"))
     keys: dict[str, tuple[str, bool]] = {}
-    sample["add"] = {**sample.get("add", {}), "flavors": ["metal"]}  # Kernel modules need it.
+    for name, value in texts["sample"].items():
+        sample[name] = {**sample.get(name, {}), **value} if isinstance(value, dict) else value
     top = _RecordingTable({**sample, **{name: [{"name": "a"}] for name in _ARRAYS}}, "", keys)
     brand.read_brand(top, directory)
     _require_same("brand.toml", keys, texts["keys"])
+    for key, (kind, _) in keys.items():
+        if not kind:
+            raise GenerateError(
+                f"the type of the key {key} of brand.toml is unknown",
+                "give it a value under [brand.sample] in cli/reference/settings.toml",
+            )
     parts = [texts["before"]]
     for name, members in groupby(texts["keys"], lambda key: key.rpartition(".")[0]):
         rows = (
