@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import os
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -28,6 +29,7 @@ class AccelChoice:
 
     accel: Accel
     note: str = ""
+    hides_arch_capabilities: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,9 +38,13 @@ class Host:
 
     device: Path = Path("/dev/kvm")
     cpuinfo: Path = Path("/proc/cpuinfo")
+    system_vendor: Path = Path("/sys/class/dmi/id/sys_vendor")
+    kernel_release: Path = Path("/proc/sys/kernel/osrelease")
 
 
-def choose(requested: str, programs: Programs, host: Host | None = None) -> AccelChoice:
+def choose(
+    requested: str, programs: Programs, host: Host | None = None, *, secure_boot: bool = False
+) -> AccelChoice:
     """Choose the accelerator for a request of `auto`, `kvm` or `tcg`.
 
     Raises:
@@ -48,17 +54,18 @@ def choose(requested: str, programs: Programs, host: Host | None = None) -> Acce
         raise VmError(f"unknown accelerator “{requested}”", "use auto, kvm or tcg")
     if requested == Accel.TCG:
         return AccelChoice(Accel.TCG)
-    problem = kvm_problem(programs, host or Host())
+    host = host or Host()
+    problem = kvm_host_problem(host)
+    if not problem and secure_boot and requested != Accel.KVM and _runs_in_hyper_v(host):
+        problem = "Secure Boot needs System Management Mode, in which KVM crashes inside Hyper-V"
     if not problem:
-        return AccelChoice(Accel.KVM)
+        for hides in (False, True):
+            problem = _try_kvm(programs, hides_arch_capabilities=hides)
+            if not problem:
+                return AccelChoice(Accel.KVM, hides_arch_capabilities=hides)
     if requested == Accel.KVM:
         raise VmError(f"KVM cannot be used: {problem}", "use --accel tcg for pure emulation")
     return AccelChoice(Accel.TCG, f"using CPU emulation, which is slow: {problem}")
-
-
-def kvm_problem(programs: Programs, host: Host) -> str:
-    """Return the reason why KVM is unusable, or an empty string if it works."""
-    return kvm_host_problem(host) or _try_kvm(programs)
 
 
 def kvm_host_problem(host: Host) -> str:
@@ -82,8 +89,20 @@ def cpu_flags(cpuinfo: Path) -> frozenset[str]:
     return frozenset(flags.partition(":")[2].split())
 
 
-def _try_kvm(programs: Programs) -> str:
-    args = ["-machine", "q35", *Accel.KVM.arguments, "-m", "32", "-nodefaults"]
+def _runs_in_hyper_v(host: Host) -> bool:
+    """Return whether the host is itself a guest of Hyper-V, as on Azure, GitHub and WSL 2."""
+    if "hypervisor" not in cpu_flags(host.cpuinfo):
+        return False
+    for path in (host.system_vendor, host.kernel_release):  # WSL 2 has no DMI tables.
+        with suppress(OSError):
+            if "microsoft" in path.read_text("utf-8").lower():
+                return True
+    return False
+
+
+def _try_kvm(programs: Programs, *, hides_arch_capabilities: bool) -> str:
+    accelerator = Accel.KVM.arguments(hides_arch_capabilities=hides_arch_capabilities)
+    args = ["-machine", "q35", *accelerator, "-m", "32", "-nodefaults"]
     args += ["-no-user-config", "-display", "none", "-qmp", "stdio"]
     for directory in programs.data_dirs:
         args += ["-L", str(directory)]

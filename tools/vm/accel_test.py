@@ -28,7 +28,7 @@ def fake_qemu(tmp_path: Path, script: str) -> Programs:
 
 
 def machine(tmp_path: Path, flags: str) -> Host:
-    host = Host(tmp_path / "kvm", tmp_path / "cpuinfo")
+    host = Host(*(tmp_path / name for name in ("kvm", "cpuinfo", "vendor", "release")))
     host.device.touch()
     host.cpuinfo.write_text(f"processor\t: 0\nflags\t\t: fpu {flags}\n")
     return host
@@ -61,6 +61,31 @@ def test_kvm_is_tried(tmp_path: Path, flags: str, script: str, reason: str) -> N
     if reason:
         with pytest.raises(VmError, match=reason):
             choose("kvm", programs, host)
+
+
+@pytest.mark.parametrize("refuses_msr", [False, True])
+def test_arch_capabilities_are_hidden_only_if_kvm_fails_with_them(tmp_path, refuses_msr):
+    picky = f'case "$*" in *arch-capabilities=off*) ;; *) {ABORTS} ;; esac\n{RUNS}'
+    programs = fake_qemu(tmp_path, picky if refuses_msr else RUNS)
+    choice = choose("auto", programs, machine(tmp_path, "vmx"))
+    assert (choice.accel, choice.hides_arch_capabilities) == (Accel.KVM, refuses_msr)
+
+
+@pytest.mark.parametrize(
+    ("flags", "file", "text", "expected"),
+    [
+        pytest.param("vmx hypervisor", "vendor", "Microsoft Corporation", Accel.TCG, id="azure"),
+        pytest.param("svm hypervisor", "release", "6.6-microsoft-standard", Accel.TCG, id="wsl"),
+        pytest.param("vmx", "vendor", "Microsoft Corporation", Accel.KVM, id="surface-laptop"),
+        pytest.param("vmx hypervisor", "vendor", "QEMU", Accel.KVM, id="nested-in-kvm"),
+    ],
+)
+def test_secure_boot_is_emulated_inside_hyper_v(tmp_path, flags, file, text, expected):
+    programs, host = fake_qemu(tmp_path, RUNS), machine(tmp_path, flags)
+    (tmp_path / file).write_text(text)
+    assert choose("auto", programs, host, secure_boot=True).accel is expected
+    assert choose("auto", programs, host).accel is Accel.KVM
+    assert choose("kvm", programs, host, secure_boot=True).accel is Accel.KVM
 
 
 def test_no_device(tmp_path: Path) -> None:

@@ -99,7 +99,7 @@ def launched(
     if image.architecture == architectures.ARM64:
         check_arm64(options)
         programs, options = programs.for_guest(image.architecture), replace(options, accel="tcg")
-    choice = choose(options.accel, programs)
+    choice = choose(options.accel, programs, secure_boot=options.secure_boot is not None)
     if choice.note:
         notify(choice.note)
     with claim(base_dir, options.name) as directory:
@@ -186,6 +186,7 @@ def _spec(
         memory=options.memory,
         cpus=options.cpus,
         accel=choice.accel,
+        hides_arch_capabilities=choice.hides_arch_capabilities,
         credentials=(keys, *options.credentials),
         forwards=options.forwards,
         server=options.server,

@@ -29,15 +29,18 @@ class Accel(enum.StrEnum):
     KVM = "kvm"
     TCG = "tcg"
 
-    @property
-    def arguments(self) -> tuple[str, ...]:
-        """The QEMU arguments for this accelerator and a suitable CPU model.
+    def arguments(self, *, hides_arch_capabilities: bool = False) -> tuple[str, ...]:
+        """Return the QEMU arguments for this accelerator and a suitable CPU model.
 
-        Under emulation, a simple CPU model boots fastest. Under KVM, arch-capabilities is disabled
-        because nested hypervisors refuse to set that MSR.
+        Under emulation, a simple CPU model boots fastest.
+
+        Args:
+            hides_arch_capabilities: under KVM, hide that MSR, which some nested hypervisors refuse
+                to set. A guest on an Intel CPU then turns on slow mitigations.
         """
         if self is Accel.KVM:
-            return ("-accel", "kvm", "-cpu", "host,arch-capabilities=off")
+            cpu = "host,arch-capabilities=off" if hides_arch_capabilities else "host"
+            return ("-accel", "kvm", "-cpu", cpu)
         return (
             "-accel",
             "tcg,thread=multi",
@@ -156,6 +159,7 @@ class VmSpec:
     memory: int = 512
     cpus: int = 2
     accel: Accel = Accel.TCG
+    hides_arch_capabilities: bool = False
     credentials: tuple[Credential, ...] = ()
     forwards: tuple[PortForward, ...] = (PortForward(),)
     server: HostServer | None = None
@@ -226,7 +230,7 @@ def _pc(spec: VmSpec) -> Iterator[str]:
     # controller for a warm reset, with which the shim's key manager reboots.
     unused = "sata=off,smbus=off" if spec.display or secure else "sata=off,smbus=off,i8042=off"
     yield from ("-machine", f"q35,smm={'on' if secure else 'off'},{unused}")
-    yield from spec.accel.arguments
+    yield from spec.accel.arguments(hides_arch_capabilities=spec.hides_arch_capabilities)
     if spec.display:
         yield from ("-device", "VGA,romfile=")
     # Let the chipset's watchdog reset the machine. It is idle until the guest starts it.

@@ -49,7 +49,13 @@ def pairs(spec: VmSpec, fds: QemuFds = FDS) -> list[tuple[str, str]]:
         pytest.param({"cpus": 1}, "-smp", "1", id="cpus"),
         pytest.param({}, "-accel", "tcg,thread=multi", id="emulation"),
         pytest.param({"accel": Accel.KVM}, "-accel", "kvm", id="kvm"),
-        pytest.param({"accel": Accel.KVM}, "-cpu", "host,arch-capabilities=off", id="kvm-cpu"),
+        pytest.param({"accel": Accel.KVM}, "-cpu", "host", id="kvm-cpu"),
+        pytest.param(
+            {"accel": Accel.KVM, "hides_arch_capabilities": True},
+            "-cpu",
+            "host,arch-capabilities=off",
+            id="nested-kvm-cpu",
+        ),
         pytest.param({}, "-kernel", "/k/bzImage", id="kernel"),
         pytest.param({}, "-append", DIRECT.cmdline, id="cmdline-is-not-escaped"),
         pytest.param(

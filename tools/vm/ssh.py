@@ -43,7 +43,7 @@ class Login:
         """
         options = {
             "IdentitiesOnly": "yes",
-            "IdentityFile": str(self.key),
+            "IdentityFile": _quoted_path(self.key),
             "StrictHostKeyChecking": "no",
             "UserKnownHostsFile": "/dev/null",
             "GlobalKnownHostsFile": "/dev/null",
@@ -64,6 +64,12 @@ class Login:
             f"{self.user}@127.0.0.1",
             *command,
         )
+
+
+def _quoted_path(path: Path) -> str:
+    """Quote a path for ssh_config(5). Unlike `-i`, that also works for a path with a `%`."""
+    escaped = str(path).replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%")
+    return f'"{escaped}"'
 
 
 class ControlMaster:

@@ -8,6 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from services.lib.proc import run
 from tools.vm.spec import Accel
 from tools.vm.ssh import Login, wait_for_banner
 
@@ -18,8 +19,14 @@ def test_ssh_arguments() -> None:
     args = LOGIN.arguments()
     assert args[:2] == ("-F", "/dev/null")
     assert args[-3:] == ("-p", "2222", "core@127.0.0.1")
-    assert "IdentityFile=/k" in args
+    assert 'IdentityFile="/k"' in args
     assert "-t" not in args
+
+
+def test_openssh_accepts_a_key_in_a_directory_with_any_name() -> None:
+    login = Login(2222, Path('/my "own" cache\\/100%/key'))
+    settings = run(["ssh", "-G", *login.arguments()]).text.splitlines()
+    assert 'identityfile /my "own" cache\\/100%%/key' in settings
 
 
 def test_a_command_comes_last_and_a_terminal_when_asked() -> None:
