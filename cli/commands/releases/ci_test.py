@@ -82,6 +82,15 @@ def test_the_files_are_valid_for_every_kind_of_key_and_repository(
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+def test_no_step_on_github_has_a_longer_timeout_than_github_allows(tree, tmp_path):
+    ok("ci", "github", "--repository", "/srv/releases", "--output", str(tmp_path / "out"))
+    workflows = (yaml.safe_load(path.read_text()) for path in tmp_path.glob("out/**/*.yml"))
+    jobs = [job for workflow in workflows for job in workflow["jobs"].values()]
+    steps = [step for job in jobs for step in job["steps"]]
+    assert max(step.get("timeout-minutes", 0) for step in steps) <= 360
+    assert any(" 1430m bash " in step.get("run", "") for step in steps)
+
+
 def test_each_job_has_only_its_own_keys_and_no_secret(tree):
     set_keys(tree, f"awskms:{KEY}{{}}")
     for platform in ("github", "gitlab"):
