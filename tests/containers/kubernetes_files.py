@@ -8,7 +8,6 @@ from __future__ import annotations
 import hashlib
 import io
 import json
-import os
 import stat
 import tarfile
 import zipfile
@@ -16,25 +15,21 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from tests.harness.programs import package_tree
-from tests.harness.scenario import expect
+from tools.buildsystem import conda
 from tools.buildsystem.cache import content_key, create_once
-from tools.debian import settings
-from tools.debian.transport import Transport
 from tools.elf.tree import from_tar
 from tools.image.boot import initrd
 from tools.image.boot.cpio import Member
 from tools.vm import Programs
-from tools.workspace import cache_dir, store_dir
+from tools.workspace import cache_dir
 
 VERSION = "1.34.3"
 WEB = "localhost/web:1"
-_URL = f"https://conda.anaconda.org/conda-forge/linux-64/kubernetes-{{}}-{VERSION}-h6950dcc_0.conda"
 _PACKAGES = {
     "client": "1d64241b9bc5bd6513094543b98e19ce80918b9df392cee6e001aebaafadcc8e",
     "node": "d1f62e267993e810823d9feecd9937b0295115d285a703e345630a9df4131c16",
     "server": "631a0431adb3dde7c9599b4dc0f8b8b2c53d2c7bb3b1dc558f66adef0024c907",
 }
-_MAX_PACKAGE_BYTES = 100 << 20
 _COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy")
 _PROGRAM = stat.S_IFREG | 0o755
 
@@ -43,13 +38,8 @@ def download(programs: Programs) -> Path:
     """Return a cached directory with kubeadm, kubectl, the kubelet and the other components."""
 
     def populate(directory: Path) -> None:
-        transport = Transport(settings.network(store_dir(), os.environ))
         for name, digest in _PACKAGES.items():
-            data = transport.read(_URL.format(name), _MAX_PACKAGE_BYTES)
-            expect(
-                hashlib.sha256(data).hexdigest() == digest,
-                f"{_URL.format(name)} does not have the pinned hash",
-            )
+            data = conda.download(f"kubernetes-{name}-{VERSION}-h6950dcc_0", digest)
             _unpack(data, directory, programs)
 
     target = cache_dir() / "kubernetes" / content_key(map(str.encode, _PACKAGES.values()))

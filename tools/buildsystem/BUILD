@@ -1,4 +1,4 @@
-python_sources(overrides={"npm.py": {"dependencies": ["3rdparty/python:locks"]}})
+python_sources(overrides={("conda.py", "npm.py"): {"dependencies": ["3rdparty/python:locks"]}})
 
 python_tests(
     name="tests",

@@ -37,6 +37,7 @@ _KERNELS_AND_DOWNLOADS = (
     "named/strake/store",
     "node",
     "protoc",
+    "rattler",
     "test-packages",
     "test-programs",
 )

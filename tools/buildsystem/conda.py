@@ -1,15 +1,38 @@
-"""Download packages from conda-forge, which has the test programs that Debian lacks."""
+"""Download packages from conda-forge, which has the test programs that Debian lacks.
+
+The channel's URL comes from rattler, the library behind conda's and pixi's clients. The user's
+settings for those clients apply: `channel_alias`, `custom_channels` and `mirrored_channels` in a
+`.condarc`, the variable `CONDA_CHANNEL_ALIAS`, and `mirrors` in pixi's config.
+"""
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import os
+import pwd
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
 
+from services.lib.proc import run
+from services.lib.text import textfile
+from tools.buildsystem.cache import install_locked
 from tools.debian import settings
-from tools.debian.errors import PackageError
+from tools.debian.errors import MirrorError, PackageError
 from tools.debian.transport import Transport
-from tools.workspace import store_dir
+from tools.workspace import cache_dir, store_dir
 
+CHANNEL = "conda-forge"
+_CLIENT_LOCK = Path(__file__).resolve().parents[2] / "3rdparty/python/rattler.lock"
+_PRINT_URL = f"""\
+from rattler import Channel, Config
+url = Channel("{CHANNEL}").base_url.rstrip("/")
+mirrors = Config.load_from_default_locations("pixi").mirrors
+urls = next((urls for origin, urls in mirrors.items() if origin.rstrip("/") == url), [])
+print(next((mirror for mirror in urls if mirror.startswith("http")), url))
+"""
 _MAX_BYTES = 100 << 20
 ACTIONLINT = "actionlint-1.7.12-h8bc977c_0"
 """The package that the change tier needs."""
@@ -33,4 +56,47 @@ def _read(package: str) -> bytes:
 
 
 def _url(package: str) -> str:
-    return f"https://conda.anaconda.org/conda-forge/linux-64/{package}.conda"
+    channel = configured_url(os.environ) or _client_url()
+    return f"{channel.rstrip('/')}/linux-64/{package}.conda"
+
+
+def configured_url(env: Mapping[str, str]) -> str:
+    """Return the channel's URL in the user's settings for conda, or "". Raises MirrorError."""
+    found: dict[str, Any] = {}
+    for path in _condarc_paths(env):
+        if path.is_file():
+            found |= _read_condarc(path)
+    if mirrors := (found.get("mirrored_channels") or {}).get(CHANNEL):
+        return str(mirrors[0])
+    custom = (found.get("custom_channels") or {}).get(CHANNEL)
+    server = custom or env.get("CONDA_CHANNEL_ALIAS") or found.get("channel_alias")
+    return f"{str(server).rstrip('/')}/{CHANNEL}" if server else ""
+
+
+def _condarc_paths(env: Mapping[str, str]) -> list[Path]:
+    """Return conda's and mamba's config files. A later one takes precedence."""
+    home = Path(env.get("HOME") or pwd.getpwuid(os.getuid()).pw_dir)
+    config = Path(env.get("XDG_CONFIG_HOME") or home / ".config")
+    directories = (Path("/etc/conda"), config / "conda", home / ".conda")
+    paths = [directory / name for directory in directories for name in (".condarc", "condarc")]
+    paths += (home / ".condarc", home / ".mambarc")
+    return paths + [Path(env[name]) for name in ("CONDARC", "MAMBARC") if env.get(name)]
+
+
+def _read_condarc(path: Path) -> dict[str, Any]:
+    import yaml  # A first `doctor` has not installed it, and few users need it here.
+
+    try:
+        document = yaml.safe_load(textfile.read(path, MirrorError)) or {}
+    except yaml.YAMLError as error:
+        raise MirrorError(f"{path} is not valid YAML") from error
+    if not isinstance(document, dict):
+        raise MirrorError(f"{path} is not a mapping of settings")
+    return document
+
+
+@functools.cache
+def _client_url() -> str:
+    packages = install_locked(_CLIENT_LOCK, cache_dir() / "rattler", "conda's client library")
+    env = {"PYTHONPATH": str(packages)}
+    return run([sys.executable, "-s", "-c", _PRINT_URL], env=env, base=os.environ).text.strip()

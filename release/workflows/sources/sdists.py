@@ -9,9 +9,10 @@ from __future__ import annotations
 import configparser
 import hashlib
 import os
+import sys
 from collections.abc import Mapping
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from html.parser import HTMLParser
 from pathlib import Path
 from urllib.parse import unquote, urljoin, urlsplit
@@ -23,9 +24,10 @@ from release.errors import ReleaseError
 from services.lib.http.client import Client, is_same_server
 from services.lib.http.errors import HttpError
 from services.lib.http.tls import client_context
+from services.lib.proc import ProgramError, run
 from services.lib.trust.file_names import is_file_name
 
-_DEFAULT_INDEX = "https://pypi.org/simple"
+_PRINT_DEFAULT_INDEX = "from pip._internal.models.index import PyPI; print(PyPI.simple_url)"
 _MAX_PAGE_BYTES = 64 << 20
 _MAX_FILE_BYTES = 256 << 20
 
@@ -48,7 +50,7 @@ def download(name: str, version: str, env: Mapping[str, str] = os.environ) -> tu
     """Return the file name and the content for a normalized package name. Raises NoSdistError."""
     if _pip_setting("no-index", env).lower() in ("1", "true", "yes", "on"):
         raise NoSdistError("pip is set to use no index")
-    index = _pip_setting("index-url", env) or _DEFAULT_INDEX
+    index = _pip_setting("index-url", env) or _default_index()
     client = Client(tls=partial(client_context, ca_file=_pip_setting("cert", env)))
     try:
         with client.open(f"{index.rstrip('/')}/{name}/", headers={"Accept": "text/html"}) as page:
@@ -67,6 +69,15 @@ def download(name: str, version: str, env: Mapping[str, str] = os.environ) -> tu
     except (HttpError, ValueError) as error:
         raise NoSdistError(f"pip's index cannot be read: {error}") from error
     raise NoSdistError("pip's index has no source distribution of this version")
+
+
+@cache
+def _default_index() -> str:
+    """Ask pip for its default index. It has no command for that, but its version is locked."""
+    try:
+        return run([sys.executable, "-s", "-c", _PRINT_DEFAULT_INDEX]).text.strip()
+    except ProgramError as error:
+        raise NoSdistError(f"pip does not name its default index: {error.message}") from error
 
 
 def _is_sdist(file: str, name: str, version: str) -> bool:
