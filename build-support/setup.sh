@@ -81,6 +81,32 @@ any_python() {
   die "no Python 3 was found in PATH" "install the package python3"
 }
 
+# require_sandbox: stop if this host denies the namespaces of build steps. Call it before a first
+# download, so that nobody waits for one in vain. The hint must match tools/sandbox/hints.py.
+require_sandbox() {
+  local problem python
+  python="$(any_python)" || exit
+  problem="$("$python" -I - 2>&1 <<'PY'
+import ctypes, os, sys
+NEW_MOUNTS, NEW_USER = 0x00020000, 0x10000000
+unshare, uid = ctypes.CDLL(None, use_errno=True).unshare, os.geteuid()
+if uid == 0 and unshare(NEW_MOUNTS) == 0:
+    sys.exit()
+if unshare(NEW_MOUNTS | NEW_USER) != 0:
+    sys.exit("cannot create a user namespace: " + os.strerror(ctypes.get_errno()))
+try:  # AppArmor denies only this step.
+    for name, text in (("setgroups", "deny"), ("uid_map", "0 %d 1" % uid)):
+        with open("/proc/self/" + name, "w") as file:
+            file.write(text)
+except OSError as error:
+    sys.exit("cannot map the IDs of a user namespace: " + error.strerror)
+PY
+  )" || die "the build's sandbox does not work on this host: $problem" \
+    "allow user namespaces: on Ubuntu, run sudo sysctl\
+ kernel.apparmor_restrict_unprivileged_userns=0; elsewhere, check the sysctls\
+ user.max_user_namespaces and kernel.unprivileged_userns_clone; a container needs --privileged"
+}
+
 # lock FILE: wait for an exclusive lock, which is held until descriptor 9 is closed.
 lock() {
   mkdir -p "${1%/*}"
@@ -88,45 +114,66 @@ lock() {
   "$(any_python)" -I -c 'import fcntl; fcntl.flock(9, fcntl.LOCK_EX)'
 }
 
-# find_python MINOR CANDIDATE: print the real path of a CPython 3.MINOR with a complete standard
-# library. Each candidate is executed, because pyenv has shims even for inactive versions. The
-# distribution's comes first: it is built with profile-guided optimisation, and pyenv's is not.
-find_python() {
-  local minor=$1 candidate
-  for candidate in "$2" {/usr/bin/,/usr/local/bin/,}python3."$minor" \
-    "${PYENV_ROOT:-$HOME/.pyenv}/versions/3.$minor".*/bin/python3."$minor"; do
-    [[ -n $candidate ]] || continue
-    "$candidate" -I - "$minor" 2>/dev/null <<'PY' && return 0
-import ctypes, ensurepip, lzma, os, platform, sqlite3, ssl, sys, venv, zlib
+# named_python MINOR VARIABLE: print the real path of the interpreter that the user has named, which
+# must be a CPython 3.MINOR with all that we use of its standard library.
+named_python() {
+  local minor=$1 variable=$2 answer
+  answer="$("${!variable}" -I - "$minor" 2>&1 <<'PY'
+import os, platform, sys
 if platform.python_implementation() != "CPython" or sys.version_info[:2] != (3, int(sys.argv[1])):
-    sys.exit(1)
+    sys.exit("it is " + platform.python_implementation() + " " + platform.python_version())
+import ctypes, ensurepip, lzma, sqlite3, ssl, venv, zlib
+if sys.version_info >= (3, 11) and not hasattr(os, "pidfd_open"):
+    sys.exit("it was built without os.pidfd_open")
 if os.path.exists(os.path.join(sys.base_prefix, "conda-meta")):
-    sys.exit(1)  # conda finds its libraries only in an activated environment
+    sys.exit("conda's Python finds its libraries only in an activated environment")
 print(os.path.realpath(getattr(sys, "_base_executable", sys.executable)))
 PY
-  done
-  return 1
+  )" || die "$variable is ${!variable}, which cannot be used: ${answer##*$'\n'}" \
+    "name a complete CPython 3.$minor, or unset the variable to use the locked one"
+  printf '%s\n' "${answer##*$'\n'}"
 }
 
-# provide_python MINOR CANDIDATE RELEASE: link an interpreter into the store under a
-# host-independent name, which tests, tools and steps use. If the host has none, unpack it from the
-# Debian RELEASE.
-provide_python() {
-  local version=3.$1 python link="$STORE/bin/python3.$1"
-  [[ ! -x $link ]] || return 0
-  lock "$STORE/bin/.lock"
+# locked_python MINOR RELEASE: print the path of the CPython 3.MINOR that is locked for a Debian
+# RELEASE, and unpack it on first use. The path is relative to $STORE/bin, because the cache may be
+# mounted at another path.
+locked_python() {
+  local pins="$ROOT/3rdparty/debian/$2.lock" key python link
+  key="$(cat "$pins" "$ROOT/build-support/cpython.py" | sha256sum)"
+  link="$STORE/cpython/for-${key:0:16}"
   if [[ ! -x $link ]]; then
-    python="$(find_python "$1" "$2")" || {
-      export_snapshot_setting
-      python="$("$(any_python)" -I "$ROOT/build-support/cpython.py" "$STORE" \
-        "$ROOT/3rdparty/debian/$3.lock" "cpython3$1")" || exit
-      python="../${python#"$STORE/"}"  # relative, because the cache may be mounted at another path
-    }
-    [[ $1 != 11 ]] || ln -sfn python3.11 "$STORE/bin/python3"
-    ln -sfn "$python" "$link.$$"
-    mv -T "$link.$$" "$link"
+    export_snapshot_setting
+    python="$("$(any_python)" -I -B "$ROOT/build-support/cpython.py" "$STORE" "$pins" \
+      "cpython3$1")" || exit
+    replace_link "../${python#"$STORE/"}" "$link"
   fi
-  exec 9>&-
+  readlink "$link"
+}
+
+# replace_link TARGET LINK: make LINK a symbolic link to TARGET, atomically.
+replace_link() {
+  ln -sfn "$1" "$2.$$"
+  mv -T "$2.$$" "$2"
+}
+
+# provide_python MINOR VARIABLE RELEASE: link an interpreter into the store under a
+# host-independent name, which tests, tools and steps use. It is the one that VARIABLE names, or
+# else the locked one. Afterwards, INTERPRETER has its path, and INTERPRETER_KEY a short name for it.
+provide_python() {
+  local link="$STORE/bin/python3.$1" target
+  if [[ -n ${!2:-} ]]; then
+    target="$(named_python "$1" "$2")" || exit
+  else
+    target="$(locked_python "$1" "$3")" || exit
+  fi
+  if [[ "$(readlink "$link")" != "$target" ]]; then
+    mkdir -p "$STORE/bin"
+    [[ $1 != 11 ]] || replace_link python3.11 "$STORE/bin/python3"
+    replace_link "$target" "$link"
+  fi
+  INTERPRETER="$(cd "$STORE/bin" && readlink -f "$target")"
+  INTERPRETER_KEY="$(sha256sum <<<"$target")"
+  INTERPRETER_KEY=${INTERPRETER_KEY:0:6}
 }
 
 # use_safe_paths CHARACTERS LENGTH SCRIPT ARGUMENT...: if the path of the clone or the cache
@@ -144,19 +191,23 @@ use_safe_paths() {
 certificates() {
   local file
   for file in "${SSL_CERT_FILE:-}" /etc/ssl/certs/ca-certificates.crt \
-    /etc/pki/tls/certs/ca-bundle.crt /etc/ssl/ca-bundle.pem /etc/ssl/cert.pem \
-    "$STORE"/cpython/*/usr/share/ca-certificates.crt; do
+    /etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem /etc/pki/tls/certs/ca-bundle.crt \
+    /etc/ssl/ca-bundle.pem /etc/ssl/cert.pem "$STORE"/cpython/*/usr/share/ca-certificates.crt; do
     [[ ! -f $file ]] || { printf '%s\n' "$file" && return; }
   done
 }
 
-# trust_host_certificates: make pip use the host's CA bundle, unless the user configured one.
-# pip's built-in bundle lacks the CA of a corporate proxy.
+# trust_host_certificates: make Python and pip use the host's CA bundle, unless the user configured
+# one. The locked interpreters would look for it only where Debian has it, and pip's built-in bundle
+# lacks the CA of a corporate proxy.
 trust_host_certificates() {
+  local bundle
+  bundle="$(certificates)"
+  [[ -n ${SSL_CERT_FILE:-} || -z $bundle ]] || export SSL_CERT_FILE=$bundle
   [[ -z ${PIP_CERT:-} ]] || return 0
   ! grep -qsE '^cert *[=:]' /etc/pip.conf /etc/xdg/pip/pip.conf "$HOME/.pip/pip.conf" \
     "${XDG_CONFIG_HOME:-$HOME/.config}/pip/pip.conf" "${PIP_CONFIG_FILE:-}" || return 0
-  export PIP_CERT="${REQUESTS_CA_BUNDLE:-${CURL_CA_BUNDLE:-$(certificates)}}"
+  export PIP_CERT="${REQUESTS_CA_BUNDLE:-${CURL_CA_BUNDLE:-$bundle}}"
 }
 
 # install_packages PYTHON LOCK OPTION...: run a pip command on the packages of a hashed lock file.
@@ -172,11 +223,11 @@ install_packages() {
 }
 
 # venv_dir: print the path of the virtual environment in which ./strake and the tests run.
-# Increment the number in it whenever the output of provide_venv changes.
+# Call `provide_python 11` first. Increment the number whenever the output of provide_venv changes.
 venv_dir() {
   local key
   key="$(sha256sum <"$ROOT/3rdparty/python/default.lock")"
-  printf '%s\n' "$CACHE/cli/1-${key:0:14}"
+  printf '%s\n' "$CACHE/cli/1-${key:0:14}-$INTERPRETER_KEY"
 }
 
 # venv_has DIR MARKER: also fails if the cache was moved or the interpreter was replaced.
@@ -190,13 +241,12 @@ provide_venv() {
   local dir=$1 marker=$2 pins="$ROOT/3rdparty/python/default.lock"
   local few="click|markdown-it-py|mdurl|pycdlib|pygments|rich"
   ! venv_has "$dir" "$marker" || return 0
-  provide_python 11 "${STRAKE_PYTHON:-}" bookworm
   lock "$CACHE/cli/.lock"
   if ! venv_has "$dir" "$marker"; then
     echo "setting up ./strake (first use only)" >&2
     if ! venv_has "$dir" .few; then
       rm -rf "$dir"
-      "$(readlink -f "$STORE/bin/python3")" -m venv "$dir"
+      "$INTERPRETER" -m venv "$dir"
     fi
     if [[ $marker == .few ]]; then
       sed -En "/^($few)==/,/[^\\\\]\$/p" "$pins" >"$dir/few.txt"

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from services.lib.proc import run
 from tools.debian import commands, lock, mirrors, package_list, settings, toolstree
+from tools.debian.transport import Transport
 from tools.sandbox import Bind, Network, Sandbox
 from tools.workspace import store_dir
 
@@ -115,8 +116,8 @@ class MkosiProject:
 
 
 def _apt_sources(listed: package_list.PackageList) -> str:
-    mirror = mirrors.choose_debian(store_dir()).debian
-    assert mirror is not None
+    transport = Transport(settings.network(store_dir(), os.environ))
+    mirror = commands.index_mirror(mirrors.choose_debian(store_dir()), transport, listed.suites[0])
     return "\n".join(
         f"Types: deb\nURIs: {mirror.archive_url(suite.archive)}\nSuites: {suite.name}\n"
         f"Components: {' '.join(suite.components)}\n"

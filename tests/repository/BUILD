@@ -25,7 +25,9 @@ python_tests(
     overrides={
         ("imports_test.py", "package_maps_test.py"): {"dependencies": ["//:python-files"]},
         "idioms_test.py": {"dependencies": ["//:python-files"]},
-        ("cpython_test.py", "unpack_wheels_test.py"): {"dependencies": ["build-support:files"]},
+        ("cpython_test.py", "debian_downloads_test.py", "unpack_wheels_test.py"): {
+            "dependencies": ["build-support:files"],
+        },
         "setup_test.py": {
             "dependencies": ["//:build-tool", "//:strake", "build-support:files"],
         },

@@ -7,10 +7,13 @@ import pwd
 import re
 import shutil
 import subprocess
+import sys
 from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
+
+from tools.sandbox import hints
 
 ROOT = Path(__file__).resolve().parents[2]
 SETUP = ROOT / "build-support" / "setup.sh"
@@ -254,3 +257,54 @@ def test_the_users_file_turns_the_snapshot_archive_off(text, expected, tmp_path)
     script = 'source "$0"; export_snapshot_setting; printenv STRAKE_DEBIAN_SNAPSHOT'
     env = {"XDG_CONFIG_HOME": str(tmp_path), "LC_ALL": "C.UTF-8"}
     assert run("bash", "-euc", script, SETUP, env=env, cwd=tmp_path)[:2] == expected
+
+
+def test_python_trusts_the_bundle_of_a_host_that_is_not_debian(tmp_path):
+    bundle = tmp_path / "etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem"
+    bundle.parent.mkdir(parents=True)
+    bundle.touch()
+    setup = SETUP.read_text().replace(" /etc/", ' "$HOME"/etc/')
+    script = f"{setup}\nSTORE=$HOME; trust_host_certificates; printenv SSL_CERT_FILE"
+    env = {"HOME": str(tmp_path), "PIP_CERT": "/c"}
+    assert run("bash", "-euc", script, env=env, cwd=tmp_path) == (0, f"{bundle}\n", "")
+
+
+PROVIDE = """source "$0"; STORE=$PWD; locked_python() { echo /bin/true; }
+provide_python 11 STRAKE_PYTHON bookworm; readlink -f bin/python3; echo "$INTERPRETER_KEY" """
+
+
+def test_the_locked_interpreter_is_used_unless_the_user_names_one(tmp_path):
+    def provide(**env):
+        return run("bash", "-euc", PROVIDE, SETUP, env=env, cwd=tmp_path)[1].split()
+
+    locked, named = provide(), provide(STRAKE_PYTHON=sys.executable)
+    assert (locked[0], named[0]) == tuple(map(os.path.realpath, ("/bin/true", sys.executable)))
+    assert locked[1] != named[1]
+    assert provide() == locked
+
+
+@pytest.mark.parametrize(
+    ("code", "reason"),
+    [("del os.pidfd_open", "without os.pidfd_open"), ("sys.version_info = (3, 12)", "it is C")],
+)
+def test_a_named_interpreter_that_cannot_work_is_refused(code, reason, tmp_path):
+    python = tmp_path / "python"
+    python.write_text(
+        f"#!/bin/sh\nexec {sys.executable} -c 'import os, sys; {code}; exec(sys.stdin.read())' $3\n"
+    )
+    python.chmod(0o755)
+    env = {"STRAKE_PYTHON": str(python)}
+    status, _, output = run("bash", "-euc", PROVIDE, SETUP, env=env, cwd=tmp_path)
+    assert status == 1
+    assert re.fullmatch(f"error: STRAKE_PYTHON is .*{reason}.*\nhint: .*\n", output)
+
+
+def test_boot_checks_the_sandbox_before_it_downloads_anything(tmp_path):
+    # The limit applies only inside the test's own user namespace.
+    deny = 'echo 1 >/proc/sys/user/max_user_namespaces && exec unshare --map-user=1000 "$@"'
+    words = ("unshare", "--map-root-user", "sh", "-c", deny, "sh", ROOT / "strake", "boot")
+    status, _, output = run(*words, env={"HOME": str(tmp_path)}, cwd=tmp_path)
+    error, hint = output.splitlines()
+    assert (status, hint) == (1, f"hint: {hints.ALLOW_NAMESPACES}")
+    assert "sandbox" in error
+    assert list((tmp_path / ".cache/strake").iterdir()) == []

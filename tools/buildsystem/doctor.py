@@ -1,7 +1,7 @@
 """Checks of the prerequisites for building, booting and testing Strake on this host.
 
 Each check performs the real operation, such as entering a sandbox or downloading a package, and
-leaves no files behind. Only Node.js, which the tests need too, stays in the cache.
+leaves no files behind. Only the clients of npm and conda, which the tests need, stay in the cache.
 """
 
 from __future__ import annotations
@@ -117,18 +117,24 @@ def kvm(dirs: BuildDirs) -> Finding:
 
 
 def debian(dirs: BuildDirs) -> Finding:
-    """Check the Debian mirror by downloading the smallest locked package."""
+    """Check the sources of Debian packages by downloading the smallest locked package."""
     try:
         smallest = min(lock.load(dirs.root / PACKAGES).packages, key=lambda one: one.size)
         choice = mirrors.choose(dirs.store)
-        with tempfile.TemporaryDirectory() as store:
-            fetch.ensure([smallest], Path(store), choice=choice)
+        is_slow = _comes_from_snapshot(smallest, choice)
     except StrakeError as error:
         return Finding(State.MISSING, error.message, error.hint)
-    if not choice.mirrors:
-        detail = f"no mirror is known, so packages come from {choice.origin}"
+    if is_slow:
+        detail = f"no mirror delivered {smallest.name}, so it came from Debian's snapshot archive"
         return Finding(State.SLOW, detail, snapshot.FASTER_HINT)
     return Finding(State.GOOD, f"the mirror is set by {choice.origin}")
+
+
+def _comes_from_snapshot(package: lock.LockedPackage, choice: mirrors.MirrorSelection) -> bool:
+    reports: list[fetch.Progress] = []
+    with tempfile.TemporaryDirectory() as store:
+        fetch.ensure([package], Path(store), reports.append, choice=choice)
+    return any(report.uses_snapshot for report in reports)
 
 
 def python(dirs: BuildDirs) -> Finding:
@@ -182,7 +188,7 @@ def conda(dirs: BuildDirs) -> Finding:
         return Finding(
             State.TESTS_ONLY,
             f"the tests need conda-forge: {error.message}",
-            "if you need a proxy, set https_proxy",
+            "set your mirror in ~/.condarc, or your proxy in https_proxy",
         )
     return Finding(State.GOOD, "conda-forge can be reached")
 

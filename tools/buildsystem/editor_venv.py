@@ -26,6 +26,8 @@ def create(root: Path, target: Path, protoc: Path) -> Path:
     Raises:
         ProgramError: protoc rejected a file.
     """
+    for link in target.glob("bin/python*"):  # `venv` would keep the links to another interpreter.
+        link.unlink()
     venv.create(target, symlinks=True)
     generated = target / generated_finder.DIRECTORY
     shutil.rmtree(generated, ignore_errors=True)

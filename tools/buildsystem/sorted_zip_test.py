@@ -3,6 +3,8 @@ from __future__ import annotations
 import io
 import zipfile
 
+import pytest
+
 from tools.buildsystem.sorted_zip import normalised
 
 
@@ -23,8 +25,10 @@ def test_the_order_of_members_does_not_matter() -> None:
     assert normalised(one) == normalised(other)
 
 
-def test_the_umask_does_not_matter() -> None:
-    assert normalised(_zip(["a"], 0o600)) == normalised(_zip(["a"], 0o644))
+@pytest.mark.parametrize("umask", [0o002, 0o027, 0o077])
+@pytest.mark.parametrize("mode", [0o666, 0o777])
+def test_the_umask_does_not_matter(umask: int, mode: int) -> None:
+    assert normalised(_zip(["a"], mode & ~umask)) == normalised(_zip(["a"], mode & ~0o022))
 
 
 def test_members_and_the_shebang_are_preserved() -> None:

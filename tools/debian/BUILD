@@ -1,4 +1,7 @@
-python_sources(sources=["*.py", "!*_test.py", "!testkit.py"])
+python_sources(
+    sources=["*.py", "!*_test.py", "!testkit.py"],
+    overrides={"debootstrap.py": {"dependencies": ["3rdparty/debian:debootstrap"]}},
+)
 
 python_test_utils(name="kit", sources=["testkit.py"])
 

@@ -2,13 +2,22 @@
 
 Only the base URLs matter, because a mirror that serves the host's release also serves ours. Both
 formats of sources.list(5) are supported: one-line and deb822.
+
+Many vendors' repositories also end in `/debian`, so the URL does not show whose a source is. These
+facts do, and the first one that is known decides:
+
+1. The `Origin` in the release file that apt has downloaded from the source.
+2. The key that the source names in `Signed-By`.
+3. Debian's suites are named after its releases, and have the component `main`. Vendors like the
+   suite `stable`, so that counts only together with another suite of Debian.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from tools.debian import deb822
@@ -19,23 +28,56 @@ _CONF = re.compile(
     r'//.*|#.*|/\*[\s\S]*?\*/|"(?P<text>[^"]*)"|(?P<word>[^\s{};"]+)|(?P<mark>[{};])'
 )
 _PROXY = re.compile(r"acquire::(https?)::proxy(?:::(.+))?")
-_LINE = re.compile(r"deb\s+(?:\[[^]]*\]\s+)?(\S+)\s+(\S+)")
+_LINE = re.compile(r"deb\s+(?:\[([^]]*)\]\s+)?(\S+)\s+(\S+)([^#]*)")
+_DEBIAN_SUITE = re.compile(r"[a-z]+(-(proposed-)?updates|-security|-backports\S*|/updates)?")
+_DEBIAN_KEYRING = "debian-archive-"
 
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """An apt source: a base URL without a trailing slash, and a suite."""
+    """An apt source.
+
+    Attributes:
+        url: the base URL, without a trailing slash.
+        signed_by: the keys that may sign it, or "" for all that apt trusts.
+        origin: the `Origin` of its release file, or None if apt has not downloaded that.
+    """
 
     url: str
     suite: str
+    components: tuple[str, ...] = ("main",)
+    signed_by: str = ""
+    origin: str | None = None
 
     @property
-    def archive(self) -> str:
-        """`debian`, `debian-security`, or "" for another vendor's archive."""
-        last = self.url.rsplit("/", 1)[-1]
-        if last in ("debian", "debian-security"):
-            return last
-        return "debian-security" if last == "security" and "debian" in self.url else ""
+    def is_security(self) -> bool:
+        """Whether it has security updates, which Debian keeps in an archive of their own."""
+        return self.url.endswith("security") or self.suite.endswith("-security")
+
+    @property
+    def is_debian(self) -> bool | None:
+        """Whether it is Debian's archive, or None if neither its origin nor its key tells."""
+        if self.origin is not None:
+            return self.origin == "Debian"
+        if self.signed_by:
+            return _DEBIAN_KEYRING in self.signed_by
+        return None
+
+    @property
+    def looks_like_debian(self) -> bool:
+        """Whether its URL, suite and components are like those of Debian's archive."""
+        has_usual_name = self.url.endswith(("/debian", "/debian-security", "debian.org/security"))
+        has_usual_suite = bool(_DEBIAN_SUITE.fullmatch(self.suite))
+        return has_usual_name and has_usual_suite and "main" in self.components
+
+
+def of_debian(sources: Sequence[Source]) -> list[Source]:
+    """Return the sources that are Debian's archives. Those that are known to be come first."""
+    known = [source for source in sources if source.is_debian]
+    likely = [source for source in sources if source.is_debian is None and source.looks_like_debian]
+    if not any(source.suite.startswith("stable-") for source in likely):
+        likely = [source for source in likely if source.suite != "stable"]
+    return [*known, *likely]
 
 
 def read(etc_apt: Path) -> tuple[Source, ...]:
@@ -44,15 +86,28 @@ def read(etc_apt: Path) -> tuple[Source, ...]:
     parts = etc_apt / "sources.list.d"
     if parts.is_dir():
         files += sorted(path for path in parts.iterdir() if path.suffix in (".list", ".sources"))
+    lists = etc_apt.parent.parent / "var/lib/apt/lists"
     found: list[Source] = []
     for path in files:
         try:
             text = path.read_text("utf-8", "replace")
         except OSError:
             continue
-        entries = _deb822(text) if path.suffix == ".sources" else _lines(text)
-        found += [source for url, suite in entries for source in _expand(url, suite)]
+        for entry in _deb822(text) if path.suffix == ".sources" else _lines(text):
+            origin = _origin(entry, lists)
+            found += (replace(entry, url=url, origin=origin) for url in _expand(entry.url))
     return tuple(dict.fromkeys(found))
+
+
+def _origin(source: Source, lists: Path) -> str | None:
+    """Return the `Origin` of a source's release file, which apt names after its URL."""
+    place = re.sub(r"^[\w+]+:(//([^/]*@)?)?", "", source.url.rstrip("/"))
+    stem = f"{place}/dists/{source.suite}/".replace("_", "%5f").replace("/", "_")
+    for name in ("InRelease", "Release"):
+        with suppress(OSError), (lists / (stem + name)).open("rb") as file:
+            match = re.search(rb"^Origin: *(.*)", file.read(4096), re.MULTILINE)
+            return match[1].decode("utf-8", "replace").strip() if match else ""
+    return None
 
 
 def proxies(etc_apt: Path) -> dict[str, str]:
@@ -101,13 +156,15 @@ def _settings(text: str) -> Iterator[tuple[str, str]]:
             name = value = ""
 
 
-def _lines(text: str) -> Iterator[tuple[str, str]]:
+def _lines(text: str) -> Iterator[Source]:
     for line in text.splitlines():
         if match := _LINE.match(line.strip()):
-            yield match[1], match[2]
+            options, url, suite, components = match.groups("")
+            key = re.search(r"signed-by=(\S+)", options)
+            yield Source(url, suite, tuple(components.split()), key[1] if key else "")
 
 
-def _deb822(text: str) -> Iterator[tuple[str, str]]:
+def _deb822(text: str) -> Iterator[Source]:
     try:
         found = list(deb822.stanzas(text))
     except deb822.Deb822Error:
@@ -115,9 +172,10 @@ def _deb822(text: str) -> Iterator[tuple[str, str]]:
     for fields in found:
         if "deb" not in fields.get("types", "").split() or _disabled(fields):
             continue
+        components = tuple(fields.get("components", "").split())
         for url in fields.get("uris", "").split():
             for suite in fields.get("suites", "").split():
-                yield url, suite
+                yield Source(url, suite, components, fields.get("signed-by", ""))
 
 
 def _disabled(fields: deb822.Stanza) -> bool:
@@ -130,7 +188,7 @@ def _disabled(fields: deb822.Stanza) -> bool:
     )
 
 
-def _expand(url: str, suite: str) -> Iterator[Source]:
+def _expand(url: str) -> Iterator[str]:
     # Cloud images use mirror+file:, which names a file with one URL per line.
     if url.startswith("mirror+file:"):
         try:
@@ -142,4 +200,4 @@ def _expand(url: str, suite: str) -> Iterator[Source]:
         urls = [url]
     for one in urls:
         if one.split(":", 1)[0] in SCHEMES:
-            yield Source(one.rstrip("/"), suite)
+            yield one.rstrip("/")

@@ -38,6 +38,11 @@ class SuiteIndex:
     architecture: str = NATIVE
 
 
+def release_url(suite: Suite, mirror: DebianMirror) -> str:
+    """Return the URL of a suite's signed release file."""
+    return f"{mirror.archive_url(suite.archive)}/dists/{suite.name}/InRelease"
+
+
 def fetch_suite(
     suite: Suite,
     mirror: DebianMirror,
@@ -61,7 +66,7 @@ def fetch_suite(
     """
     base = f"{mirror.archive_url(suite.archive)}/dists/{suite.name}"
     note(f"{suite.name}: release file")
-    signed = transport.read(f"{base}/InRelease", _INRELEASE_LIMIT)
+    signed = transport.read(release_url(suite, mirror), _INRELEASE_LIMIT)
     text = signature.verify(signed, keys, f"{suite.name}/InRelease", gpgv)
     verified = release.parse(text)
     release.check(verified, suite.name, now, allow_expired)

@@ -182,13 +182,11 @@ def open_catalogue(
     source = package_list or package_list_path(root)
     wanted = package_lists.load(source)
     choice = mirrors.choose_debian(store, env)
-    mirror = choice.debian
-    if mirror is None:
-        raise MirrorError(f"{choice.origin} names no Debian mirror", "set STRAKE_DEBIAN_MIRROR")
     note("getting apt and gpgv")
     programs = _programs(_load_if_valid(lock_path(root)), store, progress, env)
     transport = Transport(settings.network(store, env))
     moment = now or datetime.now(UTC)
+    mirror = index_mirror(choice, transport, wanted.suites[0])
 
     def indices(name: str) -> tuple[archive.SuiteIndex, ...]:
         return tuple(
@@ -219,6 +217,23 @@ def open_catalogue(
         progress,
         indices,
     )
+
+
+def index_mirror(
+    choice: mirrors.MirrorSelection, transport: Transport, suite: package_lists.Suite
+) -> mirrors.DebianMirror:
+    """Return the first of the selected mirrors that has a suite. Raises MirrorError."""
+    if choice.debian and choice.store is None:
+        return choice.debian
+    errors = []
+    for mirror in fetch.Sources(choice, transport).in_order():
+        if isinstance(mirror, mirrors.DebianMirror):
+            try:
+                with transport.open(archive.release_url(suite, mirror)):
+                    return mirror
+            except MirrorError as error:
+                errors.append(error)
+    raise errors[0] if errors else mirrors.NO_MIRROR
 
 
 def resolve_lock(
@@ -291,7 +306,7 @@ def check(
             edited = package_lists.load(wanted, each).stale(locked.wanted)
             stale += (name if each == NATIVE else f"{name} ({each})" for name in edited)
     packages = [package for part in _packages_by_lock(files) for package in part]
-    choice = mirrors.choose_without_snapshot(store, env)
+    choice = mirrors.choose_preferred(store, env)
     transport = Transport(settings.network(store, env))
     gone = fetch.not_on_mirrors(packages, choice, transport, progress)
     return CheckResult(len(packages), gone, tuple(stale), choice.origin)

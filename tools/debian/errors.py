@@ -21,6 +21,10 @@ class MissingError(MirrorError):
     """The mirror is reachable but does not have the file."""
 
 
+class RefusedError(MirrorError):
+    """The mirror is reachable, but does not let us have the file."""
+
+
 class MirrorBusyError(MirrorError):
     """The server is overloaded, or limits requests. `retry_after_s` is 0 if it named no pause."""
 

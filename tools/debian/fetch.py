@@ -1,27 +1,38 @@
 """Download locked packages into the content-addressed store, and verify them.
 
 Downloads run in parallel, are retried, and resume where they stopped. A file is accepted only if
-its size and hash match the lock. Otherwise the next mirror is tried. If the last mirror lacks
-the file, or there is no mirror, it comes from the snapshot archive.
+its size and hash match the lock. Otherwise the next source is tried, in the order that
+`tools.debian.mirrors` describes.
 """
 
 from __future__ import annotations
 
 import hashlib
 import os
+import sys
 import threading
-from collections.abc import Callable, Iterable, Mapping, Sequence
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from io import BufferedRandom
+from itertools import chain
 from pathlib import Path
 
 from services.lib.runtime.retry import Backoff
-from tools.debian import mirrors, settings, snapshot
+from tools.debian import debootstrap, mirrors, settings, snapshot
 from tools.debian import store as stores
-from tools.debian.errors import MirrorBusyError, MirrorError, MissingError, PackageError, StoreError
+from tools.debian.errors import (
+    DebianError,
+    MirrorBusyError,
+    MirrorError,
+    MissingError,
+    PackageError,
+    RefusedError,
+    StoreError,
+)
 from tools.debian.lock import LockedPackage
-from tools.debian.transport import MIRROR_HINT, Transport
+from tools.debian.transport import Transport
 
 WORKERS = 4
 ATTEMPTS = 3
@@ -120,11 +131,26 @@ def not_on_mirrors(
     transport: Transport,
     progress: ProgressCallback | None = None,
 ) -> tuple[LockedPackage, ...]:
-    """Return the packages that no mirror has, without downloading any. Raises MirrorError."""
+    """Return the packages that no mirror has, without downloading any.
+
+    Raises:
+        MirrorError: no mirror can be asked.
+    """
+    sources = Sources(choice, transport)
 
     def absent(package: LockedPackage) -> bool:
-        urls = (mirror.package_url(package) for mirror in choice.mirrors)
-        return not any(transport.exists(url) in (package.size, -1) for url in urls)
+        errors, is_answered = [], False
+        for mirror in sources.in_order():
+            try:
+                if _size_at(mirror.package_url(package), transport) in (package.size, -1):
+                    return False
+                is_answered = True
+            except MirrorError as error:
+                sources.report_failure(mirror, error)
+                errors.append(error)
+        if errors and not is_answered:
+            raise errors[0]
+        return True
 
     gone = []
     with ThreadPoolExecutor(_CHECK_WORKERS, "check") as pool:
@@ -135,6 +161,70 @@ def not_on_mirrors(
             if progress is not None:
                 progress(Progress(package.name, done, len(packages), 0, 0))
     return tuple(gone)
+
+
+def _size_at(url: str, transport: Transport) -> int | None:
+    """Call `Transport.exists`, and again if the connection fails."""
+    for attempt in range(1, ATTEMPTS):
+        try:
+            return transport.exists(url)
+        except RefusedError:
+            raise
+        except MirrorError:
+            time.sleep(Backoff(BACKOFF_S).delay(attempt))
+    return transport.exists(url)
+
+
+class Sources:
+    """The sources of a batch of downloads. Its threads share what they have learned about them."""
+
+    def __init__(self, choice: mirrors.MirrorSelection, transport: Transport) -> None:
+        self.snapshot = choice.snapshot
+        self._choice, self._transport = choice, transport
+        self._public: list[mirrors.DebianMirror] | None = None
+        self._down: set[mirrors.Mirror] = set()
+        self._told = threading.Lock()
+        self._mutex = threading.Lock()
+
+    def in_order(self) -> Iterator[mirrors.Mirror]:
+        """Yield the mirrors. Those that have been down come last."""
+        postponed = []
+        for mirror in chain(self._choice.mirrors, self._public_mirrors()):
+            if mirror in self._down:
+                postponed.append(mirror)
+            else:
+                yield mirror
+        yield from postponed
+
+    def report_failure(self, mirror: mirrors.Mirror, error: DebianError) -> None:
+        """Take note of a failed request, and tell the user if their mirror is passed over."""
+        if not isinstance(error, MirrorError):
+            return
+        if not isinstance(error, RefusedError):  # A mirror that refuses one file may have others.
+            self._down.add(mirror)
+        has_others = self._choice.store is not None
+        if has_others and mirror in self._choice.mirrors and self._told.acquire(blocking=False):
+            print(f"note: trying other sources, because {error.message}", file=sys.stderr)
+
+    def _public_mirrors(self) -> Iterator[mirrors.DebianMirror]:
+        """Yield Debian's public mirrors. Their URLs are looked up only if they are needed."""
+        with self._mutex:
+            if self._public is None:
+                self._public = self._look_up_public_mirrors()
+        yield from (mirror for mirror in self._public if mirror not in self._choice.mirrors)
+
+    def _look_up_public_mirrors(self) -> list[mirrors.DebianMirror]:
+        if self._choice.store is None:
+            return []
+        package = debootstrap.package()
+        deb = stores.blob_path(self._choice.store, package.sha256)
+        if not stores.has_package(deb, package):
+            try:
+                known = replace(self._choice, store=None)
+                fetch_all([package], {package.name: deb}, known, self._transport)
+            except (MirrorError, PackageError):
+                return []  # The download that needed them reports what went wrong.
+        return [mirrors.parse_debian(url) for url in debootstrap.mirror_urls(deb)]
 
 
 def _download_all(
@@ -148,10 +238,11 @@ def _download_all(
     """Download in parallel. Unavailable files are recorded in `absent`, if it is given."""
     counter = _ProgressCounter(missing, progress)
     stop = threading.Event()
+    sources = Sources(choice, transport)
     ordered = sorted(missing, key=lambda package: (-package.size, package.name))
     with ThreadPoolExecutor(WORKERS, "fetch") as pool:
         jobs = {
-            pool.submit(_Download(each, target(each), transport, counter, stop).run, choice): each
+            pool.submit(_Download(each, target(each), transport, counter, stop).run, sources): each
             for each in ordered
         }
         try:
@@ -231,36 +322,42 @@ class _Download:
         self._transport, self._counter, self._stop = transport, counter, stop
         self._counted = 0
 
-    def run(self, choice: mirrors.MirrorSelection) -> None:
+    def run(self, sources: Sources) -> None:
         """Download the package, unless another process has just done so."""
         with stores.partial(self._target, self._package.sha256) as file:
             if stores.has_package(self._target, self._package):
                 stores.discard(file)
             else:
-                self._download(choice, file)
+                self._download(sources, file)
         self._count(self._package.size, files=1)
 
-    def _download(self, choice: mirrors.MirrorSelection, file: BufferedRandom) -> None:
+    def _download(self, sources: Sources, file: BufferedRandom) -> None:
         """Try each mirror, then the archive. If none has the file, raise the first one's error."""
         errors = []
-        for mirror in choice.mirrors:
+        for mirror in sources.in_order():
             error = self._try_url(mirror.package_url(self._package), file)
             if error is None:
                 return
+            sources.report_failure(mirror, error)
             errors.append(error)
-        if choice.snapshot and (not errors or isinstance(errors[-1], _PackageGone)):
-            with _snapshot_turn:
-                if self._from_snapshot(choice.snapshot, file):
-                    return
+        if sources.snapshot:
+            try:
+                with _snapshot_turn:
+                    if self._from_snapshot(sources.snapshot, file):
+                        return
+            except MirrorError:
+                if not errors or isinstance(errors[0], _PackageGone):
+                    raise
             message = f"{self._label}: the snapshot archive does not have it"
             errors.append(_package_error(message, _PackageGone))
-        raise errors[0] if errors else MirrorError("no mirror is configured", MIRROR_HINT)
+        raise errors[0] if errors else mirrors.NO_MIRROR
 
     def _from_snapshot(self, base: str, file: BufferedRandom) -> bool:
         """Download from the archive, and wait while it is busy. Return whether it has the file."""
         self._pause(0)
-        snapshot.announce()
-        self._counter.uses_snapshot = True
+        if self._package != debootstrap.package():  # That one small file is nothing to warn of.
+            snapshot.announce()
+            self._counter.uses_snapshot = True
         self._count(self._counted)
         failures = 0
         while True:
@@ -315,6 +412,8 @@ class _Download:
                     f" {self._package.sha256}, found nothing at {url}",
                     _PackageGone,
                 )
+            except RefusedError as refusal:
+                return RefusedError(f"{self._label}: {refusal.message}", refusal.advice)
             except MirrorError as failure:
                 error = MirrorError(
                     f"{self._label}: {failure.message}", failure.advice, command=failure.command

@@ -1,9 +1,16 @@
 """Mirror selection, and the URL layouts of the two kinds of mirror.
 
-The first of these sources that names a mirror wins: the environment, the user's config file, the
-settings that ./pants recorded in the store, and the host's apt sources. If a source names both
-kinds, the content-addressed mirror is tried first and the Debian mirror is the fallback. Debian's
-snapshot archive comes last, unless it is turned off or the build is offline.
+A package comes from the first of these sources that delivers it:
+
+1. The mirrors that the user has set: in the environment, else in the user's config file, else in
+   the settings that ./pants recorded in the store. A content-addressed mirror comes first.
+2. The Debian mirror in the host's apt sources.
+3. Debian's public mirrors: the default one, then the archive of old releases.
+4. Debian's snapshot archive.
+
+Some settings mean that the host is offline, and end the list after the user's mirrors: a
+content-addressed mirror alone, a Debian mirror that is a directory, or any mirror together with
+`STRAKE_DEBIAN_SNAPSHOT=off`.
 
 `STRAKE_MIRROR` is the path or URL of a directory created by `./strake mirror sync`. It has each
 package at `sha256/ab/abcdef...`.
@@ -23,11 +30,12 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from tools.debian import aptsources, settings, snapshot
+from tools.debian import aptsources, debootstrap, settings, snapshot
 from tools.debian.errors import MirrorError
 from tools.debian.lock import LockedPackage
+from tools.debian.store import blob_path
 
-_NO_MIRROR = MirrorError(
+NO_MIRROR = MirrorError(
     "no Debian mirror is known: nothing is set and this host's apt names none",
     "set STRAKE_DEBIAN_MIRROR to the URL that holds debian/ and debian-security/"
     " (or STRAKE_MIRROR to a directory created by the 'mirror sync' command)",
@@ -62,97 +70,119 @@ class DebianMirror:
         return f"{self.archive_url(archive)}/{path}"
 
 
+Mirror = ContentMirror | DebianMirror
+
+
 @dataclass(frozen=True, slots=True)
 class MirrorSelection:
-    """The mirrors to try, in order. `origin` names the source of the setting, for messages.
+    """The sources to try, in order.
 
-    `snapshot` is the URL of the archive for the files that the mirrors lack, or "" if it is off.
+    Attributes:
+        mirrors: the user's mirrors and the host's.
+        origin: where the first source is set, for messages.
+        snapshot: the URL of the snapshot archive, or "" if it is off.
+        store: the store that keeps `debootstrap`, which names the public mirrors. None if they are
+            not to be used.
     """
 
-    mirrors: tuple[ContentMirror | DebianMirror, ...]
+    mirrors: tuple[Mirror, ...]
     origin: str
     snapshot: str = ""
+    store: Path | None = None
 
     @property
     def debian(self) -> DebianMirror | None:
         """The first regular Debian mirror, if any. Only that kind has package indices."""
         return next((item for item in self.mirrors if isinstance(item, DebianMirror)), None)
 
+    @property
+    def is_offline(self) -> bool:
+        """Whether it has mirrors, but no Debian mirror on a server."""
+        is_on_server = self.debian and self.debian.debian.startswith(("http://", "https://"))
+        return bool(self.mirrors) and not is_on_server
+
 
 def choose(
-    store: Path, env: Mapping[str, str] = os.environ, etc_apt: Path = settings.ETC_APT
+    store: Path, env: Mapping[str, str] = os.environ, etc_apt: Path | None = None
 ) -> MirrorSelection:
-    """Select the mirrors to download packages from, and the snapshot archive behind them.
+    """Select the sources to download packages from.
 
     Raises:
-        MirrorError: no mirror is configured and the archive is off, or a setting is malformed.
+        MirrorError: no source is known, or a setting is malformed.
     """
     setting = settings.snapshot_archive(store, env)
-    if setting == settings.OFF:
-        return choose_without_snapshot(store, env, etc_apt)
-    chosen = _configured(store, env, etc_apt)
-    if chosen is None:
-        return MirrorSelection((), "Debian's snapshot archive", setting or snapshot.URL)
-    if chosen.debian is None:  # A content-addressed mirror alone means an offline build.
-        return chosen
-    is_online = chosen.debian.debian.startswith(("http://", "https://"))
-    return replace(chosen, snapshot=setting or (snapshot.URL if is_online else ""))
+    named = _named(store, env)
+    if named is None:
+        return _without_setting(store, setting, etc_apt)
+    if setting == settings.OFF or named.debian is None:
+        return named
+    if named.is_offline:
+        return replace(named, snapshot=setting)
+    found = dict.fromkeys([*named.mirrors, *_of_host(etc_apt)])
+    return MirrorSelection(tuple(found), named.origin, setting or snapshot.URL, store)
 
 
-def choose_without_snapshot(
-    store: Path, env: Mapping[str, str] = os.environ, etc_apt: Path = settings.ETC_APT
+def choose_preferred(
+    store: Path, env: Mapping[str, str] = os.environ, etc_apt: Path | None = None
 ) -> MirrorSelection:
-    """Select only the mirrors.
-
-    Raises:
-        MirrorError: no mirror is configured, or a setting is malformed.
-    """
-    if (chosen := _configured(store, env, etc_apt)) is None:
-        raise _NO_MIRROR
-    return chosen
-
-
-def _configured(store: Path, env: Mapping[str, str], etc_apt: Path) -> MirrorSelection | None:
-    for origin, values in settings.layers(store, env):
-        content, debian = (
-            values.get(settings.CONTENT, ""),
-            values.get(settings.DEBIAN, ""),
-        )
-        found: list[ContentMirror | DebianMirror] = []
-        if content:
-            found.append(ContentMirror(_absolute(content)))
-        if debian:
-            found.append(parse_debian(debian))
-        if found:
-            return MirrorSelection(tuple(found), origin)
-    if (host := from_sources(aptsources.read(etc_apt))) is not None:
-        return MirrorSelection((host,), "the host's apt sources")
-    return None
+    """Like `choose`, but if the user has set mirrors, select only those."""
+    return _named(store, env) or choose(store, env, etc_apt)
 
 
 def choose_debian(
-    store: Path, env: Mapping[str, str] = os.environ, etc_apt: Path = settings.ETC_APT
+    store: Path, env: Mapping[str, str] = os.environ, etc_apt: Path | None = None
 ) -> MirrorSelection:
-    """Select the mirror for package indices. Unlike `choose`, ignore content-addressed mirrors.
+    """Select the mirrors for package indices. Content-addressed mirrors have none.
+
+    A mirror that the user has set is the only one, because it decides which versions get locked.
 
     Raises:
-        MirrorError: no mirror is configured, or a setting is malformed.
+        MirrorError: no source is known, or a setting is malformed.
     """
     for origin, values in settings.layers(store, env):
         if debian := values.get(settings.DEBIAN, ""):
             return MirrorSelection((parse_debian(debian),), origin)
-    if (host := from_sources(aptsources.read(etc_apt))) is not None:
-        return MirrorSelection((host,), "the host's apt sources")
-    raise _NO_MIRROR
+    return _without_setting(store, settings.snapshot_archive(store, env), etc_apt)
 
 
 def choose_with_debian(store: Path, env: Mapping[str, str] = os.environ) -> MirrorSelection:
-    """Like `choose`, but add a Debian mirror, for files that no content-addressed one has yet."""
+    """Like `choose`, but add Debian's mirrors, for files that no content-addressed one has yet."""
     chosen = choose(store, env)
-    if chosen.debian is None:
+    if chosen.mirrors and chosen.debian is None:
         with suppress(MirrorError):
-            return replace(chosen, mirrors=(*chosen.mirrors, *choose_debian(store, env).mirrors))
+            debian = choose_debian(store, env)
+            return replace(debian, mirrors=chosen.mirrors + debian.mirrors, origin=chosen.origin)
     return chosen
+
+
+def _named(store: Path, env: Mapping[str, str]) -> MirrorSelection | None:
+    for origin, values in settings.layers(store, env):
+        found: list[Mirror] = []
+        if content := values.get(settings.CONTENT):
+            found.append(ContentMirror(_absolute(content)))
+        if debian := values.get(settings.DEBIAN):
+            found.append(parse_debian(debian))
+        if found:
+            return MirrorSelection(tuple(found), origin)
+    return None
+
+
+def _without_setting(store: Path, snapshot_setting: str, etc_apt: Path | None) -> MirrorSelection:
+    is_off = snapshot_setting == settings.OFF
+    archive = "" if is_off else snapshot_setting or snapshot.URL
+    if own := _of_host(etc_apt):
+        host = MirrorSelection(own, "the host's apt sources", archive, store)
+        if host.is_offline:
+            return MirrorSelection(own, host.origin, "" if is_off else snapshot_setting)
+        return host
+    if is_off and not blob_path(store, debootstrap.package().sha256).exists():
+        raise NO_MIRROR
+    return MirrorSelection((), "Debian's defaults", archive, store)
+
+
+def _of_host(etc_apt: Path | None) -> tuple[DebianMirror, ...]:
+    mirror = from_sources(aptsources.read(etc_apt or settings.ETC_APT))
+    return (mirror,) if mirror else ()
 
 
 def parse_debian(value: str) -> DebianMirror:
@@ -177,15 +207,12 @@ def parse_debian(value: str) -> DebianMirror:
 
 def from_sources(sources: Sequence[aptsources.Source]) -> DebianMirror | None:
     """Return the mirror in apt's sources. The security archive defaults to a sibling URL."""
-    named: dict[str, str] = {}
-    for source in sources:
-        if source.archive:
-            named.setdefault(source.archive, source.url)
-    if "debian" not in named:
+    own = aptsources.of_debian(sources)
+    main = next((source.url for source in own if not source.is_security), None)
+    if main is None:
         return None
-    return DebianMirror(
-        named["debian"], named.get("debian-security", f"{named['debian']}-security")
-    )
+    security = next((source.url for source in own if source.is_security), f"{main}-security")
+    return DebianMirror(main, security)
 
 
 def _absolute(value: str) -> str:

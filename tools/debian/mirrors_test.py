@@ -107,7 +107,7 @@ def test_urls_of_packages() -> None:
         ("sources.list", "deb http://m/debian old main", "http://m/debian"),
         (
             "sources.list",
-            "deb [arch=amd64 trusted=yes] http://m/debian/ old x",
+            "deb [arch=amd64 trusted=yes] http://m/debian/ old contrib main",
             "http://m/debian",
         ),
         ("sources.list", "deb copy:/srv/debian old main", "copy:/srv/debian"),
@@ -129,6 +129,33 @@ def test_reads_the_hosts_sources(
     FakeHost(tmp_path).write(name, text)
     found = mirrors.from_sources(aptsources.read(tmp_path))
     assert (found.debian if found else None) == expected
+
+
+VENDORS = (
+    "deb https://v.example/debian/ stable main",
+    "deb [signed-by=/usr/share/keyrings/vendor.gpg] https://v.example/debian trixie main",
+    "deb https://v.example/public/stable/deb/debian any-version main",
+    "deb https://v.example/linux/debian trixie stable",
+)
+
+
+@pytest.mark.parametrize("line", VENDORS)
+def test_a_vendors_repository_is_not_taken_for_debian(line: str, tmp_path: Path) -> None:
+    machine = FakeHost(tmp_path)
+    machine.write("sources.list.d/a-vendor.list", line)
+    assert mirrors.from_sources(aptsources.read(tmp_path)) is None
+    machine.write("sources.list.d/debian.sources", HOST)
+    assert mirrors.from_sources(aptsources.read(tmp_path)).debian == "http://host/debian"
+
+
+def test_the_release_file_that_apt_has_downloaded_decides(tmp_path: Path) -> None:
+    machine = FakeHost(tmp_path)
+    lines = "deb https://v.example/debian trixie main\ndeb http://u:p@proxy/my_remote trixie main\n"
+    machine.write("etc/apt/sources.list", lines)
+    machine.write("var/lib/apt/lists/v.example_debian_dists_trixie_InRelease", "Origin: Vendor\n")
+    machine.write("var/lib/apt/lists/proxy_my%5fremote_dists_trixie_InRelease", "Origin: Debian\n")
+    found = aptsources.of_debian(aptsources.read(tmp_path / "etc/apt"))
+    assert [source.url for source in found] == ["http://u:p@proxy/my_remote"]
 
 
 def test_uses_an_explicit_security_archive(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Download in advance the packages that only the snapshot archive has, which tests may not use."""
+"""Download in advance the packages that tests cannot get, because the snapshot archive is off."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def from_snapshot(
     transport = Transport(settings.network(store, env))
     uncached = [package for package in packages if not blob_path(store, package.sha256).exists()]
     fetch.fetch_available(
-        fetch.not_on_mirrors(uncached, choice, transport),
+        fetch.not_on_mirrors(uncached, mirrors.choose_preferred(store, env), transport),
         lambda package: blob_path(store, package.sha256),
         lambda: (choice, transport),
         progress,

@@ -31,6 +31,8 @@ def mirror():
 @pytest.fixture
 def env(archive, mirror, tmp_path, monkeypatch):
     monkeypatch.setattr(fetch, "BACKOFF_S", 0)
+    monkeypatch.setattr(fetch.Sources, "_look_up_public_mirrors", lambda _: [])
+    monkeypatch.setattr(settings, "ETC_APT", tmp_path / "apt")
     monkeypatch.setattr(fetch, "SNAPSHOT_BACKOFF", Backoff(0, longest=5))
     monkeypatch.setattr(snapshot, "_announced", threading.Lock())
     with testkit.http_server(archive) as archive_url, testkit.http_server(mirror) as mirror_url:
@@ -61,16 +63,14 @@ def test_only_what_the_mirror_has_deleted_comes_from_the_archive(env, archive, t
     assert listing == "GET /mr/binary/g%2B%2B/4%3A14%2Bb1/binfiles?fileinfo=1"
 
 
-@pytest.mark.parametrize("case", ["off", "in a test", "offline", "broken mirror"])
-def test_the_archive_gets_no_request(case, env, archive, mirror, tmp_path):
+@pytest.mark.parametrize("case", ["off", "in a test", "offline"])
+def test_the_archive_gets_no_request(case, env, archive, tmp_path):
     if case == "off":
         env[settings.SNAPSHOT] = "off"
     elif case == "in a test":
         del env[settings.SNAPSHOT]
-    elif case == "offline":
-        env[settings.CONTENT] = env.pop(settings.DEBIAN)
     else:
-        mirror.refusals = [500] * fetch.ATTEMPTS
+        env[settings.CONTENT] = env.pop(settings.DEBIAN)
     with pytest.raises((PackageError, MirrorError)):
         fetch.ensure([DELETED], tmp_path, env=env)
     assert archive.requests == []

@@ -123,6 +123,16 @@ def package(name: str, members: Sequence[Member] = ()) -> tuple[LockedPackage, b
     return locked(name, content), content
 
 
+def debootstrap(default_mirror: str, old_releases: str) -> tuple[LockedPackage, bytes]:
+    """Return a mock of the debootstrap package that names these two mirrors."""
+    script = f"default_mirror {old_releases}\n"
+    members = [
+        Member("./usr/sbin/debootstrap", f'#!/bin/sh\nDEF_MIRROR="{default_mirror}"\n'.encode()),
+        Member("./usr/share/debootstrap/scripts/etch", script.encode()),
+    ]
+    return package("debootstrap", members)
+
+
 @dataclass(frozen=True, slots=True)
 class Key:
     """A signing key: the GnuPG home directory and the ASCII-armoured public key."""

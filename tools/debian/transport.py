@@ -21,7 +21,7 @@ from services.lib.http.errors import BUSY_STATUSES, HttpError, StatusError
 from services.lib.http.route import Response
 from services.lib.http.tls import client_context
 from services.lib.text.redaction import without_secrets
-from tools.debian.errors import MirrorBusyError, MirrorError, MissingError
+from tools.debian.errors import MirrorBusyError, MirrorError, MissingError, RefusedError
 from tools.debian.settings import Network
 
 TIMEOUT_S = 30.0
@@ -137,7 +137,7 @@ class Transport:
                     pause = StatusError(response, has_login=False, sent_login=False).retry_after_s
                     raise MirrorBusyError(refusal, MIRROR_HINT, pause)
                 if status >= 300 and status != HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:
-                    raise MirrorError(refusal, MIRROR_HINT)
+                    raise RefusedError(refusal, MIRROR_HINT)
                 yield response
         except HttpError as error:
             raise MirrorError(f"cannot reach {shown}: {_reason(error)}", MIRROR_HINT) from error

@@ -14,7 +14,6 @@ from tools.workspace import store_dir
 
 _INHERITED_ENV = (
     "PATH",
-    "PYENV_ROOT",
     "PANTS_BOOTSTRAP_PYTHON",
     "STRAKE_PYTHON",
     "LD_LIBRARY_PATH",
@@ -53,8 +52,6 @@ def _python_settings(host: Mapping[str, str]) -> dict[str, str]:
     home = Path(host.get("HOME", "/"))
     if (pip_config := home / ".config/pip/pip.conf").is_file():
         found.setdefault("PIP_CONFIG_FILE", str(pip_config))
-    if (pyenv := home / ".pyenv").is_dir():
-        found.setdefault("PYENV_ROOT", str(pyenv))
     return found
 
 
@@ -63,7 +60,7 @@ def _mirror_settings(host: Mapping[str, str]) -> dict[str, str]:
     if not any(values.get(name) for _, values in settings.layers(store, host) for name in names):
         return {}  # The build reads apt's sources itself, if it has something to download.
     found = {}
-    for mirror in mirrors.choose(store, host).mirrors:
+    for mirror in mirrors.choose_preferred(store, host).mirrors:
         if isinstance(mirror, mirrors.ContentMirror):
             found[settings.CONTENT] = mirror.base
         else:

@@ -1,0 +1,212 @@
+"""Tests of build-support/debian_downloads.py, which downloads the interpreters' packages."""
+
+from __future__ import annotations
+
+import importlib.util
+import json
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tools.debian import debootstrap, mirrors, settings, testkit
+from tools.debian import store as stores
+from tools.debian.errors import MirrorError
+from tools.debian.transport import local_path
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def load() -> Any:
+    """Load the module by path, because it is standalone and not part of a package."""
+    path = ROOT / "build-support/debian_downloads.py"
+    spec = importlib.util.spec_from_file_location("debian_downloads", path)
+    assert spec is not None and spec.loader is not None
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
+downloads = load()
+PACKAGES = (
+    testkit.locked("zlib1g", b"zlib", ("cpython39",)),
+    testkit.locked("openssl", b"openssl", ("cpython39",)),
+)
+MAIN = "deb http://m/debian old main\n"
+CLOUD = "Types: deb\nURIs: mirror+file:ROOT/list\nSuites: old\nComponents: main\n\n"
+
+
+@pytest.fixture(autouse=True)
+def _host(tmp_path, monkeypatch):
+    """Give the test its own apt sources and environment, and no pauses."""
+    monkeypatch.setattr(downloads, "ETC_APT", str(tmp_path / "apt"))
+    monkeypatch.setattr(downloads.time, "sleep", lambda _: None)
+    monkeypatch.setattr(os, "environ", {"HOME": str(tmp_path), settings.SNAPSHOT: "off"})
+
+
+def raw(package: Any) -> dict[str, Any]:
+    """Return a package in the format of the lock file."""
+    return {name: getattr(package, name) for name in ("name", "version", "pool", "sha256", "size")}
+
+
+def write(root: Path, files: Mapping[str, str]) -> None:
+    for name, text in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text.replace("ROOT", str(root)))
+
+
+@pytest.mark.parametrize(
+    ("env", "files"),
+    [
+        ({"STRAKE_MIRROR": "/m"}, {}),
+        ({"STRAKE_MIRROR": "http://m/", "STRAKE_DEBIAN_MIRROR": "http://n"}, {}),
+        ({"STRAKE_DEBIAN_MIRROR": "http://m/debian"}, {}),
+        ({"STRAKE_DEBIAN_MIRROR": "http://m/a http://m/b/"}, {}),
+        ({"STRAKE_DEBIAN_MIRROR": "file:///srv/my%20mirror"}, {}),
+        ({}, {"home/.config/strake/config.toml": '[mirror]\ndebian = "http://user"\n'}),
+        ({}, {"home/.config/strake/config.toml": "[mirror]\ncontent = '/c'  # mine\n"}),
+        ({}, {"store/mirror.json": json.dumps({"STRAKE_DEBIAN_MIRROR": "http://recorded"})}),
+        ({}, {"apt/sources.list": MAIN}),
+        ({}, {"apt/sources.list": f"# {MAIN}deb [a=b c=d] http://n/debian/ old main\n"}),
+        ({}, {"apt/sources.list": f"{MAIN}deb http://s/debian-security old main\n"}),
+        ({}, {"apt/sources.list.d/debian.sources": CLOUD, "list": "http://c/debian\n"}),
+        (
+            {},
+            {
+                "apt/sources.list.d/a.sources": "Types: deb\nEnabled: no\nURIs: http://a/debian\n"
+                "Suites: old\n\nTypes: deb\nURIs: http://b/debian\nSuites: old\n"
+                "Components: main\n"
+            },
+        ),
+        ({}, {"apt/sources.list": "deb http://m/ubuntu old main\n"}),
+        ({}, {"apt/sources.list": f"deb http://vendor/debian/ stable main\n{MAIN}"}),
+        ({}, {"apt/sources.list": "deb [signed-by=/k/vendor.gpg] http://v/debian old main\n"}),
+        ({"STRAKE_DEBIAN_MIRROR": "http://user"}, {"apt/sources.list": MAIN}),
+    ],
+)
+@pytest.mark.parametrize("snapshot", ["off", "http://archive"])
+def test_mirror_selection_matches_tools_debian(env, files, snapshot, tmp_path):
+    write(tmp_path, files)
+    env = {"HOME": f"{tmp_path}/home", settings.SNAPSHOT: snapshot, **env}
+    selection = downloads.Selection(str(tmp_path / "store"), env)
+    try:
+        chosen = mirrors.choose(tmp_path / "store", env, tmp_path / "apt")
+    except MirrorError:
+        assert (selection.mirrors, selection.snapshot) == ([], "")
+        return
+    assert selection.uses_public == (chosen.store is not None)
+    expected = [[one.package_url(package) for package in PACKAGES] for one in chosen.mirrors]
+    places = [[place(raw(package)) for package in PACKAGES] for place in selection.mirrors]
+    assert [[local_path(url) or url for url in urls] for urls in places] == [
+        [local_path(url) or url for url in urls] for urls in expected
+    ]
+
+
+@pytest.mark.parametrize(
+    ("env", "recorded"),
+    [
+        ({}, {}),
+        ({"http_proxy": "http://p:1"}, {"http_proxy": "http://q:1"}),
+        ({"HTTPS_PROXY": "http://p:1", "no_proxy": "m"}, {}),
+        ({}, {"http_proxy": "http://q:1", "no_proxy": "m"}),
+        ({"all_proxy": "http://p:1"}, {"http_proxy": "http://q:1"}),
+        ({"no_proxy": "m"}, {"http_proxy": "http://q:1"}),
+    ],
+)
+def test_proxy_selection_matches_tools_debian(
+    env: dict[str, str], recorded: dict[str, str], tmp_path: Path
+) -> None:
+    write(tmp_path, {"mirror.json": json.dumps(recorded)})
+    expected = settings.network(tmp_path, env, tmp_path).proxies
+    assert downloads.proxies(str(tmp_path), env) == expected
+
+
+def test_downloads_are_verified_resumed_and_cached(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    content = {f"/{one.pool}": one.name.encode()[:4] + b"x" for one in PACKAGES}
+    served = {f"/{PACKAGES[0].pool}": b"zlib", f"/{PACKAGES[1].pool}": b"openssl"}
+    packages = [raw(one) for one in PACKAGES]
+    with testkit.http_server(testkit.FakeMirror(content)) as url:
+        monkeypatch.setenv("STRAKE_DEBIAN_MIRROR", url)
+        with pytest.raises(
+            downloads.BootstrapError, match=r"package \w+ 1: expected sha256 \w+, found"
+        ):
+            downloads.fetch(packages, str(tmp_path), "CPython")
+    behaviour = testkit.FakeMirror(served, cut=3, cuts_left=2)
+    with testkit.http_server(behaviour) as url:
+        monkeypatch.setenv("STRAKE_DEBIAN_MIRROR", url)
+        found = downloads.fetch(packages, str(tmp_path), "CPython")
+    assert found == {one.name: str(stores.blob_path(tmp_path, one.sha256)) for one in PACKAGES}
+    assert downloads.fetch(packages, str(tmp_path), "CPython") == found  # the server is gone
+    assert any("bytes=3-" in request for request in behaviour.requests)
+
+
+@pytest.mark.parametrize("setting", ["", "off", "http://archive/"])
+@pytest.mark.parametrize("content", ["", "http://content"])
+@pytest.mark.parametrize("debian", ["", "http://m", "/m"])
+def test_the_choice_of_the_snapshot_archive_matches_tools_debian(
+    setting, content, debian, tmp_path, monkeypatch
+):
+    monkeypatch.setenv(settings.SNAPSHOT, setting)
+    monkeypatch.setattr(settings, "config_path", lambda _: tmp_path / "config.toml")
+    write(tmp_path, {"apt/sources.list": MAIN if setting == "off" else ""})
+    env = {"HOME": str(tmp_path), settings.CONTENT: content, settings.DEBIAN: debian}
+    expected = mirrors.choose(tmp_path, env, tmp_path / "apt").snapshot
+    assert downloads.Selection(str(tmp_path), env).snapshot == expected
+
+
+def test_deleted_packages_come_from_a_busy_snapshot_archive(tmp_path, monkeypatch, capsys):
+    pauses = []
+    monkeypatch.setattr(downloads.time, "sleep", pauses.append)
+    archive = testkit.snapshot_archive({PACKAGES[0]: b"zlib", PACKAGES[1]: b"openssl"})
+    archive.refusals = [429, 503]
+    archive.retry_after = "3"
+    with testkit.http_server(archive) as url, testkit.http_server(testkit.FakeMirror({})) as empty:
+        monkeypatch.setenv(settings.DEBIAN, empty)
+        monkeypatch.setenv(settings.SNAPSHOT, url)
+        found = downloads.fetch(list(map(raw, PACKAGES)), str(tmp_path), "CPython")
+        assert capsys.readouterr().err.count("snapshot archive") == 1
+        with pytest.raises(downloads.BootstrapError, match="archive failed: HTTP Error 404"):
+            downloads.fetch([raw(testkit.locked("never", b"x"))], str(tmp_path), "CPython")
+    assert Path(found["zlib1g"]).read_bytes() == b"zlib"
+    assert [pause for pause in pauses if pause] == [3, 4]
+
+
+@pytest.mark.parametrize("host_status", [403, 404, 503])
+def test_the_public_mirrors_come_before_the_snapshot_archive(host_status, tmp_path, monkeypatch):
+    default = testkit.FakeMirror({f"/{PACKAGES[0].pool}": b"zlib"})
+    old = testkit.FakeMirror({f"/{PACKAGES[1].pool}": b"openssl"})
+    refusing = testkit.FakeMirror({}, refusals=[host_status] * 100)
+    with (
+        testkit.http_server(default) as default_url,
+        testkit.http_server(old) as old_url,
+        testkit.http_server(refusing) as host_url,
+    ):
+        package, content = testkit.debootstrap(f"{default_url}/debian", f"{old_url}/debian")
+        lock = {"packages": [{**raw(package), "sets": ["debootstrap"]}]}
+        sources = f"deb {host_url}/debian old main"
+        write(tmp_path, {"lock": json.dumps(lock), "apt/sources.list": sources})
+        monkeypatch.setattr(downloads, "DEBOOTSTRAP_LOCK", tmp_path / "lock")
+        archive = testkit.snapshot_archive({package: content})
+        with testkit.http_server(archive) as archive_url:
+            monkeypatch.setenv(settings.SNAPSHOT, archive_url)
+            found = downloads.fetch(list(map(raw, PACKAGES)), str(tmp_path), "CPython")
+    assert [Path(path).read_bytes() for path in found.values()] == [b"zlib", b"openssl"]
+    assert len(archive.requests) == 2
+    assert stores.blob_path(tmp_path, package.sha256).exists()
+
+
+def test_all_proxy_is_used(tmp_path, monkeypatch):
+    proxy = testkit.FakeMirror({f"http://mirror.invalid/{PACKAGES[0].pool}": b"zlib"})
+    with testkit.http_server(proxy) as url:
+        monkeypatch.setenv("all_proxy", url)
+        monkeypatch.setenv(settings.DEBIAN, "http://mirror.invalid")
+        found = downloads.fetch([raw(PACKAGES[0])], str(tmp_path), "CPython")
+    assert Path(found["zlib1g"]).read_bytes() == b"zlib"
+
+
+def test_both_programs_read_the_same_lock():
+    assert Path(downloads.DEBOOTSTRAP_LOCK).resolve() == debootstrap.LOCK
