@@ -116,8 +116,8 @@ BAD = {
     "very-deep": (b"[" * 100_000, "nested"),
     "long": (gzip.compress(b'{"id": "' + b"x" * (17 << 20), 1), "larger than 8 MiB"),
     "many-items": (gzip.compress(b'{"id": [' + b'"%s",' % (b"x" * 1024) * 9000, 1), "than 8 MiB"),
-    "long-number": (b'{"id": ' + b"1" * 5000 + b"}", "not JSON"),
-    "huge-exponent": (b'{"id": 1e' + b"9" * 30 + b"}", "not JSON"),
+    "long-number": (b'{"id": ' + b"1" * 5000 + b"}", "thousands of digits"),
+    "huge-exponent": (b'{"id": 1e' + b"9" * 30 + b"}", "exponent"),
     "blank": (gzip.compress(b" " * (9 << 20), 1), "blanks"),
     "id": (TRACKER.replace(b"CVE-2026", b"CVE\\u001b[2J"), r"'CVE\\x1b.* is not the ID"),
     "type": (TRACKER.replace(b'"open"', b"[]"), f"openssl: {CVE}: the field status"),
@@ -158,6 +158,14 @@ def test_half_a_character_does_not_spoil_a_feed(size):
     source = io.BytesIO(json.dumps(["a\udc00b\ud800c😀\\ud800"] * 60).encode())
     records = json_stream.JsonStream(lambda _: source.read(size)).records()
     assert list(records) == ["a\ufffdb\ufffdc😀\\ud800"] * 60
+
+
+def test_a_number_beyond_64_bits_does_not_spoil_a_feed():
+    values = [{"unused": 10**20, "score": 7.5}, -(10**400)]
+    source = io.BytesIO(json.dumps(values).encode())
+    records = list(json_stream.JsonStream(source.read).records())
+    assert records == values
+    assert isinstance(records[0]["score"], float)
 
 
 def test_the_size_limit_is_for_each_record():

@@ -6,6 +6,7 @@ import codecs
 import re
 import string
 from collections.abc import Callable, Iterator
+from decimal import Decimal, InvalidOperation
 from itertools import chain
 from typing import Any
 
@@ -87,7 +88,7 @@ class JsonStream:
         """Return the value that begins with an event. ijson's own builder has no depth limit."""
         kind, scalar = first
         if kind not in ("start_map", "start_array"):
-            return scalar
+            return float(scalar) if isinstance(scalar, Decimal) else scalar
         if not levels_left:
             raise MalformedError(f"a record is nested more than {MAX_DEPTH} levels deep")
         if kind == "start_array":
@@ -125,14 +126,17 @@ def _decoded(read: Callable[[int], bytes]) -> Iterator[str]:
 def _parsed(chunks: Iterator[str]) -> Iterator[_Event]:
     """Yield ijson's events. Those before a syntax error come before the exception."""
     events = ijson.sendable_list()
-    # `use_float` limits numbers to 64 bits. Without it, thousands of digits raise a SystemError.
-    parser = ijson.basic_parse_coro(events, multiple_values=True, use_float=True)
+    # The option `use_float` is not used, because it rejects integers of more than 64 bits.
+    parser = ijson.basic_parse_coro(events, multiple_values=True)
     try:
         for chunk in filter(None, _without_lone_surrogates(chunks)):
             parser.send(chunk.encode())
             yield from events
             events.clear()
         parser.close()
+    except (SystemError, InvalidOperation):
+        # ijson reports Python's limit on digits as a SystemError, and leaves a broken last event.
+        raise MalformedError("a number has thousands of digits, or too large an exponent") from None
     except ijson.JSONError as error:
         yield from events
         problem = excerpt(str(error).partition("\n")[0])
