@@ -18,6 +18,7 @@ from cli.commands.system.build import (
     flavor_option,
     image_target,
     is_given,
+    require_flavor_of,
     run_build,
 )
 from cli.options.quantities import Mebibytes
@@ -130,17 +131,19 @@ def boot(
     """Build the image, boot it, and log in as core on its serial console.
 
     \b
-    ./strake boot                 exit with Ctrl-], or run poweroff in the machine
+    ./strake boot --flavor metal  exit with Ctrl-], or run poweroff in the machine
     ./strake ssh                  log in from another terminal
     ./strake boot --check         report boot times, memory and failed units
     ./strake boot --accel tcg     boot without hardware virtualisation
     ./strake boot --brand acme    boot the image of os/brands/acme
-    ./strake boot --flavor metal  boot the flavor for physical servers
     ./strake boot --arch arm64    boot the image for arm64, under emulation
     ./strake boot --firmware bios boot with a BIOS instead of UEFI
     ./strake boot --config FILE   provision the machine with FILE
     ./strake boot --tpm --config FILE          with a TPM, so that FILE can encrypt STATE
     ./strake boot --cloud ec2 --config FILE    pass FILE as EC2 user data
+
+    The metal flavor has Debian's kernel, and builds in minutes. The first build of the default
+    flavor compiles a kernel, which takes about an hour of CPU time.
 
     With --check, the exit status is 1 if the machine is not healthy. Each run starts from a fresh
     disk, unless you pass --keep.
@@ -155,8 +158,7 @@ def boot(
         raise click.UsageError("--image and --flavor exclude each other")
     if image and is_given("architecture"):
         raise click.UsageError("--image and --arch exclude each other; an image knows its own")
-    if architecture != architectures.DEFAULT and is_given("flavor") and flavor != flavors.METAL:
-        raise click.UsageError(f"{architecture} has only the metal flavor")
+    require_flavor_of(architecture, flavor)
     with claim(vm_dir(), name):
         pass  # Fail before the build if the name is invalid or in use.
     options = Options(

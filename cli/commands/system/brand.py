@@ -52,7 +52,7 @@ def brand() -> None:
     """Rebrand the system. All files of a brand are in os/brands/NAME.
 
     \b
-    ./strake brand new acme                 create editable name, logo, texts, keys and units
+    ./strake brand new acme --metal-only    create editable name, logo, texts, keys and units
     ./strake brand lock acme                resolve and lock the brand's extra packages
     ./strake build os/brands/acme:image     build its image
     ./strake brand check acme               check that no trace of the base brand is left
@@ -67,7 +67,15 @@ def brand() -> None:
 @click.option("--domain", default="", help="Domain for its URLs, such as acme.example.org.")
 @image_options
 def new(name: str, title: str, domain: str, metal_only: bool, formats: tuple[str, ...]) -> None:
-    """Create a brand in os/brands/NAME."""
+    """Create a brand in os/brands/NAME.
+
+    \b
+    ./strake brand new acme --title "Acme OS" --domain acme.example.org --metal-only
+    ./strake brand new acme --metal-only --format qcow2 --format iso
+
+    Without --metal-only, the brand has the default flavor, whose first build compiles a kernel.
+    That takes about an hour of CPU time.
+    """
     if assembled_product():
         raise click.UsageError("a product has exactly one brand; create a new product instead")
     root = repo_root()

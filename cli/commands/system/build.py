@@ -83,6 +83,12 @@ def flavor_of(brand: str, option: str) -> str:
     return option if is_given("flavor") else _main_flavor(brand)
 
 
+def require_flavor_of(architecture: Architecture, flavor: str) -> None:
+    """Raise click.UsageError if `--flavor` names a flavor that the architecture lacks."""
+    if architecture != architectures.DEFAULT and is_given("flavor") and flavor != flavors.METAL:
+        raise click.UsageError(f"{architecture} has only the metal flavor")
+
+
 def _main_flavor(brand: str) -> str:
     directory = repo_root() / "os/brands" / brand
     if brand == DEFAULT_BRAND or not (directory / "brand.toml").is_file():
@@ -195,23 +201,35 @@ def _artifact(path: Path) -> Artifact:
 @click.command()
 @click.argument("target", required=False, shell_complete=complete_targets)
 @brand_option
+@flavor_option
 @architecture_option
 @click.option("--json", "as_json", is_flag=True, help="Print the artifacts as JSON.")
-def build(target: str | None, brand: str, architecture: Architecture, as_json: bool) -> None:
+def build(
+    target: str | None, brand: str, flavor: str, architecture: Architecture, as_json: bool
+) -> None:
     """Build TARGET, a Pants target address, and list its artifacts.
 
     \b
-    ./strake build                     the disk image and its dependencies
-    ./strake build os/kernel:kernel    only the kernel
-    ./strake build --brand acme        the disk image of os/brands/acme
-    ./strake build --arch arm64        the disk image for arm64
+    ./strake build --flavor metal        the disk image with Debian's kernel
+    ./strake build os/image:metal-iso    its installation image
+    ./strake build --arch arm64          the disk image for arm64
+    ./strake build --brand acme          the disk image of os/brands/acme
+    ./strake build                       the disk image of the default flavor
+
+    The first build of the default flavor compiles a kernel, which takes about an hour of CPU time.
     """
+    if target and is_given("flavor"):
+        raise click.UsageError(
+            "TARGET and --flavor exclude each other; targets of the metal flavor have names such "
+            "as os/image:metal-iso"
+        )
     if target and is_given("architecture"):
         raise click.UsageError(
             "TARGET and --arch exclude each other; targets for arm64 have names such as "
             "os/image:arm64-iso"
         )
-    target = target or image_target(brand, architecture=architecture)
+    require_flavor_of(architecture, flavor)
+    target = target or image_target(brand, flavor_of(brand, flavor), architecture)
     found = artifacts(run_build(target))
     root = repo_root()
     rows = [

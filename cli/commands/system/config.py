@@ -58,8 +58,8 @@ def check(
     """Validate a config and predict what a new machine does with it.
 
     \b
-    ./strake config check user-data
-    ./strake boot --config user-data      try it in a virtual machine
+    ./strake config check --flavor metal user-data
+    ./strake boot --flavor metal --config user-data      try it in a virtual machine
 
     Exits with status 1 if the config has errors. On a machine, `strakectl config check --dry-run`
     also lists the changes that the config would make. See docs/configure/config-check.md.

@@ -191,7 +191,7 @@ def mirror() -> None:
 
     \b
     ./strake mirror sync /srv/strake
-    STRAKE_MIRROR=/srv/strake ./strake build
+    STRAKE_MIRROR=/srv/strake ./strake build --flavor metal
     """
 
 

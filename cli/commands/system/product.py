@@ -77,11 +77,14 @@ def new(
     """Create a product: a new git repository that contains only your own files.
 
     \b
-    ./strake product new ../acme --title "Acme OS"
+    ./strake product new ../acme --title "Acme OS" --metal-only
     ./strake product new --from os/brands/acme        creates acme next to the clone
 
     The product's strake.toml pins its base, which is the version of Strake that runs this command.
     Use `./strake base update` to move to a newer base.
+
+    Without --metal-only, the product has the default flavor, whose first build compiles a kernel.
+    That takes about an hour of CPU time.
     """
     moved = _brand_directory(brand) if brand else None
     if moved and (title or domain):
@@ -103,6 +106,8 @@ def new(
     )
     click.echo("  ./strake boot        to build it and log in to it in a virtual machine")
     click.echo("  ./strake cut alpha   to release it")
+    if not created.metal_only:
+        click.echo("its first build compiles a kernel, which takes about an hour of CPU time")
     if not url:
         click.echo(_PUSH_TAGS_NOTE)
     if moved:
