@@ -11,4 +11,5 @@ export { checkbox, field, select } from "./form.js";
 export { Failure, isAdmin, run, runJson, stream } from "./machine.js";
 export { notify, page, redraw, refresh } from "./page.js";
 export { table } from "./table.js";
+export { action, task } from "./tasks.js";
 export * from "./widgets.js";

@@ -2,10 +2,6 @@
 // A `kind` is "success", "info", "warning" or "danger".
 
 import { h } from "./dom.js";
-import { isAdmin } from "./machine.js";
-import { clearNotices, notify, redraw, refresh } from "./page.js";
-
-const busy = new Set();
 
 /** Return a card with a heading, and optionally buttons beside it. */
 export function card({ title, id, actions }, ...children) {
@@ -39,39 +35,6 @@ export function button(text, onclick, { kind = "secondary", disabled = false, id
     onclick: disabled ? null : () => void onclick(),
   };
   return h("button", attributes, text);
-}
-
-/** Return a `task` that changes the machine. It is disabled without administrative access. */
-export function action(text, perform, options = {}) {
-  const disabled = isAdmin() ? options.disabled : "Needs administrative access";
-  return task(text, perform, { ...options, disabled });
-}
-
-/**
- * Return a button for something that takes time and may fail.
- *
- * While the promise of `perform()` is pending, the button cannot be pressed again. Afterwards the
- * page is refreshed, and an error is shown. In a table, give each a `name` such as "Stop web".
- */
-export function task(text, perform, options = {}) {
-  const key = options.id ?? options.name ?? text;
-  const onclick = async () => {
-    busy.add(key);
-    clearNotices();
-    redraw();
-    try {
-      await perform();
-    } catch (error) {
-      notify("danger", error);
-    }
-    await refresh();
-    busy.delete(key);
-    redraw();
-  };
-  const disabled = options.disabled || busy.has(key);
-  const element = button(text, onclick, { ...options, disabled });
-  element.setAttribute("aria-busy", busy.has(key));
-  return element;
 }
 
 /** Return a link to a page of the console, such as "/system/services#/sshd.service". */
