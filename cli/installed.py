@@ -155,11 +155,8 @@ def main() -> int:
     def dispatch() -> int:
         name, args = command_name(), sys.argv[1:]
         if name != "run" and args != ["--version"]:
-            if (
-                name in STANDALONE_COMMANDS
-                or calling_product()
-                or (name and {"-h", "--help"} & set(args))
-            ):
+            asks_for_help = bool(name) and ("-h" in args or "--help" in args)
+            if name in STANDALONE_COMMANDS or calling_product() or asks_for_help:
                 _run_from_tree(args)
             if name and COMPLETE_ENV not in os.environ:
                 raise NoProductError(

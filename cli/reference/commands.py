@@ -128,7 +128,9 @@ def _walk(help_of: Help, words: Words = (), parent: str = "") -> Iterator[tuple[
     text = help_of(words)
     if text and text != parent:
         yield words, text
-        for more in subcommands(text) if len(words) < _MAX_DEPTH else ():
+        if len(words) >= _MAX_DEPTH:
+            return
+        for more in subcommands(text):
             yield from _walk(help_of, more if more[:-1] == words else (*words, *more), text)
 
 

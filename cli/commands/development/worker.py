@@ -83,7 +83,8 @@ def worker(
     from tools.remote.worker import credentials, server
 
     secrets = None
-    if tls or names or keys or not is_loopback(host):
+    asks_for_tls = bool(tls or names or keys)
+    if asks_for_tls or not is_loopback(host):
         secrets = credentials.ensure(keys or config_path(os.environ).parent / "worker", names)
     if os.geteuid() == 0:
         click.echo(

@@ -471,10 +471,11 @@ def _given_options(context: click.Context) -> Iterator[str]:
         if name in ("as_json", "record") or source is not click.core.ParameterSource.COMMANDLINE:
             continue
         value = context.params[name]
-        for each in value if isinstance(value, tuple) else (value,):
-            yield option.secondary_opts[0] if each is False else option.opts[0]
-            if not isinstance(each, bool):
-                yield "DIR" if isinstance(each, Path) else str(each)
+        given = value if isinstance(value, tuple) else (value,)
+        for item in given:
+            yield option.secondary_opts[0] if item is False else option.opts[0]
+            if not isinstance(item, bool):
+                yield "DIR" if isinstance(item, Path) else str(item)
 
 
 def _simulated_fleet_rows(machines: int | None, units: int) -> list[Row]:

@@ -64,7 +64,8 @@ def find_daemon(env: Mapping[str, str] = os.environ, timeout: float = 10.0) -> s
     if address := env.get("BUILDKIT_HOST"):
         return address
     causes = []
-    for address in [env["DOCKER_HOST"]] if env.get("DOCKER_HOST") else candidates(env):
+    addresses = [env["DOCKER_HOST"]] if env.get("DOCKER_HOST") else candidates(env)
+    for address in addresses:
         try:
             _is_docker(address, timeout)
         except DaemonError as error:

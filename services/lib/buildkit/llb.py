@@ -199,7 +199,8 @@ def scratch() -> State:
 def image(name: str, *, pull: bool = False) -> State:
     """Return the files of an image. Its variables, directory and user are not inherited."""
     first, slash, _ = name.partition("/")
-    if not slash or not ("." in first or ":" in first or first == "localhost"):
+    looks_like_host = "." in first or ":" in first or first == "localhost"
+    if not (slash and looks_like_host):
         name = f"docker.io/{name}"
     if name.startswith("docker.io/") and name.count("/") == 1:
         name = name.replace("/", "/library/")

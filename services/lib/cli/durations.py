@@ -44,7 +44,9 @@ def parse_duration(
         if size is None:
             raise GoError(f"time: unknown unit {quote_text(unit)} in duration {quoted}")
         nanos, at = nanos + float(term[1]) * size, term.end()
-    if not body or at < len(body) or nanos / _SECOND > maximum or math.isinf(nanos):
+    is_malformed = not body or at < len(body)
+    is_too_long = nanos / _SECOND > maximum or math.isinf(nanos)
+    if is_malformed or is_too_long:
         raise GoError(f"time: invalid duration {quoted}")
     if not (nanos and text.startswith("-")):
         return nanos / _SECOND

@@ -229,9 +229,11 @@ def _is_same(first: SplitResult, place: SplitResult) -> bool:
 
 def _send(sock: socket.socket, header: bytes, body: bytes | Body | None) -> None:
     sock.sendall(header + body if isinstance(body, bytes) else header)
+    if not isinstance(body, Body):
+        return
     # A server that refuses the body may close early. Its response then says why.
     with suppress(ConnectionError, ssl.SSLEOFError):
-        for chunk in body.chunks() if isinstance(body, Body) else ():
+        for chunk in body.chunks():
             sock.sendall(chunk)
 
 

@@ -32,7 +32,8 @@ def client_context(
     Raises:
         OSError: a file cannot be read. ssl.SSLError, a subclass: it is not valid PEM.
     """
-    if verify or ca_file or ca_directory or only_cas:
+    has_own_cas = bool(ca_file or ca_directory or only_cas)
+    if verify or has_own_cas:
         context = ssl.create_default_context(
             cafile=ca_file or None, capath=ca_directory or None, cadata=only_cas or None
         )

@@ -82,8 +82,9 @@ def tls_context(endpoint: Endpoint, places: Places) -> ssl.SSLContext:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     parents = (places.user_config, places.etc / "containers", places.etc / "docker")
     folders = (parent / "certs.d" / endpoint.reference.host for parent in parents)
-    folder = next((each for each in folders if os.path.isdir(each)), None)
-    for path in sorted(folder.glob("*")) if folder else ():
+    folder = next(filter(os.path.isdir, folders), None)
+    files = sorted(folder.glob("*")) if folder else []
+    for path in files:
         try:
             if path.suffix == ".crt":
                 context.load_verify_locations(path)

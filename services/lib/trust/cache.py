@@ -69,8 +69,8 @@ class Cache:
         history = self.directory / _HISTORY
         if history.is_symlink() or (history.exists() and not history.is_dir()):
             history.unlink()
-        for folder in (self.directory, history):
-            for entry in os.scandir(folder) if folder.is_dir() else ():
+        for folder in filter(Path.is_dir, (self.directory, history)):
+            for entry in os.scandir(folder):
                 if entry.name in (_LOCK, _HISTORY):
                     continue
                 plain = entry.is_file(follow_symlinks=False) and entry.name.endswith(".json")

@@ -44,7 +44,9 @@ class Expiry:
 
     def check_age(self, signed: datetime.datetime | None, now: datetime.datetime) -> None:
         """Raise ExpiredError if a timestamp that was signed at `signed` is older than `max_age`."""
-        if self.max_age and not self.ignore and signed and now - signed > self.max_age:
+        if self.ignore or not self.max_age or signed is None:
+            return
+        if now - signed > self.max_age:
             raise ExpiredError(
                 f"the metadata has expired: it was signed on {signed:%Y-%m-%d %H:%M} UTC, which is"
                 f" {(now - signed).days} days ago and exceeds the maximum metadata age",

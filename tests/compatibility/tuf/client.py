@@ -40,8 +40,9 @@ def main(argv: Sequence[str] | None = None, now: datetime.datetime | None = None
     try:
         pinned = (directory / "root.json").read_bytes()
         with trust.session(directory, pinned, source, now) as session:
-            for name in arguments.target_name if arguments.command == "download" else ():
-                _download(session, name, arguments.target_dir)
+            if arguments.command == "download":
+                for name in arguments.target_name:
+                    _download(session, name, arguments.target_dir)
     except (StrakeError, OSError) as error:
         print(error.render() if isinstance(error, StrakeError) else error, file=sys.stderr)
         return 1

@@ -112,7 +112,9 @@ def follow(path: str, tree: Path) -> list[tuple[str, str]]:
                 assert not missing, f"{path}:{block.line} shows {missing}, but got:\n{printed}"
                 continue
             printed = ""
-            for command in _COMMAND.findall(block.text) if place != "remote" else ():
+            if place == "remote":
+                continue
+            for command in _COMMAND.findall(block.text):
                 print(f"{place}: {command}", flush=True)
                 done.append((command, _run(place, command, terminals)))
                 printed += done[-1][1]
