@@ -28,8 +28,10 @@ def measurements(runs: Sequence[Run]) -> str:
     """Return the page that has every figure."""
     usual_host = statistics.mode(run.host for run in runs)
     parts = [
-        "[Measurements](../start/measured.md) has a summary. Unless a table names another host,"
-        f" it had {usual_host}. Guests run in QEMU without KVM, so a real machine is faster."
+        "[Measurements](../start/measured.md) has a summary. Each table here comes from one run of"
+        " the command above it, at the commit that it names, so compare figures only within a"
+        f" table. Unless it names another host, the host had {usual_host}."
+        " Guests run in QEMU without KVM, so a real machine is faster."
     ]
     for run in runs:
         rows = [(figure.name, figure.value, _without_goal(figure.note)) for figure in run.figures]
@@ -44,9 +46,9 @@ def measurements(runs: Sequence[Run]) -> str:
 
 
 def _without_goal(note: str) -> str:
-    """Leave out the parts of a note that are about the developers' limits and targets."""
+    """Leave out the parts of a note that are for developers: limits, targets and raw series."""
     return "; ".join(
-        part for part in note.split("; ") if not re.search(r"\b(limit|target)\b", part)
+        part for part in note.split("; ") if not re.search(r"\b(limit|target|by tenth)\b", part)
     )
 
 
