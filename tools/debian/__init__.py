@@ -12,6 +12,7 @@ The parts, from top to bottom:
     resolve, closure             dependency resolution with apt in an isolated root directory
     toolstree                    tools trees: read-only package sets that are the root of a sandbox
     prefetch                     downloads in advance what only the snapshot archive has
+    local_files                  a brand's own .deb files
     sync, fetch                  verified downloads into a content-addressed mirror or store
     archive, signature, release  download indices and verify them against pinned keys
     sources, copyrights          the format of sources.lock; the copyright files of packages

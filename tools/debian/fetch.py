@@ -140,7 +140,7 @@ def not_on_mirrors(
 
     def absent(package: LockedPackage) -> bool:
         errors, is_answered = [], False
-        for mirror in sources.in_order():
+        for mirror in sources.of(package):
             try:
                 if _size_at(mirror.package_url(package), transport) in (package.size, -1):
                     return False
@@ -185,6 +185,16 @@ class Sources:
         self._down: set[mirrors.Mirror] = set()
         self._told = threading.Lock()
         self._mutex = threading.Lock()
+
+    def of(self, package: LockedPackage) -> Iterator[mirrors.Mirror]:
+        """Yield the sources of a package. Debian is never asked for a brand's own."""
+        if package.is_debian:
+            yield from self.in_order()
+            return
+        by_hash = [each for each in self._choice.mirrors if isinstance(each, mirrors.ContentMirror)]
+        yield from by_hash
+        if package.url and not (by_hash and self._choice.is_offline):
+            yield mirrors.OwnArchive()
 
     def in_order(self) -> Iterator[mirrors.Mirror]:
         """Yield the mirrors. Those that have been down come last."""
@@ -334,13 +344,13 @@ class _Download:
     def _download(self, sources: Sources, file: BufferedRandom) -> None:
         """Try each mirror, then the archive. If none has the file, raise the first one's error."""
         errors = []
-        for mirror in sources.in_order():
+        for mirror in sources.of(self._package):
             error = self._try_url(mirror.package_url(self._package), file)
             if error is None:
                 return
             sources.report_failure(mirror, error)
             errors.append(error)
-        if sources.snapshot:
+        if sources.snapshot and self._package.is_debian:
             try:
                 with _snapshot_turn:
                     if self._from_snapshot(sources.snapshot, file):

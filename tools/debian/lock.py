@@ -2,7 +2,8 @@
 
 `packages.lock` is JSON with one line per package, sorted by name, so that updating a package
 changes one line. A package is identified by its pool path, hash and size. The file names no host,
-so any mirror can serve it.
+so any mirror can serve it. Only a brand's own packages are different: the pool path of a .deb file
+in the brand begins with `local`, and a package from the brand's apt archive has a `url`.
 
 A lock has the packages of one architecture. Those of another are in a subdirectory with its name.
 """
@@ -21,6 +22,8 @@ from tools.debian.errors import LockError
 
 FORMAT = 1
 ARCHIVES = ("debian", "debian-security")
+LOCAL, VENDOR = "local", "vendor"
+"""The first parts of the pool paths of a brand's .deb files, and of packages from its archives."""
 NATIVE = "amd64"
 """Debian's name for the architecture of build hosts, which every release has."""
 ARCHITECTURES = (NATIVE, "arm64")
@@ -49,6 +52,18 @@ class LockedPackage:
     sha256: str
     size: int
     sets: tuple[str, ...] = ()
+    url: str = ""
+
+    @property
+    def is_debian(self) -> bool:
+        """Whether the package comes from Debian, and not from a brand."""
+        return self.pool.partition("/")[0] not in (LOCAL, VENDOR)
+
+    @property
+    def local_path(self) -> str:
+        """The path of the file in the brand's directory, or "" if it comes from an archive."""
+        archive, _, path = self.pool.partition("/")
+        return path if archive == LOCAL else ""
 
     def as_dict(self) -> dict[str, object]:
         """Return the JSON object, with keys in the lock file's order."""
@@ -61,6 +76,7 @@ class LockedPackage:
             "sha256": self.sha256,
             "size": self.size,
             "sets": list(self.sets),
+            **({"url": self.url} if self.url else {}),
         }
 
 
@@ -328,7 +344,7 @@ def _package(item: object, where: str) -> LockedPackage:
     if not _NAME.match(name):
         entry.fail("name is not a package name")
     parts = pool.split("/")
-    if parts[0] not in ARCHIVES or ".." in parts or not pool.endswith(".deb"):
+    if parts[0] not in (*ARCHIVES, LOCAL, VENDOR) or ".." in parts or not pool.endswith(".deb"):
         entry.fail(f"pool is not a path below {' or '.join(ARCHIVES)}: {pool!r}")
     try:
         Version(version := entry.text("version"))
@@ -346,4 +362,5 @@ def _package(item: object, where: str) -> LockedPackage:
         sha256=entry.digest(),
         size=entry.integer("size"),
         sets=tuple(str(item) for item in sets),
+        url=entry.text("url") if parts[0] == VENDOR else "",
     )

@@ -70,7 +70,16 @@ class DebianMirror:
         return f"{self.archive_url(archive)}/{path}"
 
 
-Mirror = ContentMirror | DebianMirror
+@dataclass(frozen=True, slots=True)
+class OwnArchive:
+    """The apt archive of a brand, which the lock entries of its packages name."""
+
+    def package_url(self, package: LockedPackage) -> str:
+        """Return the URL at which the package was when it was locked."""
+        return package.url
+
+
+Mirror = ContentMirror | DebianMirror | OwnArchive
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,7 +32,7 @@ from typing import Any
 from services.lib.errors import StrakeError
 from services.lib.files import link_or_copy, remove_tree
 from services.lib.proc import ProgramFailed
-from tools.debian import fetch, lock, snapshot, toolstree
+from tools.debian import fetch, local_files, lock, snapshot, toolstree
 from tools.sandbox import hints, output_cache
 from tools.sandbox._sandbox import Bind, Sandbox
 
@@ -112,9 +112,11 @@ def _build(spec: StepSpec, store: Path, log: Callable[[str], None]) -> None:
     started = time.monotonic()
     tree_packages = lock.load_packages(spec.tools)
     deb_packages = _union(lock.load_packages(path) for path in spec.debs)
-    reporter = _fetch_reporter(log)
-    debs = fetch.ensure(deb_packages, store, reporter)
-    tree = toolstree.materialise(tree_packages, store, reporter, _unpack_reporter(log))
+    progress = _fetch_reporter(log)
+    if local_files.INPUT in spec.inputs:
+        local_files.add_to_store(deb_packages, spec.inputs[local_files.INPUT], store)
+    debs = fetch.ensure(deb_packages, store, progress)
+    tree = toolstree.materialise(tree_packages, store, progress, _unpack_reporter(log))
     spec.out.mkdir(parents=True, exist_ok=True)
     (store / "work").mkdir(parents=True, exist_ok=True)
     work = Path(tempfile.mkdtemp(prefix="step-", dir=store / "work"))
@@ -245,7 +247,7 @@ def _remove_in_background(work: Path) -> None:
         os._exit(0)
 
 
-def _reporter(name: str, store: Path) -> Callable[[str], None]:
+def reporter(name: str, store: Path) -> Callable[[str], None]:
     """Return a function that prints a line and appends it to the step's log file.
 
     `./strake` tails that file to show the progress of steps that run under Pants.
@@ -270,7 +272,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     snapshot.leave_notice_to_caller()
     try:
         spec = StepSpec.parse(options.spec.read_text())
-        run_step(spec, options.store.resolve(), _reporter(spec.name, options.store))
+        run_step(spec, options.store.resolve(), reporter(spec.name, options.store))
     except StrakeError as error:
         error.hint = hints.for_failure(error.message, error.hint)
         print(error.render(), file=sys.stderr)
