@@ -21,18 +21,37 @@ _TIERS = {
     qualification.Tier.CHANGE: "On every change",
     qualification.Tier.MERGE: "Before a merge",
 }
+_CHECKS_INTRODUCTION = """\
+A release passes two kinds of check: those of its cut, and those that qualify it for a channel.
+This lists the checks that 401.0.0 needs for beta, with the state of each, and then runs the
+missing ones:
+
+```sh
+./strake qualify 401.0.0 beta --list
+./strake qualify 401.0.0 beta
+```"""
+_ARTIFACTS_INTRODUCTION = """\
+A release's `manifest.json` lists each of its files with a *kind*, by which programs find it, and
+with its digest. This finds the disk for QEMU:
+
+```console
+$ jq -r '.artifacts[] | select(.kind == "qcow2") | .name' manifest.json
+acme_400.0.0.qcow2
+```"""
 
 
 def checks() -> str:
     """Return the reference of the checks that a cut and `./strake qualify` run."""
     cut = ((code(each.name), sentence(each.description), ", ".join(each.exempt)) for each in CHECKS)
     parts = [
+        _CHECKS_INTRODUCTION,
         "## When a release is cut",
         "[`./strake cut`](../release/cut.md) signs a release only if it passes these checks."
         " `./strake promote` runs those that the new channel requires and the cut skipped.",
         table(("Check", "What it verifies", "Not required in"), cut),
-        "`modules` lists the modules in `/usr/lib/strake/python` that no unit, D-Bus service or"
-        " launcher imports. `IMAGE_SERVICES` in `build-support/macros.py` decides what is shipped.",
+        "The check `modules` lists the modules in `/usr/lib/strake/python` that no unit, D-Bus"
+        " service or launcher imports. `IMAGE_SERVICES` in `build-support/macros.py` decides what"
+        " is shipped.",
         "The tables below are the checks of [qualification](../release/qualification.md). A new"
         " brand must pass only those of the short list."
         " The minutes are rough CPU times on a host without KVM, for planning.",
@@ -79,8 +98,9 @@ def artifact_list(root: Path) -> str:
 
     return page(
         "The files of a release",
-        "`ID` is the brand's `id`. `manifest.json` lists each of these files with its kind and its"
-        " digest, and the release notes too. A brand's own extension is `ID_VERSION-NAME.raw`, of"
+        _ARTIFACTS_INTRODUCTION,
+        "In the tables below, `ID` is the brand's `id`, here `acme`. The manifest also lists the"
+        " release notes. A brand's own extension is `ID_VERSION-NAME.raw`, of"
         " the kind `sysext`. The manual needs `manual = true` in [brand.toml](brand-toml.md).",
         "The targets named `papers` build the SBOMs and the lists of packages and files.",
         "## System, images and SBOMs",

@@ -15,12 +15,22 @@ from services.containers.api.routes import ROUTES as GEAR_ROUTES
 from services.update_server.api.app import MODULES as UPDATE_SERVER_MODULES
 
 _FLEET = Path("services/fleet")
+_INTRODUCTION = """\
+This page lists the routes of three HTTP APIs. For example, this request uses the route
+`POST /api/v1/apps/{app_id}/groups/{group_id}/pause` of an update server. It pauses the group
+`alpha` of the application `os`, so that its machines install no further update:
+
+```sh
+curl -X POST -H "Authorization: Bearer $UPDATECTL_KEY" \\
+  http://127.0.0.1:8000/api/v1/apps/os/groups/alpha/pause
+```"""
 
 
 def routes(root: Path) -> str:
     """Return the page. Raises GenerateError."""
     return page(
         "REST routes",
+        _INTRODUCTION,
         "## The update server",
         "[The update server's API](update-server-api.md) explains tokens, roles and errors.",
         table(("Route", "Purpose"), _update_server()),
@@ -28,8 +38,8 @@ def routes(root: Path) -> str:
         "[gear's API](gear-api.md) describes the requests and responses.",
         table(("Path", "Methods"), _gear()),
         "## fleet",
-        "Relative paths are below `/fleet/v1/`, and `*` is one segment. The role is the least that"
-        " a caller needs. See [the fleet reference](fleet.md).",
+        "Relative paths are below `/fleet/v1/`, and `*` stands for one segment of a path. The table"
+        " gives the lowest role that may call each route. See [the fleet reference](fleet.md).",
         table(("Route", "Role"), _fleet(root)),
     )
 
