@@ -22,7 +22,7 @@ from tools.buildsystem.cache import pip_env
 from tools.buildsystem.conda import check_channel
 from tools.buildsystem.npm import check_registry
 from tools.debian import fetch, lock, mirrors, snapshot
-from tools.lab import mode
+from tools.lab import inotify, mode
 from tools.sandbox import Sandbox, hints
 from tools.vm.accel import Host, kvm_host_problem
 
@@ -164,6 +164,10 @@ def labs(dirs: BuildDirs) -> Finding:
     if choice.mode is mode.Mode.MACHINES:
         slow = "labs run in virtual machines, which adds over an hour to the tests without KVM"
         return Finding(State.SLOW, f"{choice.reason}; {slow}", choice.hint)
+    labs_at_once = len(os.sched_getaffinity(0))
+    if (systems := inotify.capacity()) < labs_at_once * inotify.USUAL_LAB:
+        slow = f"labs take turns, because the limit of inotify instances allows {systems} systems"
+        return Finding(State.SLOW, slow, inotify.HINT)
     return Finding(State.GOOD, choice.mode.replace("-", " "))
 
 

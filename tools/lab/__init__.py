@@ -15,6 +15,7 @@ The parts, from top to bottom:
     container        the container backend
     lab              `Lab`, `System` and the backend protocol
     cgroups          creates and removes a container's cgroup
+    inotify          makes labs take turns within the user's limit of inotify instances
     switch           the userspace Ethernet switch that connects the systems
     enter            the helper process that sets up a container and becomes its PID 1
     subordinate_ids  maps the IDs of an ordinary user

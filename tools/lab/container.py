@@ -20,7 +20,7 @@ from pathlib import Path
 
 from services.lib.proc import FIXED_ENV, Completed, Output, run
 from services.lib.systemd import systemctl
-from tools.lab import enter, subordinate_ids
+from tools.lab import enter, inotify, subordinate_ids
 from tools.lab.cgroups import new_cgroup
 from tools.lab.errors import LabError, NotAllowed
 from tools.lab.lab import SwitchPort
@@ -56,11 +56,14 @@ class ContainerBackend:
     ) -> Iterator[Container]:
         """Start a container and yield it when it has finished booting.
 
+        If other labs use up the user's inotify instances, this first waits for them.
+
         Raises:
             NotAllowed: this host or user cannot run containers.
             LabError: the boot failed or timed out.
         """
         with ExitStack() as stack:
+            stack.enter_context(inotify.SLOTS.for_system())
             place = tempfile.TemporaryDirectory(prefix="strake-lab-")
             work = Path(stack.enter_context(place))
             (work / "credentials").mkdir()

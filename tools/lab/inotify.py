@@ -1,0 +1,145 @@
+"""Make labs wait for one another when the user's inotify instances would run out.
+
+Linux allows each user 128 instances by default, and a system takes about 14. So all of a user's
+processes share a number of *slots*, one for each system that fits. The rules are:
+
+- A process starts its first system once five slots are free, and takes three of them. Most labs
+  then never wait again.
+- A fourth system takes two more slots at once, so that two labs of five never wait for each other.
+- Any further system waits for another slot, but not for ever.
+- A process frees its slots when its last system ends.
+
+For example, a server has nine slots. Two test processes run their labs, and a third one waits until
+one of them has finished. A desktop that uses 60 instances has four slots, and runs one at a time.
+
+A slot is a Unix socket with an abstract name, so the kernel frees it however its process ends.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import socket
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+PER_SYSTEM = 14
+USUAL_LAB, LARGE_LAB = 3, 5
+HINT = "sudo sysctl fs.inotify.max_user_instances=1024"
+
+_LIMITS = ("/proc/sys/fs/inotify/max_user_instances", "/proc/sys/user/max_inotify_instances")
+"""The limit of the host, and that of this user namespace."""
+_POLL_S = 0.5
+_LONGEST_WAIT_TO_GROW_S = 600.0
+
+
+def limit() -> int:
+    """Return how many instances this user may have."""
+    return min(int(Path(path).read_text()) for path in _LIMITS if os.path.exists(path))
+
+
+def capacity() -> int:
+    """Return how many systems fit beside this user's other programs. It is at least one."""
+    return max(1, (limit() - _used_outside_labs()) // PER_SYSTEM)
+
+
+def _used_outside_labs() -> int:
+    """Count the instances of this user's processes. Those of labs are in other PID namespaces."""
+    own_namespace, count = os.readlink("/proc/self/ns/pid"), 0
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):  # The process has ended, or is not ours to look at.
+            is_ours = process.stat().st_uid == os.geteuid()
+            if is_ours and os.readlink(process / "ns/pid") == own_namespace:
+                count += sum(map(_is_inotify, (process / "fd").iterdir()))
+    return count
+
+
+def _is_inotify(descriptor: Path) -> bool:
+    try:
+        return os.readlink(descriptor) == "anon_inode:inotify"
+    except FileNotFoundError:
+        return False
+
+
+class Slots:
+    """The slots of one process. All instances with the same `name` share the capacity."""
+
+    def __init__(self, name: str, count_capacity: Callable[[], int] = capacity) -> None:
+        self._name, self._count_capacity = name, count_capacity
+        self._held: list[socket.socket] = []
+        self._running = 0
+        self._mutex = threading.Lock()
+
+    @contextmanager
+    def for_system(self) -> Iterator[None]:
+        """Wait until another system fits, and keep its slot until the block ends."""
+        self._wait()
+        try:
+            yield
+        finally:
+            with self._mutex:
+                self._running -= 1
+                if not self._running:
+                    self._release(keep=0)
+
+    def _wait(self) -> None:
+        total = self._count_capacity()
+        deadline, has_told = time.monotonic() + _LONGEST_WAIT_TO_GROW_S, False
+        while True:
+            with self._mutex:
+                has_waited_to_grow = self._running and time.monotonic() > deadline
+                if self._make_room(total) or has_waited_to_grow:
+                    self._running += 1
+                    return
+            if not has_told:
+                has_told = True
+                print(
+                    f"note: waiting for another lab, because only {total} systems fit into this"
+                    f" user's {limit()} inotify instances\nhint: {HINT}",
+                    file=sys.stderr,
+                )
+            # Two processes that look for slots at the same moment may each get too few.
+            time.sleep(_POLL_S * random.uniform(0.5, 1.5))
+
+    def _make_room(self, total: int) -> bool:
+        """Return whether another system may start now."""
+        if not self._running:
+            is_admitted = self._take(min(LARGE_LAB, total), total)
+            self._release(keep=USUAL_LAB if is_admitted else 0)
+            return is_admitted
+        has_all_slots = len(self._held) >= total  # Then waiting cannot help.
+        return has_all_slots or self._grow(total)
+
+    def _grow(self, total: int) -> bool:
+        before = len(self._held)
+        if self._running < before:
+            return True
+        if self._take(min(max(LARGE_LAB, before + 1), total), total):
+            return True
+        self._release(keep=before)
+        return False
+
+    def _take(self, wanted: int, total: int) -> bool:
+        """Take free slots until this process has `wanted` of them. Return whether it has."""
+        for number in range(total):
+            if len(self._held) >= wanted:
+                break
+            slot = socket.socket(socket.AF_UNIX)
+            try:
+                slot.bind(f"\0{self._name}-{number}")
+            except OSError:
+                slot.close()
+            else:
+                self._held.append(slot)
+        return len(self._held) >= wanted
+
+    def _release(self, keep: int) -> None:
+        while len(self._held) > keep:
+            self._held.pop().close()
+
+
+SLOTS = Slots(f"strake-lab-{os.geteuid()}")
