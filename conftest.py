@@ -13,6 +13,7 @@ pytest_plugins = [
     "tests.plugins.signals",
     "tests.plugins.sizes",
     "tests.plugins.time_limit",
+    "tests.plugins.unit_tests",
 ]
 
 # Neither a test nor a build that it starts may reach Debian's snapshot archive.

@@ -143,6 +143,7 @@ locked_python() {
   link="$STORE/cpython/for-${key:0:16}"
   if [[ ! -x $link ]]; then
     export_snapshot_setting
+    trust_host_certificates
     python="$("$(any_python)" -I -B "$ROOT/build-support/cpython.py" "$STORE" "$pins" \
       "cpython3$1")" || exit
     replace_link "../${python#"$STORE/"}" "$link"

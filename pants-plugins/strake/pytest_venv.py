@@ -3,10 +3,13 @@
 Pants would install that lock a second time with pex, which takes minutes. So `set_up_pytest`
 replaces the rule that prepares a batch of tests. It still calls that rule for a batch that needs
 other packages, coverage, xdist or a debug adapter. The rest of the `test` goal is Pants' own.
+
+Either way, a batch of unit tests is started through build-support/ordinary_user.py.
 """
 
 from __future__ import annotations
 
+import copy
 import os
 from collections.abc import Iterable
 
@@ -30,21 +33,26 @@ from pants.core.goals.test import TestExtraEnv, TestSubsystem
 from pants.core.util_rules.config_files import ConfigFiles, ConfigFilesRequest
 from pants.core.util_rules.environments import LOCAL_ENVIRONMENT_MATCHER
 from pants.core.util_rules.source_files import SourceFiles, SourceFilesRequest
+from pants.engine.addresses import Addresses
 from pants.engine.env_vars import EnvironmentVars, EnvironmentVarsRequest
 from pants.engine.fs import CreateDigest, Digest, DigestContents, Directory, MergeDigests, PathGlobs
 from pants.engine.process import Process, ProcessCacheScope
 from pants.engine.rules import Get, MultiGet, Rule, collect_rules, rule
-from pants.engine.target import TransitiveTargets, TransitiveTargetsRequest
+from pants.engine.target import Tags, Targets, TransitiveTargets, TransitiveTargetsRequest
 from pants.engine.unions import UnionRule
 from pants.option.global_options import GlobalOptions
 from pants.option.option_types import StrOption
 from pants.option.subsystem import Subsystem
+from pants.util.frozendict import FrozenDict
 from pants.util.logging import LogLevel
 
 from strake.layout import pinned_names
 
 _EXTRA_OUTPUT = "extra-output"
 """Pants copies what a test leaves in this directory to `dist/test`."""
+_ORDINARY_USER = "build-support/ordinary_user.py"
+_OTHER_THAN_UNIT = frozenset({"e2e", "slow"})
+"""The tags of the tests that are in tests/checks.toml."""
 
 
 class PytestVenv(Subsystem):
@@ -57,6 +65,34 @@ class PytestVenv(Subsystem):
         "the lock, because it stands for the packages in the tests' cache keys. If it is empty, "
         "pex installs the lock.",
     )
+    programs = StrOption(
+        default="",
+        help="The tools tree that unit tests get as /usr. If it is empty, they run like all other "
+        "tests: with the host's programs and the caller's privileges.",
+    )
+
+
+async def _for_kind(process: Process, request: TestSetupRequest, venv: PytestVenv) -> Process:
+    """Make a batch of unit tests run like an ordinary user's. Mark any other batch as such."""
+    if not venv.programs or request.metadata.environment != LOCAL_ENVIRONMENT_MATCHER:
+        return process
+    targets = await Get(Targets, Addresses(field_set.address for field_set in request.field_sets))
+    if any(_OTHER_THAN_UNIT.intersection(target[Tags].value or ()) for target in targets):
+        return _with(process, env=FrozenDict({**process.env, "STRAKE_TEST_KIND": "e2e"}))
+    script = await Get(Digest, PathGlobs([_ORDINARY_USER]))
+    return _with(
+        process,
+        argv=(venv.python, "-I", _ORDINARY_USER, venv.programs, *process.argv),
+        input_digest=await Get(Digest, MergeDigests([process.input_digest, script])),
+    )
+
+
+def _with(process: Process, **fields: object) -> Process:
+    """Return a changed copy. `dataclasses.replace` would call a constructor with other names."""
+    changed = copy.copy(process)
+    for name, value in fields.items():
+        object.__setattr__(changed, name, value)
+    return changed
 
 
 def _uses_defaults(request: TestSetupRequest, python: PythonSetup) -> bool:
@@ -134,7 +170,9 @@ async def set_up_pytest(
         with_pex: TestSetup = await pytest_runner.setup_pytest_for_target(
             request, pytest, test, coverage_config, coverage, shared_variables, options
         )
-        return with_pex
+        return TestSetup(
+            await _for_kind(with_pex.process, request, venv), with_pex.results_file_name
+        )
 
     files, roots, sandbox = await _inputs(request, pytest)
     variables = await Get(EnvironmentVars, EnvironmentVarsRequest(request.metadata.extra_env_vars))
@@ -168,7 +206,7 @@ async def set_up_pytest(
         level=LogLevel.DEBUG,
         cache_scope=ProcessCacheScope.PER_SESSION if test.force else ProcessCacheScope.SUCCESSFUL,
     )
-    return TestSetup(process, report)
+    return TestSetup(await _for_kind(process, request, venv), report)
 
 
 def replace_in(backend: Iterable[Rule | UnionRule]) -> list[Rule | UnionRule]:

@@ -5,6 +5,7 @@ python_test_utils(name="conftest")
 lab_tests(
     name="labs",
     sources=[
+        "build_sandbox_test.py",
         "config_check_test.py",
         "config_test.py",
         "health_test.py",

@@ -10,6 +10,7 @@ The parts, from top to bottom:
     signals        restores the signal handlers after each test
     sizes          leaves the tests marked `full_size` to the merge tier
     time_limit     gives every test a time limit
+    unit_tests     runs unit tests without privileges, and with only locked programs
     cpu_time       records each test's CPU time in the JUnit report
     machine_hooks  pytest hooks for tests that run machines: time limits, console output in reports,
                    and a retry

@@ -13,6 +13,7 @@ The parts, from top to bottom:
     pants_tiers             runs `./pants test`, limited to a tier for whole directories
     specs                   the directories and files that the arguments of Pants name
     package_prefetch        fetches the tests' packages that only the snapshot archive has
+    unit_programs           unpacks the locked programs of unit tests
     table, needs            the checks, and what each needs from its host
     subjects                lays out the files under test: a published release, a staged one, or the
                             work tree

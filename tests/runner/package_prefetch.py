@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import os
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 
 from services.lib.errors import StrakeError
-from tools.debian import commands, fetch, lock, prefetch
+from tools.debian import commands, fetch, lock, mirrors, prefetch, settings
+from tools.debian.transport import Transport
 from tools.workspace import store_dir
 
 _REPORT_INTERVAL_S = 10.0
@@ -29,3 +32,12 @@ def prefetch_packages(root: Path) -> None:
         prefetch.from_snapshot(packages, store_dir(), report)
     except StrakeError as error:
         print(f"warning: some tests may lack their packages: {error.message}", file=sys.stderr)
+
+
+def keep_default_mirror() -> None:
+    """On a host without a mirror, look up Debian's default one, which tests could not do."""
+    with suppress(StrakeError):  # A test that needs a package reports the cause.
+        choice = mirrors.choose(store_dir())
+        if not choice.mirrors:
+            transport = Transport(settings.network(store_dir(), os.environ))
+            next(fetch.Sources(choice, transport).in_order(), None)

@@ -25,8 +25,8 @@ from itertools import takewhile
 from pathlib import Path
 
 from services.lib.errors import StrakeError
-from tests.runner import table
-from tests.runner.package_prefetch import prefetch_packages
+from tests.runner import table, unit_programs
+from tests.runner.package_prefetch import keep_default_mirror, prefetch_packages
 from tests.runner.specs import Specs
 from tests.runner.table import SOURCE_TIERS, TIER_VARIABLE, Check, Tier
 from tools.lab import mode
@@ -216,6 +216,8 @@ def main(argv: Sequence[str]) -> int:
         )
     if "." in specs.trees:
         prefetch_packages(Path())
+    keep_default_mirror()
+    environment["PANTS_PYTEST_VENV_PROGRAMS"] = str(unit_programs.tree(Path()))
     if tier is Tier.MERGE:
         environment.pop(TIER_VARIABLE, None)
     if not is_limited(arguments):

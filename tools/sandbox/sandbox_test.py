@@ -6,9 +6,6 @@ import json
 import os
 import shutil
 import subprocess
-import sys
-import tempfile
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -145,27 +142,6 @@ def test_killing_the_caller_kills_all_sandboxed_processes(tmp_path: Path) -> Non
     assert canary not in _all_commands()
 
 
-def test_another_user_gets_the_same_view(open_directory: Path) -> None:
-    """Copy the launcher first, because other users may be unable to read root's home."""
-    user = os.geteuid() or 65534
-    entry = shutil.copy(enter.__file__, open_directory)
-    command = Sandbox(HOST_AS_TREE, cwd="/").command(sh("id -u; touch /usr/x"))
-    python = os.path.realpath(sys.executable)
-    command[0] = python if _readable(python) else "/usr/bin/python3"
-    command[command.index(str(Path(enter.__file__).resolve()))] = entry
-    done = subprocess.run(command, capture_output=True, user=user, group=user, check=False)
-    assert (done.stdout, b"Read-only" in done.stderr) == (b"0\n", True), done.stderr
-
-
-@pytest.fixture
-def open_directory() -> Iterator[Path]:
-    """Create a directory that all users can enter, unlike `tmp_path`."""
-    with tempfile.TemporaryDirectory(dir="/tmp") as name:
-        directory = Path(name)
-        directory.chmod(0o755)
-        yield directory
-
-
 def test_without_namespaces_nothing_runs(tmp_path: Path) -> None:
     """A nested sandbox cannot be created, and must fail instead of running the program."""
     inner = sandbox(tmp_path).command(["/bin/touch", "/build/ran"])
@@ -179,11 +155,6 @@ def test_without_namespaces_nothing_runs(tmp_path: Path) -> None:
     with pytest.raises(SandboxError, match="uid_map|namespace"):
         sandbox(tmp_path).run(inner)
     assert not (tmp_path / "build/ran").exists()
-
-
-def _readable(path: str) -> bool:
-    """Return whether all users can read and enter every ancestor of `path`."""
-    return all(parent.stat().st_mode & 0o005 == 0o005 for parent in Path(path).resolve().parents)
 
 
 def _all_commands() -> str:

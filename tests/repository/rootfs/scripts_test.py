@@ -669,6 +669,8 @@ def test_docker_service_proxies_its_sockets(
     write_script(
         tmp_path / "usr/lib/systemd/systemd-socket-proxyd", f'echo "passes on to ${{1#{tmp_path}}}"'
     )
+    # The real setpriv needs root to drop capabilities. The check `manuals` runs it.
+    write_script(tmp_path / "bin/setpriv", 'while [ "${1#--}" != "$1" ]; do shift; done; exec "$@"')
     result = run_script(tmp_path, "docker-api", **env)
     assert result.returncode == 0
     assert result.text.startswith(expected) if expected else result.text == ""
