@@ -311,6 +311,8 @@ def test_every_suggested_command_runs(
     if command == "./strake repository probe":
         monkeypatch.setattr("release.repository.public.check", lambda *_: 0)
         command += " --public-url http://127.0.0.1:1"
+    if command.startswith("./strake brand new"):  # The example's brand exists already.
+        command = command.replace("acme", "other")
     if command.startswith(("./strake base", "./strake product new")):
         assert call("new", str(tmp_path / "other")).exception is None
         monkeypatch.setenv("STRAKE_CALLER_DIR", str(tmp_path / "other"))

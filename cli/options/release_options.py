@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 import gc
 import re
+import shlex
 from collections.abc import Callable
 from functools import cache, partial
 from pathlib import Path
@@ -17,7 +18,7 @@ from cli.hints import propagate_options, shell_path
 from cli.options.channel_name import ChannelName
 from cli.options.checkout import open_checkout
 from cli.options.completers import brand_names, complete_brands
-from cli.paths import CallerPath, resolve_from_caller
+from cli.paths import CallerPath, assembled_product, resolve_from_caller
 from cli.publication import finish_publication
 from release.contents.artifacts import BRANDS, DEFAULT_BRAND, FORMATS_FILE
 from release.publishing import theme as face
@@ -164,7 +165,14 @@ def brand_dir(brand: str) -> Path:
     """
     names = brand_names(repo_root())
     if brand not in names:
-        raise BrandError(f"there is no brand {brand}", f"the brands are: {', '.join(names)}")
+        known = f"the brands are: {', '.join(names)}"
+        if assembled_product():  # A product cannot have a second brand.
+            raise BrandError(f"there is no brand {brand}", known)
+        raise BrandError(
+            f"there is no brand {brand}",
+            f"{known}; or create it",
+            command=f"./strake brand new {shlex.quote(brand)} --metal-only",
+        )
     return repo_root() / BRANDS / brand
 
 
@@ -237,7 +245,10 @@ def existing_repository(given: Path | None, brand: str) -> Path:
     default = repo_root() / REPOSITORY
     other = f"there is one in {shell_path(default)}; or " if Store(default).exists() else ""
     raise RepositoryError(
-        f"no repository in {directory}", f"{other}create one", command="./strake cut alpha"
+        f"no repository in {directory}",
+        f"{other}create one with a first cut, which compiles a kernel unless the brand has only"
+        " the metal flavor",
+        command="./strake cut alpha",
     )
 
 

@@ -47,7 +47,10 @@ def write(docs: Path, theme: Theme, version: Version, directory: Path) -> None:
         text = page.text
         if path == INDEX:
             title, _, rest = text.partition("\n")
-            about = f"This manual describes version {version}. Its examples use 400.0.0 and up."
+            about = (
+                f"This manual describes version {version}."
+                " The versions in its examples, such as 400.0.0, are made up."
+            )
             text = f"{title}\n\n{about}\n{rest}"
         if path in children:
             text += _toctree(_write_groups(page, children[path], directory))
