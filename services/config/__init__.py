@@ -13,6 +13,7 @@ The layers, from top to bottom:
     cloud, disks                       the tasks of clouds' guest agents; `strakectl disk`
     secureboot                         `strakectl secure-boot`; updates of the shim and the loader
     provision                          ties the stages together
+    early_network, progress            network settings before downloads; what health is told
     group_config                       applies the configs that fleet assigns to a running machine
     predict                            finds out what a config will do
     read                               passes user data to the parser of its format

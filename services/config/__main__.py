@@ -3,8 +3,9 @@
 Everything that needs no network is applied first, and then the service notifies systemd that it is
 ready. Where necessary, `strake-config-first` delays the boot until that point. The rest is applied
 as soon as the network is up: instance metadata, and user data that refers to remote files or to the
-machine's IP addresses. A config with `bootcmd` waits for the network too, as in cloud-init. Unit
-commands run last, in config order, followed by `runcmd`.
+machine's IP addresses. Its own network settings are put in force first. A config with `bootcmd`
+waits for the network too, as in cloud-init. Unit commands run last, in config order, followed by
+`runcmd`.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
-from services.config import sources
+from services.config import progress, sources
 from services.config.addresses import NAMES
 from services.config.apply import record
 from services.config.desired import Remote
@@ -63,6 +64,7 @@ def main() -> int:
         system.value("/proc/cmdline"),
         publish=record.Report.save,
         allow_growth=growth.close,
+        announce=progress.announce,
     )
     try:
         record.note_adoption()
@@ -79,6 +81,11 @@ def main() -> int:
     _reboot_if_needed(provisioner)
     if applied:
         growth.close()
+        progress.finish()
+    else:
+        provisioner.start_network(metadata)
+        if metadata.user_data is not None:
+            progress.announce(progress.Stage.WAITING, "waiting for the network")
     waiting = replace(provisioner.report, outcome=record.Outcome.IN_PROGRESS)
     (provisioner.report if applied else waiting).save()
     sd_notify("READY=1")
@@ -86,9 +93,9 @@ def main() -> int:
         # With `progress`, a config URL is awaited without end. It must not hold up local user data,
         # and its server is often gone once a first-boot config has been applied.
         is_needed = metadata.user_data is None and machine.node(str(record.APPLIED)) is None
-        progress = provisioner.show_progress if is_needed else None
+        on_wait = provisioner.show_progress if is_needed else None
         client = Client(current.metadata_urls)
-        metadata = metadata.merge(sources.network(current, system, client, progress))
+        metadata = metadata.merge(sources.network(current, system, client, on_wait))
     elif not metadata.addresses or not applied:
         metadata = metadata.merge(Metadata(addresses=_wait_for_addresses(system)))
     if (
@@ -103,6 +110,7 @@ def main() -> int:
     if current.name == "azure":
         _report_to_azure(provisioner)
     if not applied:
+        provisioner.start_network(metadata)  # The platform may have supplied a config since.
         provisioner.apply_user_data(metadata)
     _reboot_if_needed(provisioner)
     growth.close()
@@ -111,8 +119,10 @@ def main() -> int:
     for line in (*provisioner.report.findings, *provisioner.report.notes):
         print(line, flush=True)
     _log_lockouts(machine)
+    progress.finish()  # A unit command may block for as long as the machine runs.
     provisioner.run_commands()
     provisioner.report.save()
+    progress.finish()
     return 1 if provisioner.report.problems else 0
 
 

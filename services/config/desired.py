@@ -474,3 +474,7 @@ class Context:
     """The kernel command line. `kernelArguments` cannot remove its signed part."""
     macs: tuple[str, ...] = ()
     """The MAC addresses of the interfaces that configs call eth0, eth1, …, and udev does not."""
+    generated_macs: tuple[str, ...] = ()
+    """The translated bridges and bonds that the machine has with a MAC address of their own."""
+    is_offline: bool = False
+    """Leave out the configs and CA certificates that would have to be downloaded."""

@@ -8,9 +8,11 @@ config, so they stay in effect after a rollback to any release.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from fnmatch import fnmatchcase
+from pathlib import Path
 
 from services.config.desired import DesiredState, File
 from services.config.notice import Notice, about_file
@@ -26,14 +28,32 @@ _MAX_KEY_FILES = 500
 _MAX_NOTICES = 100
 
 
-def adapt(desired: DesiredState, macs: Sequence[str]) -> tuple[DesiredState, list[Notice]]:
-    """Return the adapted state, and what was left out. `macs` is as in `Context`."""
+def adapt(
+    desired: DesiredState, macs: Sequence[str], generated_macs: Collection[str] = ()
+) -> tuple[DesiredState, list[Notice]]:
+    """Return the adapted state, and what was left out. The addresses are as in `Context`."""
     notices: list[Notice] = []
-    if translated := tuple(_translated(desired.files, notices)):
+    if translated := tuple(_translated(desired.files, generated_macs, notices)):
         desired = replace(desired, files=(*desired.files, *translated))
     if macs and not _names_interfaces(desired):
         desired = _with_macs(desired, macs, notices)
     return desired, notices[:_MAX_NOTICES]
+
+
+def with_generated_macs(root: Path = Path("/")) -> tuple[str, ...]:
+    """Return the translated devices for which systemd-networkd generates a MAC address.
+
+    Earlier releases wrote such files. A config that is applied again must not change the address
+    of a machine in service.
+    """
+    directory, _, prefix = TRANSLATED.rpartition("/")
+    names = []
+    for path in sorted((root / directory[1:]).glob(f"{prefix}*.netdev")):
+        with suppress(OSError):
+            device = unit_file.settings(path.read_text(errors="replace")).get("NetDev", {})
+            if "MACAddress" not in device:
+                names.append(device.get("Name", ""))
+    return tuple(names)
 
 
 def _text(file: File) -> str:
@@ -43,13 +63,19 @@ def _text(file: File) -> str:
     return file.content.decode("utf-8-sig", "surrogateescape")
 
 
-def _translated(files: Sequence[File], notices: list[Notice]) -> Iterator[File]:
+def _translated(
+    files: Sequence[File], generated_macs: Collection[str], notices: list[Notice]
+) -> Iterator[File]:
     texts: dict[str, str] = {}
     for file in files:
         if file.path.rpartition("/")[0] != KEY_FILES:
             continue
         if file.mode is None or file.mode & 0o077:
             reason = "NetworkManager ignores a file that others can read: use mode 0600"
+        elif isinstance(file.content, bytes) and len(file.content) > _MAX_BYTES:
+            reason = f"it has {len(file.content)} bytes, and the limit is {_MAX_BYTES >> 10} KiB"
+        elif file.content == b"" and not file.append:
+            reason = "it is empty"
         elif not _text(file):
             reason = "only content that is in the config itself is translated for systemd-networkd"
         elif len(texts) == _MAX_KEY_FILES:
@@ -65,6 +91,8 @@ def _translated(files: Sequence[File], notices: list[Notice]) -> Iterator[File]:
 
     links, notes = key_files.read(texts)
     notices += (about_file(path, f"{path}: {note}") for path in notes for note in notes[path])
+    for link in links:
+        link.inherits_mac = link.kind in ("bond", "bridge") and link.name not in generated_macs
     for file in networkd.files(links, []):
         name = file.path.rpartition("/")[2].partition("-")[2]
         yield replace(file, path=TRANSLATED + name, mode=0o644)

@@ -140,3 +140,41 @@ def test_routes_get_the_default_metrics_of_networkmanager():
 def test_a_second_uplink_gets_the_next_metric():
     files, _ = translate(STATIC, STATIC.replace("ens2", "ens3"))
     assert "Metric=100" in files["ens2.network"] and "Metric=101" in files["ens3.network"]
+
+
+BRIDGE = "[connection] type=bridge interface-name=br0"
+
+
+def test_a_bridge_takes_the_address_of_a_port():
+    files, _ = translate(BRIDGE)
+    assert "MACAddress=none" in files["br0.netdev"]
+    assert {"OriginalName=br0", "MACAddressPolicy=none"} <= files["br0.link"]
+    files, _ = translate(f"{BRIDGE} [bridge] mac-address=02:00:00:00:00:01")
+    assert "MACAddress=02:00:00:00:00:01" in files["br0.netdev"] and "br0.link" not in files
+
+
+def test_a_bridge_in_service_keeps_its_generated_address(tmp_path):
+    profile = File(f"{KEY_FILES}/a.nmconnection", BRIDGE.replace(" ", "\n").encode(), 0o600)
+    netdev = tmp_path / f"{foreign_networks.TRANSLATED[1:]}br0.netdev"
+    netdev.parent.mkdir(parents=True)
+    for before in ("", "MACAddress=none\n"):
+        netdev.write_text(f"[NetDev]\nName=br0\nKind=bridge\n{before}")
+        generated = foreign_networks.with_generated_macs(tmp_path)
+        desired, _ = foreign_networks.adapt(DesiredState(files=(profile,)), (), generated)
+        assert any(b"MACAddress" in file.content for file in desired.files) == bool(before)
+
+
+def test_the_routes_of_another_table_stay_out_of_the_main_one():
+    addressing = "address1=192.0.2.2/24,192.0.2.1 route1=10.0.0.0/8,192.0.2.9"
+    files, notes = translate(f"{ETHERNET} [ipv4] {addressing} route-table=100")
+    (text,) = files.values()
+    assert "[Route]" not in text and "UseGateway=no" in text and "Address=192.0.2.2/24" in text
+    assert "routes of [ipv4] are left out" in str(notes)
+    files, notes = translate(f"{ETHERNET} [ipv4] {addressing} route-table=254")
+    assert "Gateway=192.0.2.1" in str(files) and not notes
+
+
+def test_a_key_file_that_is_too_large_is_named_with_its_size():
+    profile = File(f"{KEY_FILES}/a.nmconnection", b"#" * 70_000, 0o600)
+    _, (notice,) = foreign_networks.adapt(DesiredState(files=(profile,)), ())
+    assert "70000 bytes, and the limit is 64 KiB" in notice.text

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from services.config import addresses, afterburn, downloads
+from services.config import addresses, afterburn, downloads, early_network, foreign_networks
 from services.config.apply import first_boot, nodes, record, scripts, separate_var, system_disk
 from services.config.apply.accounts import EVERY_BOOT, FIRST_BOOT, MANUAL, KeyStore
 from services.config.apply.perform import perform
@@ -40,6 +40,7 @@ from services.config.imported_keys import with_imported_keys
 from services.config.kernel import loader
 from services.config.machine import MachineView
 from services.config.predict import intent
+from services.config.progress import Stage
 from services.config.read import is_first_boot_only, merge_states, read
 from services.config.sources.metadata import Metadata
 from services.config.sources.system import System
@@ -54,6 +55,7 @@ A different /etc/hostname was set by the user and is kept.
 MOTD = "/run/motd.d/55-config"
 
 _PLATFORM_KEYS = KeyStore("platform")
+_KEEP_KEYS = replace(_PLATFORM_KEYS, prune=False)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -68,12 +70,26 @@ def _refuse_download(remote: Remote) -> bytes:
     raise ConfigError("not downloaded")
 
 
+def _provided(metadata: Metadata) -> list[bytes]:
+    return [data for data in (metadata.vendor_data, metadata.user_data) if data]
+
+
+def _outcomes(
+    metadata: Metadata, results: Mapping[bytes, Outcome], *, was_applied: bool
+) -> list[Outcome]:
+    """Return an outcome for each config. `results` has those that this boot has applied."""
+    outcomes = [results.get(data, Outcome.APPLIED_EARLIER) for data in _provided(metadata)]
+    if not (metadata.complete or metadata.user_data):  # a datasource that failed may have some
+        outcomes.append(Outcome.APPLIED_EARLIER if was_applied else Outcome.FAILED)
+    return outcomes
+
+
 class Provisioner:
     """One provisioning run on the machine under `root`.
 
     Problems are not raised. They are passed to `log` and collected in `report`. `publish` gets
-    an interim report before a wait that can be long. `allow_growth` is called once it is known that
-    no config will partition the system disk.
+    an interim report before a wait that can be long, and `announce` a line that everybody may read.
+    `allow_growth` is called once it is known that no config will partition the system disk.
     """
 
     def __init__(
@@ -84,7 +100,11 @@ class Provisioner:
         root: Path = Path("/"),
         publish: Callable[[Report], object] = lambda _: None,
         allow_growth: Callable[[], object] = lambda: None,
+        announce: Callable[[Stage, str], object] = lambda _stage, _text: None,
     ) -> None:
+        self._announce = announce
+        self._is_boot = True
+        self._network_copies: set[str] = set()
         self._allow_growth = allow_growth
         self._machine = machine
         self._log = log
@@ -138,11 +158,9 @@ class Provisioner:
 
         All downloads precede the first write, unless there is a `bootcmd` or a server is down.
         """
-        macs = System(str(self._root)).renamed_macs
-        context = Context(metadata.hostname, metadata.addresses, self._cmdline, macs)
-        provided = [data for data in (metadata.vendor_data, metadata.user_data) if data]
-        was_applied = self._machine.node(str(record.APPLIED)) is not None
-        pending = [data for data in provided if not (was_applied and is_first_boot_only(data))]
+        self._is_boot = keys != MANUAL
+        context = self._context(metadata)
+        pending = self._pending(metadata)
         if metadata.user_data and not any(map(is_first_boot_only, pending)):
             self._allow_growth()
         if pending:
@@ -150,46 +168,101 @@ class Provisioner:
         self._rescue_keys = lambda: self._install_keys(
             [read(data, context, _refuse_download) for data in pending], keys
         )
+        was_applied = self._was_applied()
         fetch = fetch or self._download
-        inputs = [_Input(data, read(data, context, fetch)) for data in pending]
-        findings = [finding for item in inputs for finding in item.parsed.findings]
-        self.report = replace(self.report, findings=tuple(map(str, findings)))
-        disks = (disk for i in inputs if i.parsed.desired for disk in i.parsed.desired.disks)
-        if not any(map(system_disk.may_be_meant, disks)):
-            self._allow_growth()
-        refused = [item for item in inputs if not self._prepare_boot(item, keys)]
-        inputs = [
-            _Input(item.data, replace(item.parsed, desired=None)) if item in refused else item
-            for item in inputs
-        ]
-        moves_var = any(
-            i.parsed.desired and separate_var.pending(i.parsed.desired, self._machine)
-            for i in inputs
-        )
-        first = {
-            item: self._fetched(state, fetch, FIRST_BOOT)
-            for item in inputs
-            if (state := item.parsed.desired) and state.first_boot_only
-            if moves_var or not self.reboot_reasons  # the downloads would be repeated
-        }
-        first = {item: s and self._prepare_var(s, item.data, keys) for item, s in first.items()}
+        inputs = self._read_inputs(pending, context, fetch, keys)
+        first = self._prepare_first_boot(inputs, fetch, keys)
         if self.reboot_reasons:
             self.report = replace(self.report, outcome=Outcome.IN_PROGRESS)
             return
         is_whole = metadata.complete and all(i.parsed.desired and i.parsed.complete for i in inputs)
         store = replace(keys, prune=keys.prune and is_whole and None not in first.values())
         recurring = self._apply_recurring(inputs, metadata, context, fetch, store)
-
         results = {item.data: self._finish(item, recurring, first) for item in inputs}
-        outcomes = [results.get(data, Outcome.APPLIED_EARLIER) for data in provided]
-        if not (metadata.complete or metadata.user_data):  # a datasource that failed may have some
-            outcomes.append(Outcome.APPLIED_EARLIER if was_applied else Outcome.FAILED)
+        self._perform(early_network.removals(sorted(self._network_copies), self._machine))
+
+        outcomes = _outcomes(metadata, results, was_applied=was_applied)
         is_rejected = Outcome.REFUSED in outcomes or Outcome.FAILED in outcomes
         if is_rejected:
             self._install_keys([item.parsed for item in inputs], keys)
         if keys != MANUAL:
             self._record(is_rejected=is_rejected, is_whole=is_whole)
         self.report = replace(self.report, outcome=record.overall(outcomes))
+
+    def start_network(self, metadata: Metadata) -> None:
+        """Put the network settings in force that the configs have without any download.
+
+        A file that uses an address which is not known yet has to wait for that address.
+        """
+        known = addresses.UNSUBSTITUTED | dict(metadata.addresses)
+        context = replace(self._context(metadata), addresses=known, is_offline=True)
+        for data in self._pending(metadata):
+            if desired := read(data, context, _refuse_download).desired:
+                self._copy_network_files(desired)
+
+    def _copy_network_files(self, desired: DesiredState) -> None:
+        copies = early_network.copies(desired, self._machine)
+        variables = [variable.encode() for variable in addresses.UNSUBSTITUTED.values()]
+        texts = [file.content for file in copies if isinstance(file.content, bytes)]
+        if any(variable in text for text in texts for variable in variables):
+            return
+        if new := tuple(file for file in copies if file.path not in self._network_copies):
+            self._network_copies.update(file.path for file in new)
+            # What cannot be written, such as a file of a new user, is left to the config itself.
+            steps = plan(DesiredState(files=new), self._machine, _KEEP_KEYS).steps
+            perform(steps, atomic=False, root=self._root)
+
+    def _context(self, metadata: Metadata) -> Context:
+        return Context(
+            metadata.hostname,
+            metadata.addresses,
+            self._cmdline,
+            System(str(self._root)).renamed_macs,
+            foreign_networks.with_generated_macs(self._root),
+        )
+
+    def _was_applied(self) -> bool:
+        return self._machine.node(str(record.APPLIED)) is not None
+
+    def _pending(self, metadata: Metadata) -> list[bytes]:
+        """Return the configs that this boot applies."""
+        was_applied = self._was_applied()
+        return [d for d in _provided(metadata) if not (was_applied and is_first_boot_only(d))]
+
+    def _read_inputs(
+        self, configs: Sequence[bytes], context: Context, fetch: Fetch, keys: KeyStore
+    ) -> list[_Input]:
+        """Parse configs, and request what they need of the next boot. That may reject one."""
+        inputs = [_Input(data, read(data, context, fetch)) for data in configs]
+        findings = [finding for item in inputs for finding in item.parsed.findings]
+        self.report = replace(self.report, findings=tuple(map(str, findings)))
+        disks = (disk for i in inputs if i.parsed.desired for disk in i.parsed.desired.disks)
+        if not any(map(system_disk.may_be_meant, disks)):
+            self._allow_growth()
+        return [
+            item
+            if self._prepare_boot(item, keys)
+            else _Input(item.data, replace(item.parsed, desired=None))
+            for item in inputs
+        ]
+
+    def _prepare_first_boot(
+        self, inputs: Sequence[_Input], fetch: Fetch, keys: KeyStore
+    ) -> dict[_Input, DesiredState | None]:
+        """Return the first-boot configs with their downloads, or None for one that has failed."""
+        states = {item: item.parsed.desired for item in inputs if item.parsed.desired}
+        moves_var = any(separate_var.pending(state, self._machine) for state in states.values())
+        if self.reboot_reasons and not moves_var:
+            return {}  # The downloads would be repeated after the reboot.
+        fetched = {
+            item: self._fetched(state, fetch, FIRST_BOOT)
+            for item, state in states.items()
+            if state.first_boot_only
+        }
+        return {
+            item: state and self._prepare_var(state, item.data, keys)
+            for item, state in fetched.items()
+        }
 
     def run_commands(self) -> None:
         """Run the queued unit commands, the script and `runcmd`, in order.
@@ -206,6 +279,7 @@ class Provisioner:
         self._commands, self._recurring, self._ends_adoption = [], DesiredState(), False
         for step in steps:
             if script_plan.steps:
+                self._announce(Stage.RUNNING, "running the commands of the config")
                 self._publish(replace(self.report, outcome=Outcome.IN_PROGRESS))
             else:  # a unit command may block for as long as the machine runs
                 self._publish(self.report)
@@ -238,11 +312,13 @@ class Provisioner:
         # Imported lazily: urllib and ssl are large, and most configs download nothing.
         from services.config import fetching
 
+        self._announce(Stage.WAITING, f"downloading from {remote.url}")
         return fetching.fetch(remote, max_retry_s=math.inf, progress=self.show_progress)
 
     def show_progress(self, text: str) -> None:
         """Say what provisioning waits for, and let the user log in to find out why."""
         self._log(text)
+        self._announce(Stage.WAITING, text)
         notes = (*self.report.notes, text)
         self._publish(replace(self.report, outcome=Outcome.IN_PROGRESS, notes=notes))
         rescue, self._rescue_keys = self._rescue_keys, lambda: None
@@ -296,6 +372,7 @@ class Provisioner:
 
     def _fetched(self, desired: DesiredState, fetch: Fetch, store: KeyStore) -> DesiredState | None:
         """Fetch remote files and SSH keys. Return None if the config cannot do without them."""
+        fetch = self._after_network(desired, fetch)
         users = []
         for user in desired.users:
             user, problems = with_imported_keys(user, fetch, self._machine, store)
@@ -314,6 +391,16 @@ class Provisioner:
         self.fail(fetched.problems)
         self._note(fetched.notes)
         return fetched.desired
+
+    def _after_network(self, desired: DesiredState, fetch: Fetch) -> Fetch:
+        """Return a `fetch` that needs the config's network, which a merged config may add to."""
+
+        def fetch_with_network(remote: Remote) -> bytes:
+            if self._is_boot:
+                self._copy_network_files(desired)
+            return fetch(remote)
+
+        return fetch_with_network
 
     def _apply_recurring(
         self,
@@ -341,9 +428,12 @@ class Provisioner:
         if early := scripts.plan(desired, self._machine, early=True).steps:
             self._install_keys(results, store)
             self._publish(replace(self.report, outcome=Outcome.IN_PROGRESS))
+            self._announce(Stage.RUNNING, "running the bootcmd of the config")
             self._perform(early)
         if (fetched := self._fetched(desired, fetch, store)) is None:
             return Outcome.FAILED
+        if states:
+            self._announce(Stage.APPLYING, "applying the config")
         outcome = self._apply(fetched, store)
         if outcome is not Outcome.FAILED and states:
             self.fail(intent.save(desired, self._root))
@@ -369,6 +459,7 @@ class Provisioner:
         def with_markers(steps: Sequence[Step]) -> Sequence[Step]:
             return first_boot.with_markers(steps, desired, data, is_last=is_last)
 
+        self._announce(Stage.APPLYING, "applying the config")
         outcome = self._apply(
             first_boot.remaining(desired, self._machine), FIRST_BOOT, with_markers
         )

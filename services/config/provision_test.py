@@ -473,3 +473,44 @@ def test_a_config_server_that_is_gone_does_not_undo_a_first_boot(machine: FakeMa
     report = _boot(machine, "", complete=False, notes=("cannot fetch the config",))
     assert (report.outcome, report.problems) == ("earlier", ("cannot fetch the config",))
     assert machine.text(str(record.FAILED).lstrip("/")) is None
+
+
+NETWORK_FILE = "etc/systemd/network/10-static.network"
+STATIC = """{"ignition": {"version": "3.3.0"%s}, "storage": {"files": [
+{"path": "/etc/systemd/network/10-static.network", "contents": {"source": "data:,static"}},
+{"path": "/opt/tool", "contents": {"source": "http://example.org/x"}}]}}"""
+
+
+@pytest.mark.parametrize("is_served", [True, False])
+def test_network_files_are_in_force_during_the_downloads(machine, is_served):
+    copy, seen = NETWORK_FILE.replace("etc", "run"), []
+
+    def fetch(remote):
+        seen.append((machine.text(copy), machine.text(NETWORK_FILE)))
+        if not is_served:
+            raise ConfigError("404 Not Found")
+        return b"fetched"
+
+    machine._fetch = fetch
+    machine.boot((STATIC % "").encode())
+    assert seen == [("static", None)]
+    expected = (None, "static") if is_served else ("static", None)
+    assert (machine.text(copy), machine.text(NETWORK_FILE)) == expected
+
+
+@pytest.mark.parametrize(
+    ("config", "expected"),
+    [
+        (STATIC % ', "config": {"merge": [{"source": "http://example.org/more"}]}', "static"),
+        ("#cloud-config\ncoreos: {units: [{name: 10-static.network, content: static}]}", "static"),
+        (
+            "#cloud-config\ncoreos: {units: [{name: 10-static.network, content: $public_ipv4}]}",
+            None,
+        ),
+    ],
+    ids=["a merged config", "a network unit", "an unknown address"],
+)
+def test_the_network_is_started_before_a_config_can_be_read_whole(machine, config, expected):
+    provisioner = Provisioner(DirectoryMachine(machine.root), print, root=machine.root)
+    provisioner.start_network(Metadata("test", config.encode()))
+    assert machine.text(NETWORK_FILE.replace("etc", "run")) == expected

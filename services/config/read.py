@@ -54,7 +54,9 @@ def read(data: bytes, context: Context, fetch: Fetch, files: Path | None = None)
         return ParseResult(None, (Finding(Level.ERROR, error.line, error.message),))
     findings = (*user_data.findings, *result.findings)
     if result.desired:
-        desired, notices = foreign_networks.adapt(result.desired, context.macs)
+        desired, notices = foreign_networks.adapt(
+            result.desired, context.macs, context.generated_macs
+        )
         result = replace(result, desired=desired)
         findings += tuple(notice.locate(user_data.text, result.lines) for notice in notices)
     return replace(result, findings=_abridged(findings))

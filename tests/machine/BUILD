@@ -9,6 +9,7 @@ lab_tests(
         "config_check_test.py",
         "config_test.py",
         "health_test.py",
+        "in_force_test.py",
         "local_files_test.py",
         "manuals_test.py",
         "migration_test.py",

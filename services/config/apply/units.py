@@ -48,53 +48,86 @@ def plan(
     """Plan the units. `before` are the earlier steps, which may also write unit files."""
     before = tuple(before)
     desired = replace(desired, units=tuple(_with_ssh_socket(map(_corrected, desired.units))))
-    steps: list[Step] = []
+    steps = list(_all_files(desired, machine, refusals))
+    paths = [step.path for step in (*before, *steps) if isinstance(step, Write | MakeLink | Remove)]
+    services = _services(desired, (*before, *steps), machine)
+    generated = {_quadlet_unit(file) for file in desired.files}
+    provided = generated | _unit_names(paths)
+    existing = {unit.name for unit in services if _will_exist(unit, machine, provided)}
+    usable = [unit for unit in services if unit.name in existing]
+    absent = [unit for unit in services if unit.name not in existing and _is_wanted(unit)]
+    enablement = list(_enablement([u for u in usable if u.name not in generated], machine))
+    steps += (*enablement, *_user_presets(before, machine))
+    changed = [*paths, UNIT_DIRECTORIES[0]] if enablement else paths
+    if _adds_extension(before):
+        steps += _reloads_with_enablement(changed, absent, machine)
+        usable, absent = (
+            [unit for unit in services if unit.name in existing or _is_wanted(unit)],
+            [],
+        )
+    else:
+        steps += reloads.steps(changed)
+    steps += _restarts(usable, machine, paths)
+    steps += _stops_and_starts(desired, usable, changed, machine)
+    notes = [f"{unit.name} does not exist on this system" for unit in absent]
+    return UnitPlan(tuple(steps), _commands(usable), tuple(dict.fromkeys(notes)))
+
+
+def _all_files(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Iterator[Step]:
     for unit in desired.units:
         if "/" in unit.name or not unit.name:
             refusals.append(f"{unit.name!r} is not a valid unit name")
         else:
-            steps += _files(_unaliased(unit, desired, machine), machine)
-    if desired.first_boot_only and any(
-        "ConditionFirstBoot" in (unit.content or "") for unit in desired.units
-    ):
-        steps.append(Write(_FIRST_BOOT, b""))
-    paths = [step.path for step in (*before, *steps) if isinstance(step, Write | MakeLink | Remove)]
+            yield from _files(_unaliased(unit, desired, machine), machine)
+    asks_for_first_boot = any("ConditionFirstBoot" in (u.content or "") for u in desired.units)
+    if desired.first_boot_only and asks_for_first_boot:
+        yield Write(_FIRST_BOOT, b"")
+
+
+def _services(desired: DesiredState, steps: Sequence[Step], machine: MachineView) -> list[Unit]:
+    """Return the config's systemd units, and those that only its presets enable or disable."""
     services = [unit for unit in desired.units if not unit.name.endswith(NETWORK)]
     decided = {unit.name for unit in services if unit.enabled is not None or unit.masked}
-    selected = presets.selection("system", (*before, *steps), machine)
-    services += [Unit(name, enabled=on) for name, on in selected.items() if name not in decided]
-    generated = {_quadlet_unit(file) for file in desired.files}
-    provided = generated | {
+    selected = presets.selection("system", steps, machine)
+    return services + [Unit(n, enabled=on) for n, on in selected.items() if n not in decided]
+
+
+def _unit_names(paths: Iterable[str]) -> set[str]:
+    """Return the units that these files provide without an extension being merged."""
+    return {
         path.rpartition("/")[2]
         for path in paths
         if "/systemd/system/" in path and not path.startswith(reloads.EXTENSION_DIRECTORIES)
     }
-    usable = [unit for unit in services if _will_exist(unit, machine, provided)]
-    missing = [unit for unit in services if not _will_exist(unit, machine, provided)]
-    enablement = list(_enablement([u for u in usable if u.name not in generated], machine))
-    steps += (*enablement, *_user_presets(before, machine))
-    changed = [*paths, UNIT_DIRECTORIES[0]] if enablement else paths
-    reload_steps: list[Step] = list(reloads.steps(changed))
-    if _adds_extension(before):
-        # The units of an extension appear when it is merged, and can be enabled only then.
-        merged = reload_steps.index(reloads.MERGE_EXTENSIONS) + 1
-        wanted = [unit for unit in missing if _is_wanted(unit)]
-        reload_steps[merged:merged] = [s for unit in wanted for s in _enablement([unit], machine)]
-        usable, missing = [u for u in services if u not in missing or u in wanted], []
-    steps += reload_steps
-    steps += _restarts(usable, machine, paths)
-    if stopped := [unit.name for unit in usable if _should_stop(unit, machine)]:
-        steps.append(Run(systemctl.command("--no-block", "stop", *stopped), critical=False))
+
+
+def _reloads_with_enablement(
+    changed: Sequence[str], units: Iterable[Unit], machine: MachineView
+) -> Iterator[Step]:
+    """The units of an extension appear when it is merged, and can be enabled only then."""
+    for step in reloads.steps(changed):
+        yield step
+        if step == reloads.MERGE_EXTENSIONS:
+            for unit in units:
+                yield from _enablement([unit], machine)
+
+
+def _stops_and_starts(
+    desired: DesiredState, units: Iterable[Unit], changed: Iterable[str], machine: MachineView
+) -> Iterator[Run]:
+    if stopped := [unit.name for unit in units if _should_stop(unit, machine)]:
+        yield Run(systemctl.command("--no-block", "stop", *stopped), critical=False)
     # A cloud-config starts units only through explicit commands, in its own order.
     if desired.first_boot_only and any(path.startswith(reloads.UNIT_SOURCES) for path in changed):
-        steps.append(Run(systemctl.command("--no-block", "start", *BOOT_TARGETS), critical=False))
-    commands = [
+        yield Run(systemctl.command("--no-block", "start", *BOOT_TARGETS), critical=False)
+
+
+def _commands(units: Iterable[Unit]) -> tuple[Run, ...]:
+    return tuple(
         Run(systemctl.command(unit.command, unit.name), critical=False)
-        for unit in usable
+        for unit in units
         if unit.command
-    ]
-    notes = [f"{unit.name} does not exist on this system" for unit in missing if _is_wanted(unit)]
-    return UnitPlan(tuple(steps), tuple(commands), tuple(dict.fromkeys(notes)))
+    )
 
 
 def _corrected(unit: Unit) -> Unit:

@@ -63,6 +63,7 @@ def _dispatch(options: argparse.Namespace, host: Host) -> tuple[object, list[str
     match options.command:
         case "list":
             layout = host.layout()
+            layout = replace(layout, disks=[d for d in layout.disks if not d.is_merged_image])
             disks = [as_json(layout, disk) for disk in layout.disks]
             has_tpm = host.path(str(cryptsetup.TPM)).exists()
             return {"disks": disks, "tpm": has_tpm}, _table(layout)

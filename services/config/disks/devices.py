@@ -56,6 +56,11 @@ class Device:
         return self.content == LUKS and not self.children
 
     @property
+    def is_merged_image(self) -> bool:
+        """Whether it is a read-only image without a mount point, as that of an extension is."""
+        return self.type == "loop" and self.read_only and not any(d.mounts for d in self.walk())
+
+    @property
     def fingerprint(self) -> str:
         """A digest that changes when another disk gets this name, or the contents are replaced."""
         facts = [

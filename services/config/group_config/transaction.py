@@ -14,7 +14,7 @@ import traceback
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
 
-from services.config import addresses, downloads, sources, userdata
+from services.config import addresses, downloads, foreign_networks, sources, userdata
 from services.config.apply import once
 from services.config.apply.steps import Run
 from services.config.desired import Context, DesiredState, Instance, Level, Script
@@ -166,7 +166,8 @@ class _Transaction:
     def _parse(self) -> list[_Layer]:
         known = self._system.addresses()
         cmdline = self._store.live.text("/proc/cmdline")
-        context = Context(socket.gethostname(), known, cmdline, sources.System().renamed_macs)
+        macs, generated = sources.System().renamed_macs, foreign_networks.with_generated_macs()
+        context = Context(socket.gethostname(), known, cmdline, macs, generated)
         running = {(layer["group"], layer["digest"]) for layer in self._old.layers}
         result = []
         for layer in self._new.layers:

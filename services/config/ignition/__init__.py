@@ -222,16 +222,21 @@ class _Parser:
 
     def _render(self, config: _Config, report: Report) -> _Config:
         """Fetch the referenced configs, and merge them into the config or replace it."""
-        self._fetcher.set_transport(config.tree.get("ignition", {}), report)
+        if not self._context.is_offline:
+            self._fetcher.set_transport(config.tree.get("ignition", {}), report)
         if report.failed:
             return config
         references = config.tree.get("ignition", {}).get("config", {})
         if references.get("replace", {}).get("source"):
+            if self._is_left_out(references["replace"]):
+                return config
             path: Path = ("ignition", "config", "replace")
             return self._load_reference(references["replace"], path, config, report) or config
         key = "merge" if config.version >= (3, 0) else "append"
         result = config
         for index, reference in enumerate(references.get(key, ())):
+            if self._is_left_out(reference):
+                continue
             path = ("ignition", "config", key, index)
             other = self._load_reference(reference, path, config, report)
             if other is None:
@@ -242,6 +247,9 @@ class _Parser:
             else:
                 result = _Config(spec2.append(result.tree, other.tree), result.version)
         return result
+
+    def _is_left_out(self, reference: Object) -> bool:
+        return self._context.is_offline and not reference["source"].startswith("data:")
 
     def _check_merged(self, config: _Config, report: Report) -> None:
         """Report errors that appear only after merging, such as a file under a symlink."""

@@ -19,6 +19,7 @@ _RESERVED = re.compile(
     r"(--|r[ow]|(rd)?init|root(fstype|flags)?|dm[-_]mod\.\w+|strake\.[\w.-]+)(=|$)"
 )
 _FOREIGN = re.compile(r"(coreos|flatcar|ignition|ostree|rd)\.(?!config\.url=)")
+_OF_INITRD_NETWORK = re.compile(r"(ip|nameserver|vlan|bond|bridge|team|ifname|bootdev|BOOTIF)=")
 _CGROUP_V1 = re.compile(r"systemd\.(unified_cgroup_hierarchy=(0|false|no)|legacy_systemd_cgroup)")
 _SECURITY_MODULES = ("landlock", "lockdown", "yama", "selinux")
 _NO_SELINUX = "can turn off SELinux, which keeps containers from the host's files and secrets"
@@ -40,6 +41,8 @@ def why_ignored(word: str) -> str:
     """Return why an argument has no effect on this system, or "" if no reason is known."""
     if _CGROUP_V1.match(word):
         return "there is only cgroup v2"
+    if _OF_INITRD_NETWORK.match(word):
+        return "only the initrd of other distributions reads it; use a file in /etc/systemd/network"
     return "only other distributions read it" if _FOREIGN.match(word) else ""
 
 

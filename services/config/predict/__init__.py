@@ -17,6 +17,7 @@ The parts, from top to bottom:
     shell_code, network, foreign_settings
                             the checks of commands, interface names and files of other systems
     script_operands         the checks of the files, units and accounts that commands name
+    tmpfiles                the check of the owners in tmpfiles.d
     bakery, kernel_features
                             the checks of Flatcar's extensions, and of modules and zram
     rebuilders, settings    the checks of the settings of updates, etcd and fleet

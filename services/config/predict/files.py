@@ -11,7 +11,7 @@ from services.config import writable_paths
 from services.config.apply import quadlets
 from services.config.desired import DEFAULT_USER
 from services.config.notice import Notice, about_file, did_you_mean, misspelling_of
-from services.config.predict import foreign_settings, rebuilders
+from services.config.predict import foreign_settings, rebuilders, tmpfiles
 from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.unit_files import TYPES
 from services.lib.release import extension_names
@@ -126,6 +126,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
             yield from _link(path, setup)
     yield from _secrets(setup)
     yield from _homes(setup)
+    yield from tmpfiles.check(setup)
     yield from foreign_settings.check(setup)
     yield from _extensions(setup)
     yield from rebuilders.check(setup)

@@ -14,18 +14,23 @@ from services.config.predict.setup import ProvisionedMachine
 FSTAB = "/etc/fstab"
 _NO_DRIVER = ("", "auto", "none", "bind", "swap")
 _NETWORK = ("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs")
+_UNSTABLE = re.compile(r"/dev/(?:[sv]d[a-z]+\d*|nvme\d+n\d+(?:p\d+)?|md\d+|dm-\d+)")
+"""The kernel gives these names in the order in which it finds the disks."""
+_CAN_CHANGE = "a name that can change between boots: use one in /dev/disk/by-id or by-label"
 
 
 def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the problems of the config's mounts."""
     for file in units.own_files(setup):
         stem, _, kind = file.unit.rpartition(".")
-        if kind not in ("mount", "automount"):
+        if kind not in ("mount", "automount", "swap"):
             continue
         values = {entry.key: entry.value for entry in file.entries}
         source, options = values.get("What", ""), values.get("Options", "")
         if reason := _type_problem(values.get("Type", ""), source, options, setup):
             yield file.notice(f"{file.unit} fails: {reason}", "Type")
+        if _UNSTABLE.fullmatch(source):
+            yield file.notice(f"{file.unit} mounts {source}, {_CAN_CHANGE}", source)
         where = values.get("Where", "")
         if where.startswith("/") and "%" not in where:
             expected = escape_path(posixpath.normpath(where))
@@ -40,6 +45,8 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
             reason = "the root file system is read-only: use a mount point below /var or /mnt"
         if reason:
             yield about_file(FSTAB, f"{where} in {FSTAB} cannot be mounted: {reason}", where)
+        elif _UNSTABLE.fullmatch(what):
+            yield about_file(FSTAB, f"{FSTAB} mounts {what}, {_CAN_CHANGE}", what)
 
 
 def _type_problem(kind: str, what: str, options: str, setup: ProvisionedMachine) -> str:

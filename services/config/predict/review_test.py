@@ -50,7 +50,7 @@ def service(text, **sections):
     return butane(units=[unit("a.service", f"[Service]\n{text}\n")], **sections)
 
 
-def mount(kind, name="var-data.mount", what="/dev/sdb"):
+def mount(kind, name="var-data.mount", what="/dev/disk/by-label/data"):
     return butane(units=[unit(name, f"[Mount]\nWhat={what}\nWhere=/var/data\nType={kind}\n")])
 
 
@@ -136,6 +136,23 @@ WITHOUT_EFFECT = {
     "the kernel has no cifs file system": mount("auto", what="//host/share"),
     "it must be named var-data.mount": mount("ext4", "data.mount"),
     "the kernel has no btrfs": with_file("/etc/fstab", "/dev/sdb /var/data btrfs defaults\n"),
+    "mounts /dev/vdb, a name that can change": mount("ext4", what="/dev/vdb"),
+    "fstab mounts /dev/nvme1n1p2, a name": with_file("/etc/fstab", "/dev/nvme1n1p2 /var/a ext4\n"),
+    "names the user polkitd, which does not": with_file(
+        "/etc/tmpfiles.d/a.conf", "d /var/lib/a 0700 polkitd root -\n"
+    ),
+    "names the group ssh_keys, which does not": with_file(
+        "/etc/tmpfiles.d/a.conf", '# z /x - no no\nz "/var/a b" 0640 0 :ssh_keys\n'
+    ),
+    "leaves port 22 open": butane(
+        files=[file("/etc/ssh/sshd_config.d/a.conf", "Port 2222\n")],
+        units=[
+            {
+                "name": "sshd.socket",
+                "dropins": [{"name": "a.conf", "contents": "[Socket]\nListenStream=2222\n"}],
+            }
+        ],
+    ),
     "/data in /etc/fstab cannot be mounted": with_file("/etc/fstab", "/dev/sdb /data ext4 rw\n"),
     "is mounted only while the config is applied": butane(
         filesystems=[{"device": "/dev/sdb", "format": "ext4", "path": "/var/data"}]
@@ -300,7 +317,12 @@ CORRECT = {
     ),
     "a disk": butane(
         filesystems=[
-            {"device": "/dev/sdb", "format": "ext4", "path": "/var/data", "with_mount_unit": True}
+            {
+                "device": "/dev/disk/by-id/a",
+                "format": "ext4",
+                "path": "/var/data",
+                "with_mount_unit": True,
+            }
         ]
     ),
     "no automatic reboots": cloud(coreos={"update": {"reboot-strategy": "off"}}),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from services.config.notice import Notice, about_file, did_you_mean, misspelling_of
 from services.config.predict.accounts import is_number
@@ -179,8 +179,30 @@ def _listener(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]
     elif sockets and {"ssh.service", "sshd.service"}.intersection(clues):
         text = "disabling sshd.service does not turn SSH off: mask sshd.socket, which starts it"
         yield Notice(text, clues)
-    if not listens:
-        return
+    if listens:
+        yield from _unheard_addresses(config, sockets[0], listens)
+        yield from _other_ports(config, sockets[0], listens)
+
+
+def _other_ports(config: SshdConfig, socket: str, listens: Sequence[str]) -> Iterator[Notice]:
+    """Yield the ports that stay open, although `Port` has moved sshd away from them."""
+    named = config.all("port")
+    wanted = {setting.value for setting in named}
+    for setting in config.all("listenaddress"):
+        wanted.update(re.findall(r"(?:^[^:]+|\]):(\d+)$", setting.value))
+    ports = {value.rpartition(":")[2] for value in listens}
+    others = sorted(port for port in ports - wanted if port.isdigit())
+    # If the socket lacks the named port, the advice for that also closes the others.
+    if others and wanted and wanted <= ports:
+        setting = (*named, *config.all("listenaddress"))[0]
+        text = (
+            f"{setting} leaves port {', '.join(others)} open, because {socket} also listens there: "
+            "begin its drop-in with an empty ListenStream="
+        )
+        yield about_file(setting.path, text, setting.keyword)
+
+
+def _unheard_addresses(config: SshdConfig, socket: str, listens: Sequence[str]) -> Iterator[Notice]:
     ports = {value.rpartition(":")[2] for value in listens}
     for setting in (*config.all("port"), *config.all("listenaddress")):
         if setting.key == "port":
@@ -194,8 +216,8 @@ def _listener(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]
             if setting.key != "port" and not re.search(r"(?:\.\d+|\]):\d+$", address):
                 address = f"[{address}]:22" if ":" in address else f"{address}:22"
             text = (
-                f"{setting} has no effect, because {sockets[0]} listens on {', '.join(listens)}: "
-                f"add a drop-in to {sockets[0]} with an empty ListenStream= and "
+                f"{setting} has no effect, because {socket} listens on {', '.join(listens)}: "
+                f"add a drop-in to {socket} with an empty ListenStream= and "
                 f"ListenStream={address}"
             )
             yield about_file(setting.path, text, setting.keyword)

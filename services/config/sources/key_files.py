@@ -28,6 +28,11 @@ _ETHERNET: link_values.Table = {
 }
 _METRICS = {"ethernet": 100, "bond": 300, "vlan": 400, "bridge": 425, "dummy": 550}
 """NetworkManager's default metrics of routes, which decide between several uplinks."""
+_MAIN_TABLE = ("", "0", "254")
+_LEARNED_ROUTES = {
+    "DHCPv4": ("DHCPv4.UseGateway", "DHCPv4.UseRoutes"),
+    "IPv6AcceptRA": ("IPv6AcceptRA.UseGateway", "IPv6AcceptRA.UseRoutePrefix"),
+}
 _DHCP4: link_values.Table = {
     "dhcp-hostname": ("DHCPv4.Hostname", link_values.domain),
     "dhcp-send-hostname": ("DHCPv4.SendHostname", link_values.boolean),
@@ -235,6 +240,21 @@ def _add_addressing(
     if not addresses and _method(settings) == "manual":
         raise ValueError(f"{settings.at('method')} is manual, but there is no address")
     link.addresses += tuple(addresses)
+    if settings.text("route-table") in _MAIN_TABLE:
+        _add_routes(link, settings, gateway, metric, automatic=automatic)
+    else:  # In the main table, its routes would take the traffic of other interfaces.
+        settings.note(f"the routes of [{settings.path}] are left out: route-table is not supported")
+        settings.accept("never-default", *_numbered(settings, r"routes?\d*(?:_options)?"))
+        link.options |= dict.fromkeys(_LEARNED_ROUTES[automatic], "no")
+    link.add_dns(
+        settings.words("dns", plain_address), settings.words("dns-search", link_values.domain)
+    )
+    if settings.flag("may-fail") is False:
+        option = "Link.RequiredFamilyForOnline"
+        link.options[option] = "both" if option in link.options else settings.path
+
+
+def _add_routes(link: Link, settings: Entry, gateway: str, metric: str, *, automatic: str) -> None:
     if settings.flag("never-default"):
         link.options[f"{automatic}.UseGateway"] = "no"
     elif gateway and (default := route("default", gateway, metric)).gateway:
@@ -247,12 +267,6 @@ def _add_addressing(
         link.routes += (
             route(target, via, link_values.metric(own_metric) if own_metric else metric),
         )
-    link.add_dns(
-        settings.words("dns", plain_address), settings.words("dns-search", link_values.domain)
-    )
-    if settings.flag("may-fail") is False:
-        option = "Link.RequiredFamilyForOnline"
-        link.options[option] = "both" if option in link.options else settings.path
 
 
 def _numbered(settings: Entry, pattern: str) -> list[str]:

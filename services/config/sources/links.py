@@ -39,6 +39,8 @@ class Link:
     name: str
     mac: str = ""
     """The MAC addresses that select a physical interface, or the address of a virtual one."""
+    inherits_mac: bool = False
+    """A bond or bridge without a `mac` takes that of a member, as under NetworkManager."""
     name_pattern: str = ""
     driver: str = ""
     kind: str = ""

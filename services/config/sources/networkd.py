@@ -49,6 +49,12 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
         path = f"{DIRECTORY}/{'yx' if is_container_name else 'zy'}-{name}"
         if link.kind:
             result.append(File(f"{path}.netdev", _text(_netdev(link))))
+            if link.inherits_mac and not link.mac:  # Otherwise udev would generate an address.
+                keep = [
+                    ("Match.OriginalName", _device_name(link)),
+                    ("Link.MACAddressPolicy", "none"),
+                ]
+                result.append(File(f"{path}.link", _text(keep)))
         elif link.device_options and (link.mac or link.driver) and not link.name_pattern:
             result.append(File(f"{DIRECTORY}/90-platform-{name}.link", _text(_hardware(link))))
         elif ignored := _hardware_changes(link):
@@ -110,8 +116,8 @@ def _hardware(link: Link) -> Settings:
 
 def _netdev(link: Link) -> Settings:
     options = {"NetDev.Name": _device_name(link), "NetDev.Kind": link.kind}
-    if link.mac:
-        options["NetDev.MACAddress"] = link.mac
+    if link.mac or link.inherits_mac:
+        options["NetDev.MACAddress"] = link.mac or "none"
     if link.kind == "bond" and "Bond.ARPIntervalSec" not in link.device_options:
         # Without link monitoring, a bond never fails over from a dead interface.
         options["Bond.MIIMonitorSec"] = "100ms"

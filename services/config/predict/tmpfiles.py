@@ -1,0 +1,36 @@
+"""Finds lines of tmpfiles.d(5) whose user or group does not exist."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from services.config.notice import Notice, about_file
+from services.config.predict.accounts import is_number
+from services.config.predict.setup import ProvisionedMachine
+
+_FILE = re.compile(r"/(?:etc|run)/tmpfiles\.d/[^/]+\.conf")
+_FIELD = re.compile(r"""(?:"[^"]*"|'[^']*'|\S)+""")
+
+
+def check(setup: ProvisionedMachine) -> Iterator[Notice]:
+    """Yield each unknown owner. systemd-tmpfiles skips its line, and fails."""
+    accounts = setup.machine.accounts
+    declared = _declared(setup)
+    for path, text in setup.texts.items():
+        if not _FILE.fullmatch(path):
+            continue
+        for line in re.findall(r"(?m)^[ \t]*[^#\s].*", text):
+            owners = [field.strip("\"'").removeprefix(":") for field in _FIELD.findall(line)[3:5]]
+            kinds = (("user", accounts.users), ("group", accounts.groups))
+            for name, (kind, known) in zip(owners, kinds, strict=False):
+                is_name = name not in ("", "-") and "%" not in name and not is_number(name)
+                if is_name and name not in known and name not in declared:
+                    message = f"{path} names the {kind} {name}, which does not exist: create it"
+                    yield about_file(path, message, name)
+
+
+def _declared(setup: ProvisionedMachine) -> set[str]:
+    """Return the words of the config's files for systemd-sysusers, which runs first."""
+    texts = (text for path, text in setup.texts.items() if "/sysusers.d/" in path)
+    return {word for text in texts for word in text.split()}
