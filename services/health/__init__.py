@@ -10,10 +10,16 @@ The layers, from top to bottom:
     licences               `strakectl licences`
     report                 the list, and its formats
     privileged             the socket of the checks that need root
-    user_units, containers, docker, essential_units, firewall, network, sshd   those checks
-    blocked_units          the check of enabled services that a dependency blocks
+    docker                 the check of Docker Engine
+    user_units, containers, essential_units, firewall, network, sshd   those checks
+    arrays, bonds, sysctls   the checks of RAID, of bonded links and of kernel settings
+    system_units           applies the checks of units to the system's manager
+    quadlets, unit_links   Quadlet files without a unit; finds the enabled units
+    enabled_units          compares what is enabled with what runs
+    dependencies, unit_history   why a unit cannot start; who has stopped it
     clock, shares          the checks of the date and of network file systems
     storage, system, certificates   the checks of disks, units and certificates
+    service_manager        asks systemd about units
     kernel_modules         the check of a vendor's kernel modules
     secrets                removes secrets from text
     startup                what the commands put off loading

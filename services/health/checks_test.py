@@ -16,7 +16,6 @@ from services.health import (
     shares,
     sshd,
     storage,
-    system,
 )
 
 BUILT = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
@@ -112,13 +111,10 @@ def test_sshd_is_asked_only_about_changed_settings(tmp_path):
     assert sshd.is_needed(tmp_path)
 
 
-def test_units_that_did_not_start_are_one_problem(tmp_path, monkeypatch):
-    write(tmp_path, "run/systemd/system/x")
-    write(tmp_path, "run/motd.d/60-units", "Not started: a failed\nNot started: b failed\n")
-    listing = SimpleNamespace(text="strake-units.service loaded failed failed A\n")
-    monkeypatch.setattr(system.systemctl, "run", lambda *_, **__: listing)
+def test_the_entries_of_a_notice_are_one_problem(tmp_path):
+    write(tmp_path, "run/motd.d/55-config", "Configuration: a failed\nConfiguration: b failed\n")
     (problem,) = report.collect(list, tmp_path)
-    assert problem.message == "Not started: a failed; Not started: b failed"
+    assert problem.message == "Configuration: a failed; Configuration: b failed"
 
 
 @pytest.mark.parametrize(

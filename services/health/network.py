@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from services.health import bonds
 from services.lib.machine.problems import Problem
 from services.lib.systemd import unit_file
 
@@ -15,14 +16,17 @@ _HINT = "see why: sudo networkctl reload; journalctl -b -u systemd-networkd"
 
 
 def is_needed(root: Path) -> bool:
-    """Return whether networkd has started, and has a virtual device or a private file to load."""
+    """Return whether networkd has a virtual device or a private file, or there is a bond."""
+    if bonds.names(root):
+        return True
     return (root / "run/systemd/netif/state").exists() and any(
         path.suffix == ".netdev" or not path.stat().st_mode & 0o004 for path in _files(root)
     )
 
 
 def collect(root: Path) -> Iterator[Problem]:
-    """Yield the files that networkd may not read, and the devices that it has not created."""
+    """Yield the files that networkd may not read, the devices that it lacks, and weak bonds."""
+    networks = []
     for path in _files(root):
         shown = f"/{path.relative_to(root)}"
         if not _is_readable(path):
@@ -33,10 +37,12 @@ def collect(root: Path) -> Iterator[Problem]:
             continue
         parts = (path, *sorted(path.with_name(f"{path.name}.d").glob("*.conf")))
         settings = unit_file.settings("\n".join(part.read_text(errors="replace") for part in parts))
+        networks.append(settings)
         name = settings.get("NetDev", {}).get("Name")
         if name and not settings.get("Match") and not (root / "sys/class/net" / name).exists():
             message = f"the network interface {name} of {shown} does not exist"
             yield Problem("network", message, _HINT, "critical", name)
+    yield from bonds.degraded(root, networks)
 
 
 def failed_interfaces(root: Path) -> Iterator[Problem]:

@@ -10,18 +10,23 @@ from __future__ import annotations
 import json
 import socket
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from services.health import (
+    arrays,
     containers,
     docker,
     essential_units,
     firewall,
     network,
     sshd,
+    sysctls,
     system,
+    system_units,
     user_units,
 )
+from services.health.service_manager import ServiceManager
 from services.lib import proc
 from services.lib.errors import StrakeError
 from services.lib.machine.problems import Problem
@@ -36,12 +41,20 @@ _CHECKS = {
     "the firewall": firewall,
     "the network": network,
     "the settings of sshd": sshd,
+    "the sysctl settings": sysctls,
+    "the mapped devices": arrays,
 }
 
 
-def ask(root: Path) -> list[Problem]:
+def ask(root: Path, manager: ServiceManager) -> list[Problem]:
     """Ask the socket for the problems. Without a whole response, name what is not checked."""
-    if not (root / "run/systemd/system").exists() or not (needed := _needed(root)):
+    if not system_units.is_booted(root):
+        return []
+    needed = _needed(root)
+    with suppress(proc.ProgramError):  # The other checks of units report that.
+        if system_units.has_down_units(root, manager):
+            needed.append(system_units.NAME)
+    if not needed:
         return []
     try:
         with socket.socket(socket.AF_UNIX) as connection:
@@ -56,9 +69,11 @@ def ask(root: Path) -> list[Problem]:
 
 def collect(root: Path) -> Iterator[Problem]:
     """Run the checks. One that fails hides no other."""
-    for name in _needed(root):
+    checks = {name: _CHECKS[name].collect for name in _needed(root)}
+    checks[system_units.NAME] = lambda root: system_units.collect(root, ServiceManager())
+    for name, check in checks.items():
         try:
-            yield from _CHECKS[name].collect(root)
+            yield from check(root)
         except (StrakeError, OSError, ValueError) as error:
             yield system.check_failed(name, error)
 

@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from services.health import (
-    blocked_units,
+    arrays,
     certificates,
     clock,
     kernel_modules,
@@ -17,7 +17,9 @@ from services.health import (
     shares,
     storage,
     system,
+    system_units,
 )
+from services.health.service_manager import ServiceManager
 from services.lib.errors import StrakeError
 from services.lib.machine import problems
 from services.lib.machine.problems import Problem
@@ -25,6 +27,12 @@ from services.lib.text.controls import printable
 
 ROOT = Path("/")
 _MAX_AT_LOGIN = 8
+_APPLYING = ("provisioning", "applying")
+"""The kind and the subject that `services.config.progress` posts while it changes the machine."""
+_SET_UP_BY_CONFIG = frozenset(
+    "bond-degraded extension-not-loaded network not-mounted sysctl units-not-started "
+    "volume-locked".split()
+)
 
 
 def collect(of_updates: Callable[[], Iterable[Problem]], root: Path = ROOT) -> list[Problem]:
@@ -46,11 +54,12 @@ def _find(of_updates: Callable[[], Iterable[Problem]], root: Path) -> Iterator[P
     """The disks come first: their checks are quick, and their problems slow down the others."""
     now = datetime.datetime.now(datetime.UTC)
     posts = root / problems.DIRECTORY.relative_to("/")
+    manager = ServiceManager()
     checks: dict[str, Callable[[], Iterable[Problem]]] = {
         "the free space": lambda: storage.space(root),
         "the disks": lambda: storage.volumes(root),
-        "the units": lambda: system.units(root),
-        "the enabled services": lambda: blocked_units.collect(root),
+        "the RAID arrays": lambda: arrays.collect_unprivileged(root),
+        "the units": lambda: system_units.collect_unprivileged(root, manager),
         "/usr/local": lambda: storage.hidden_local_files(root),
         "the network interfaces": lambda: network.failed_interfaces(root),
         "the clock": lambda: clock.implausible(root, now),
@@ -60,7 +69,7 @@ def _find(of_updates: Callable[[], Iterable[Problem]], root: Path) -> Iterator[P
         "the certificates": lambda: certificates.expiring(root, now),
         "the TPM's bindings": lambda: system.tpm_change(root),
         "the notices": lambda: system.notices(root),
-        "what only root can see": lambda: privileged.ask(root),
+        "what only root can see": lambda: privileged.ask(root, manager),
         "the network shares": lambda: shares.unreachable(root),
     }
     for name, check in checks.items():
@@ -71,7 +80,11 @@ def _find(of_updates: Callable[[], Iterable[Problem]], root: Path) -> Iterator[P
 
 
 def _ranked(found: Iterable[Problem]) -> list[Problem]:
-    return sorted(dict.fromkeys(found), key=lambda problem: problem.severity != "critical")
+    """Sort the problems. While a config is applied, what it has yet to set up is no problem."""
+    unique = list(dict.fromkeys(found))
+    if any((problem.kind, problem.subject) == _APPLYING for problem in unique):
+        unique = [problem for problem in unique if problem.kind not in _SET_UP_BY_CONFIG]
+    return sorted(unique, key=lambda problem: problem.severity != "critical")
 
 
 def as_json(found: Iterable[Problem]) -> list[dict[str, object]]:

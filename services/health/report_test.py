@@ -16,9 +16,11 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from services.health import __main__ as health
 from services.health import certificates, metrics, report, status, storage, system
+from services.health.testkit import FakeSystemd
 from services.lib.errors import StrakeError
 from services.lib.machine import problems
 from services.lib.machine.problems import Problem
+from services.lib.systemd import systemctl
 from services.update.ctl import rpm_ostree
 from services.update.ctl.show import Snapshot
 from services.update.machine.status import State, Status
@@ -131,7 +133,7 @@ def test_a_check_that_fails_hides_no_other(tmp_path, monkeypatch):
     write(tmp_path, "run/motd.d/90-welcome", "Hello\n")
     write(tmp_path, "run/strake/problems/x")
     problems.post("fleet", [FULL], tmp_path / "run/strake/problems")
-    monkeypatch.setattr(system.systemctl, "run", silent)
+    monkeypatch.setattr(systemctl, "run", silent)
     assert [kind for kind, _ in kinds(tmp_path)] == ["disk-full", "cluster-join", "check-failed"]
 
 
@@ -160,11 +162,12 @@ def test_systemd_is_asked_only_about_services_that_have_just_started(tmp_path, m
     for name in linked:
         write(tmp_path, f"run/systemd/units/invocation:{name}")
     os.utime(tmp_path / "run/systemd/units/invocation:old.service", (0, 0))
-    running = "".join(f"{name} loaded active running R\n" for name in (*linked, "newer.service"))
-    listing = SimpleNamespace(text=f"{running}waiting.service loaded activating auto-restart W\n")
-    monkeypatch.setattr(system.systemctl, "run", lambda *_, **__: listing)
-    looping = {"NRestarts": "5", "ActiveState": "activating", "SubState": "start"}
-    monkeypatch.setattr(system.systemctl, "show", lambda names, *_: dict.fromkeys(names, looping))
+    looping = (
+        "NRestarts=5 ActiveState=active SubState=running ActiveExitTimestampMonotonic=" + "9" * 18
+    )
+    units = dict.fromkeys((*linked, "newer.service"), looping)
+    units["waiting.service"] = "NRestarts=5 ActiveState=activating SubState=start"
+    FakeSystemd(units).install(monkeypatch)
     assert kinds(tmp_path) == [
         ("unit-restarting", f"{name}.service") for name in ("new", "newer", "waiting")
     ]
@@ -172,9 +175,19 @@ def test_systemd_is_asked_only_about_services_that_have_just_started(tmp_path, m
 
 def test_a_failed_health_check_names_its_container(tmp_path, monkeypatch):
     write(tmp_path, "run/systemd/system/x")
-    listing = SimpleNamespace(text=f"{'f2db' * 16}-67622b4d7a5be56d.service loaded failed failed\n")
-    monkeypatch.setattr(system.systemctl, "run", lambda *_, **__: listing)
+    unit = f"{'f2db' * 16}-67622b4d7a5be56d.service"
+    FakeSystemd({unit: "ActiveState=failed"}).install(monkeypatch)
     assert kinds(tmp_path) == [("container-unhealthy", "f2db" * 3)]
+
+
+@pytest.mark.parametrize(("stage", "is_listed"), [("applying", False), ("waiting", True)])
+def test_what_a_config_is_about_to_set_up_is_no_problem(tmp_path, stage, is_listed):
+    write(tmp_path, "etc/fstab", "/dev/sdb /var/a ext4 nofail\n")
+    write(tmp_path, "run/strake/problems/x")
+    posted = Problem("provisioning", "provisioning is in progress", "wait", subject=stage)
+    problems.post("config", [posted], tmp_path / "run/strake/problems")
+    assert ("provisioning", stage) in kinds(tmp_path)
+    assert (("not-mounted", "/var/a") in kinds(tmp_path)) == is_listed
 
 
 def test_an_interrupted_login_keeps_what_was_found(tmp_path):
@@ -191,8 +204,7 @@ def test_the_login_message(tmp_path, monkeypatch):
     assert report.at_login([]) == ""
     write(tmp_path, "run/systemd/system/x")
     write(tmp_path, "run/motd.d/55-config", "PAM has shown this")
-    listing = SimpleNamespace(text="a.service loaded failed failed A\n")
-    monkeypatch.setattr(system.systemctl, "run", lambda *_, **__: listing)
+    FakeSystemd({"a.service": "ActiveState=failed"}).install(monkeypatch)
     assert report.at_login(report.collect(lambda: [FULL], tmp_path)).splitlines()[:-1] == [
         "critical: it is \\x1b[2Jfull",
         "hint:     clean up",

@@ -5,12 +5,13 @@ from __future__ import annotations
 import os
 import re
 import time
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from services.health import service_manager
+from services.health.service_manager import ServiceManager, quoted
 from services.lib.machine.problems import Problem, Severity
-from services.lib.systemd import systemctl
 
 FAILED_UNIT = "unit-failed"
 NOTICES: dict[str, tuple[str, Severity, str]] = {
@@ -21,28 +22,12 @@ NOTICES: dict[str, tuple[str, Severity, str]] = {
     "56-etcd": ("cluster-open", "warning", "see: fleetctl help secure"),
     "57-fleet": ("cluster-open", "warning", "see: fleetctl help secure"),
     "58-cluster": ("cluster-join", "critical", "see: journalctl -u fleet-join -u fleet-setup"),
-    "60-units": (
-        "units-not-started",
-        "critical",
-        "start them, and then clear this report: sudo systemctl restart strake-units",
-    ),
     "61-etc": ("etc-merge", "warning", "see: sudo strakectl etc diff"),
     "62-etc": ("etc-merge", "warning", "see: sudo strakectl etc diff"),
 }
 """The kind, severity and hint of each file. PAM shows the files themselves at login."""
 
-TIMEOUT_S = 10
-LIST_UNITS = (
-    *("list-units", "--state=failed,activating,running,deactivating"),
-    *("--plain", "--no-legend", "--full"),
-)
-LOOP_PROPERTIES = (
-    "ActiveState",
-    "SubState",
-    "Result",
-    "NRestarts",
-    "ActiveExitTimestampMonotonic",
-)
+TIMEOUT_S = service_manager.TIMEOUT_S
 MIN_RESTARTS = 3
 STABLE_S = 60
 _PER_CLIENT = ("sshd@", "strake-metrics@", "strake-user-units@", "user@", "user-runtime-dir@")
@@ -51,22 +36,6 @@ _HEALTH_CHECK = r"([0-9a-f]{12})[0-9a-f]{52}(?:-[0-9a-f]+)?\.service"
 """The units in which podman runs health checks. Their names begin with the container's ID."""
 _MAX_NOTICE_CHARACTERS = 4000
 _BETWEEN_ENTRIES = r"(?<=[^\s.:;,])\n(?=[A-Z][a-z])"
-
-
-def units(root: Path) -> Iterator[Problem]:
-    """Yield the failed and the looping units. Raises ProgramError if systemd does not answer."""
-    if not (root / "run/systemd/system").exists():
-        return
-    found = failing(
-        systemctl.run(*LIST_UNITS, timeout=TIMEOUT_S).text,
-        lambda names: systemctl.show(names, LOOP_PROPERTIES, TIMEOUT_S),
-        set(_started_long_ago(root)),
-    )
-    # strake-units.service fails to draw attention to its notice, which is listed itself.
-    has_notice = (root / "run/motd.d/60-units").exists()
-    for problem in found:
-        if not (has_notice and problem.subject == "strake-units.service"):
-            yield problem
 
 
 def check_failed(name: str, error: Exception) -> Problem:
@@ -80,33 +49,25 @@ def build_time(root: Path) -> float:
     return (root / "usr/lib/os-release").stat().st_mtime
 
 
-def failing(
-    listed: str,
-    show: Callable[[Sequence[str]], Mapping[str, Mapping[str, str]]],
-    settled: Container[str] = (),
-    user: str = "",
-) -> Iterator[Problem]:
-    """Yield the problems of one service manager's units.
-
-    Args:
-        listed: the manager's answer to `LIST_UNITS`.
-        show: returns the `LOOP_PROPERTIES` of units.
-        settled: units that are known not to have restarted recently.
-        user: the manager's user, or nothing for the system's manager.
-    """
-    names = []
-    for line in listed.splitlines():
-        name, _, state = line.split()[:3]
-        is_suspect = state == "activating" or name not in settled
-        if state == "failed":
-            yield _failure(name, user)
+def failing(manager: ServiceManager, settled: Container[str] = ()) -> Iterator[Problem]:
+    """Yield the failed and the looping units. `settled` are known not to have restarted lately."""
+    failed, suspects = [], []
+    for name, unit in manager.listed.items():
+        is_running = unit.sub == "running" or unit.active == "deactivating"
+        is_suspect = unit.active == "activating" or (is_running and name not in settled)
+        if unit.active == "failed":
+            failed.append(name)
         elif is_suspect and name.endswith(".service") and not name.startswith(_PER_CLIENT):
-            names.append(name)
-    for name, values in show(names).items():
-        if is_looping(values, time.monotonic()):
-            what = f"keeps failing: it was restarted {values['NRestarts']} times"
-            command = f"journalctl {'--user ' if user else ''}-e -u {quoted(name)}"
-            yield _problem("unit-restarting", f"unit {name}", what, f"why: {command}", user)
+            suspects.append(name)
+    manager.load((*failed, *suspects))
+    for name in failed:
+        yield _failure(name, manager)
+    for name in suspects:
+        if is_looping(manager[name], time.monotonic()):
+            what = f"keeps failing: it was restarted {manager[name]['NRestarts']} times"
+            what += _missing_environment(manager[name])
+            command = f"journalctl {'--user ' if manager.user else ''}-e -u {quoted(name)}"
+            yield unit_problem("unit-restarting", name, what, f"see why: {command}", manager.user)
 
 
 def is_looping(values: Mapping[str, str], now: float) -> bool:
@@ -123,24 +84,50 @@ def is_looping(values: Mapping[str, str], now: float) -> bool:
     return values["ActiveState"] in ("active", "deactivating") and now - stopped < STABLE_S
 
 
-def _failure(unit: str, user: str) -> Problem:
+def _failure(unit: str, manager: ServiceManager) -> Problem:
+    user = manager.user
     if found := re.fullmatch(_HEALTH_CHECK, unit):
         command = f"{'' if user else 'sudo '}podman ps --all --filter id={found[1]}"
-        what, see = "has failed its health check", f"its name and status: {command}"
-        return _problem("container-unhealthy", f"container {found[1]}", what, see, user)
-    command = f"systemctl {'--user ' if user else ''}status {quoted(unit)}"
-    return _problem(FAILED_UNIT, f"unit {unit}", "has failed", f"why: {command}", user)
+        what, hint = "has failed its health check", f"see its name and status: {command}"
+        return unit_problem("container-unhealthy", found[1], what, hint, user, noun="container")
+    what = f"has failed{_missing_environment(manager[unit])}"
+    return unit_problem(
+        FAILED_UNIT, unit, what, f"see why: {manager.command('status', unit)}", user
+    )
 
 
-def _problem(kind: str, thing: str, what: str, see: str, user: str) -> Problem:
-    name = thing.partition(" ")[2]
+def _missing_environment(values: Mapping[str, str]) -> str:
+    """Name the `EnvironmentFile=` that a unit lacks. systemd's own error omits the path."""
+    if values.get("Result") != "resources":
+        return ""
+    for path in re.findall(r"(/.*) \(ignore_errors=no\)", values.get("EnvironmentFiles", "")):
+        try:
+            os.stat(path)
+        except FileNotFoundError:
+            return f"; it needs {path}, which does not exist"
+        except OSError:
+            continue
+    return ""
+
+
+def unit_problem(
+    kind: str,
+    name: str,
+    what: str,
+    hint: str,
+    user: str,
+    severity: Severity = "critical",
+    *,
+    noun: str = "unit",
+) -> Problem:
+    """Return a problem of a unit. `user` is empty for the system's."""
     if not user:
-        return Problem(kind, f"the {thing} {what}", f"see {see}", "critical", name)
-    message, hint = f"the {thing} of the user {user} {what}", f"log in as {user}, and see {see}"
-    return Problem(kind, message, hint, "critical", f"{user}/{name}")
+        return Problem(kind, f"the {noun} {name} {what}", hint, severity, name)
+    message = f"the {noun} {name} of the user {user} {what}"
+    return Problem(kind, message, f"log in as {user}, and {hint}", severity, f"{user}/{name}")
 
 
-def _started_long_ago(root: Path) -> Iterator[str]:
+def started_long_ago(root: Path) -> Iterator[str]:
     """systemd makes a link at each start. Asking it about every unit would slow down a login."""
     with suppress(OSError), os.scandir(f"{root}/run/systemd/units") as entries:
         for entry in entries:
@@ -148,11 +135,6 @@ def _started_long_ago(root: Path) -> Iterator[str]:
             with suppress(OSError):
                 if kind == "invocation" and time.time() - os.lstat(entry).st_mtime > STABLE_S:
                     yield name
-
-
-def quoted(unit: str) -> str:
-    """Return the name of a unit as a word for the shell."""
-    return f"'{unit}'" if "\\" in unit else unit
 
 
 def tpm_change(root: Path) -> Iterator[Problem]:

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import os
 import pwd
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 
-from services.health import system
+from services.health import enabled_units, quadlets, system, unit_history, unit_links
+from services.health.service_manager import ServiceManager
 from services.lib import proc
 from services.lib.machine.problems import Problem
 from services.lib.systemd import systemctl
+
+_BOOT_TARGETS = ("default.target", "timers.target", "sockets.target", "paths.target")
 
 
 def is_needed(root: Path) -> bool:
@@ -28,25 +31,32 @@ def collect(root: Path) -> Iterator[Problem]:
         try:
             # If the manager itself has failed, that is a problem of the system's units.
             if systemctl.is_active(f"user@{user.pw_uid}.service"):
-                yield from _of_user(user)
+                yield from _of_user(root, user)
         except (proc.ProgramError, KeyError, ValueError) as error:
             message = f"the units of the user {name} cannot be checked: {error}"
             hint = f"see: systemctl status user@{user.pw_uid}.service"
             yield Problem("check-failed", message, hint, subject=f"the units of {name}")
 
 
-def _of_user(user: pwd.struct_passwd) -> Iterator[Problem]:
+def _of_user(root: Path, user: pwd.struct_passwd) -> Iterator[Problem]:
     def ask(*words: str) -> str:
         ids = (f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups")
         env = {"XDG_RUNTIME_DIR": f"/run/user/{user.pw_uid}"}
         argv = ["setpriv", *ids, *systemctl.command("--user", *words)]
         return proc.run(argv, env=env, timeout=system.TIMEOUT_S).text
 
-    def show(names: Sequence[str]) -> dict[str, dict[str, str]]:
-        properties = f"--property={','.join(system.LOOP_PROPERTIES)}"
-        return systemctl.parse_show(names, ask("show", properties, "--", *names) if names else "")
-
-    return system.failing(ask(*system.LIST_UNITS), show, user=user.pw_name)
+    manager = ServiceManager(ask, user.pw_name)
+    yield from system.failing(manager)
+    manager.load(_BOOT_TARGETS)
+    enabled = {name for target in _BOOT_TARGETS for name in manager.related(target, "Wants")}
+    wanted = {name for name in enabled if manager.state(name) == "inactive"}
+    yield from enabled_units.waiting(wanted, manager)
+    if names := enabled_units.down(wanted, manager):
+        events = unit_history.read(enabled_units.history_units(names, manager), user.pw_uid)
+        yield from enabled_units.judge(names, manager, events)
+    triggers = {name for name in enabled - wanted if name.endswith(unit_links.TRIGGERS)}
+    yield from enabled_units.blocked_jobs(triggers, manager)
+    yield from quadlets.of_user(root, user)
 
 
 def _lingering(root: Path) -> list[str]:

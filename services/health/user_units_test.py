@@ -7,15 +7,16 @@ from types import SimpleNamespace
 import pytest
 
 from services.health import privileged, report, user_units
+from services.health.service_manager import ServiceManager
+from services.health.testkit import FakeSystemd
 from services.lib import proc
 
 CONTAINER = "f2db" * 16
-LISTED = f"""\
-web.service loaded failed failed Web
-loop.service loaded activating auto-restart Loop
-{CONTAINER}-67622b4d.service loaded failed failed Check
-"""
-LOOPING = "ActiveState=activating\nSubState=start\nNRestarts=4\n"
+UNITS = {
+    "web.service": "ActiveState=failed",
+    "loop.service": "ActiveState=activating SubState=start NRestarts=4",
+    f"{CONTAINER}-67622b4d.service": "ActiveState=failed",
+}
 USERS = {"ann": 1001, "bob": 1002, "off": 1003}
 
 
@@ -33,7 +34,7 @@ def root(tmp_path, monkeypatch):
         if argv[0] == "systemctl":
             return SimpleNamespace(text="", returncode=int("user@1003.service" in argv))
         assert "--reuid=1001" in argv
-        return SimpleNamespace(text=LISTED if "list-units" in argv else LOOPING)
+        return SimpleNamespace(text=FakeSystemd(UNITS).ask(*argv))
 
     def getpwnam(name):
         return pwd.struct_passwd((name, "x", USERS[name], USERS[name], "", "/", "/bin/sh"))
@@ -85,4 +86,4 @@ def test_the_list_has_the_answer_of_the_socket_or_says_that_it_lacks_it(root, is
 
 def test_no_request_is_made_if_nobody_lingers(tmp_path):
     (tmp_path / "run/systemd/system").mkdir(parents=True)
-    assert privileged.ask(tmp_path) == []
+    assert privileged.ask(tmp_path, ServiceManager(FakeSystemd({}).ask)) == []

@@ -259,24 +259,21 @@ STEPS = (
     ),
     Step(
         "a missing environment file is reported",
-        "sudo systemctl enable --now bare.service || sudo systemctl restart strake-units\n"
-        "sudo systemctl reset-failed bare.service\nsudo systemctl disable bare.service\n"
-        "cat /run/motd.d/*",
-        r"bare\.service needs /etc/bare\.env, which does not exist",
+        "sudo systemctl enable --now bare.service || strakectl health || true\n"
+        "sudo systemctl reset-failed bare.service\nsudo systemctl disable bare.service",
+        r"bare\.service has failed; it needs /etc/bare\.env, which does not exist",
         ("/etc/systemd/system/bare.service", _MISSING_ENV_FILE),
     ),
     Step(
         "a missing dependency is reported",
-        "sudo systemctl enable lost.service\nsudo systemctl restart strake-units\n"
-        "systemctl --failed\ncat /run/motd.d/*",
-        r"strake-units(?s:.*)lost\.service needs early-docker\.service, which does not exist",
+        "sudo systemctl enable lost.service\nstrakectl health || true",
+        r"lost\.service is enabled, but needs early-docker\.service, which does not exist",
         ("/etc/systemd/system/lost.service", _MISSING_DEPENDENCY),
     ),
     Step(
         "disabling the unit clears the report",
-        "sudo systemctl disable lost.service\nsudo systemctl restart strake-units\n"
-        "systemctl is-failed strake-units",
-        r"^active$",
+        "sudo systemctl disable lost.service\nstrakectl health | grep -c lost.service || true",
+        r"^0$",
     ),
     Step(
         "failed units are listed at login",

@@ -85,20 +85,6 @@ def test_only_a_machine_with_another_release_reboots_to_fall_back(system):
         assert "rebooted" in output(system, fall_back.format("old"))
 
 
-def test_an_enabled_service_that_a_dependency_blocks(system):
-    script = r"""cd /etc/systemd/system
-    printf '[Service]\nExecStart=sleep 900\n' >'my\x2ddb.service'
-    printf '[Unit]\nRequires=my\\x2ddb.service\n[Service]\nExecStart=sleep 900\n' >web.service
-    systemctl add-wants multi-user.target web.service; systemctl start web"""
-    with changed(system, script, "systemctl disable web"):
-        assert "units-not-started" not in problems(system)
-        succeed(system, "systemctl stop web")
-        assert "units-not-started" not in problems(system)
-        succeed(system, "systemctl stop 'my*'; rm /etc/systemd/system/my*; systemctl daemon-reload")
-        message = problems(system)["units-not-started"]
-        assert r"web.service is enabled, but needs my\x2ddb.service, which does not" in message
-
-
 def test_a_container_that_podman_keeps_restarting(system):
     script = f"{PODMAN_RUN} --network none --restart always localhost/tiny sh -c 'exit 1'"
     with changed(system, script, "podman rm --force --time 0 app"):

@@ -125,7 +125,7 @@ def recover(host: EncryptedMachine, machine: VirtualMachine, disk_key: str) -> N
     check(f"encryption bind {name}" in said, "`strakectl encryption bind` names the data disk")
     fail(machine, f"strakectl encryption bind {name}", "wrong\n", reason="does not unlock")
     host.context.log(succeed(machine, f"strakectl encryption bind {name}", f"{disk_key}\n"))
-    succeed(machine, "systemctl start database; systemctl restart strake-units")
+    succeed(machine, "systemctl start database")
     _await_database(machine, "found")
     check(not _problems(machine), "with the disk's recovery key, everything is back")
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import time
 from collections.abc import Iterator, Mapping
@@ -21,8 +22,8 @@ from services.lib.systemd import systemctl
 from services.lib.text.plural import counted
 from services.lib.text.redaction import redact
 
-_NOT_STARTED = "/run/motd.d/60-units"
-"""The enabled units that systemd skipped at boot, as `strake-units.service` lists them."""
+_NOT_STARTED = "units-not-started"
+"""The kind of problem that `strakectl health` has for an enabled unit that does not run."""
 _PROPERTIES = (
     "Id,LoadState,ActiveState,SubState,Result,NRestarts,RestartUSec,ExecMainCode,ExecMainStatus,"
     "ExecMainStartTimestampMonotonic"
@@ -62,14 +63,29 @@ def failing_units(setup: ProvisionedMachine) -> dict[str, str]:
     except proc.ProgramError:
         return {}
     failing: dict[str, str] = {}
+    inactive = []
     for name, state in states.items():
         if problem := unit_problem(state, time.monotonic()):
             failing.setdefault(state["Id"], f"{name} {problem}{_last_output(state['Id'])}")
         elif state.get("ActiveState") == "inactive" and state.get("LoadState") == "loaded":
-            pattern = rf"(?m)^Not started: ({re.escape(name)}\b.*)"
-            if skipped := re.search(pattern, setup.machine.text(_NOT_STARTED)):
-                failing.setdefault(state["Id"], f"not started: {skipped[1]}")
+            inactive.append(state["Id"])
+    if inactive:
+        failing |= {name: why for name, why in _not_started().items() if name in inactive}
     return failing
+
+
+def _not_started() -> dict[str, str]:
+    """Ask `strakectl health`, which knows whether an inactive unit is a problem."""
+    try:
+        answer = proc.run(("strakectl", "health", "--json"), check=False, timeout=3 * _TIMEOUT_S)
+        problems = json.loads(answer.text)["problems"]
+    except (proc.ProgramError, ValueError):
+        return {}
+    return {
+        problem["subject"]: f"not started: {problem['message'].removeprefix('the unit ')}"
+        for problem in problems
+        if problem["kind"] == _NOT_STARTED
+    }
 
 
 def unit_problem(state: Mapping[str, str], now: float) -> str:

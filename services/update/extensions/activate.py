@@ -25,11 +25,6 @@ _MODULES = "kernel-modules.service"
 """Loads the vendor's kernel modules. Only an image with such modules has it."""
 _CONSOLE = "cockpit.socket"
 _CONSOLE_UNITS = (_CONSOLE, "cockpit.service", "cockpit-session*", "cockpit-wsinstance-*")
-_BOOT_CHECKS = {
-    "strake-health.service": "boot-complete.target",
-    "strake-units.service": "strake-units.service",
-}
-"""Units that a missing extension makes fail, and the unit to start so that each runs again."""
 _SETUP = (("sysusers.d", ("systemd-sysusers",)), ("tmpfiles.d", ("systemd-tmpfiles", "--create")))
 """Directories in /usr/lib whose files take effect at boot, and the programs that apply them."""
 
@@ -68,11 +63,13 @@ def activate(host: ExtensionHost, *, replaced: bool = False) -> None:
                 "check the log",
                 command="journalctl -b -u systemd-sysext",
             )
-    if all(
+    is_complete = all(
         host.is_loaded(name) or store.has(inventory.running, name, "absent")
         for name in inventory.managed
-    ):
-        _start(host, [unit for failed, unit in _BOOT_CHECKS.items() if _has_failed(host, failed)])
+    )
+    # A missing extension makes the health checks fail. The target runs them again.
+    if is_complete and _has_failed(host, "strake-health.service"):
+        _start(host, ["boot-complete.target"])
     if COCKPIT in lacking:
         _open_console(host)
 

@@ -676,87 +676,6 @@ def test_docker_service_proxies_its_sockets(
     assert result.text.startswith(expected) if expected else result.text == ""
 
 
-UNITS = {
-    "web.service": "loaded inactive 0 docker.service",
-    "docker.service": "not-found inactive 0",
-    "api.service": "loaded inactive 0 web.service",
-    "gone.service": "not-found inactive 0",
-    "off.service": "masked inactive 0 docker.service",
-    "skipped.service": "loaded inactive 7",
-    "refused.timer": "loaded inactive 7 gone.service",
-    "up.service": "loaded active 7",
-    "odd.service": "loaded inactive 0 up.service",
-    "broken.service": "loaded failed 7",
-    "behind.service": "loaded inactive 0 broken.service",
-    "late.service": "loaded inactive 0 up.service",
-    "waiting.service": "loaded inactive 0 disk.device",
-    "disk.device": "loaded inactive 0",
-    "multi-user.target": "loaded active 7",
-    "graphical.target": "loaded inactive 0",
-}
-"""Per unit: LoadState, ActiveState, time of the last start, and the required units."""
-
-
-@pytest.mark.parametrize(
-    ("unit", "expected"),
-    [
-        ("web", "web.service needs docker.service, which does not exist"),
-        ("api", "api.service: web.service needs docker.service, which does not exist"),
-        ("gone", "gone.service does not exist"),
-        ("behind", "behind.service needs broken.service, which failed"),
-        ("odd", "odd.service was skipped by systemd: journalctl -b -g odd.service"),
-        (
-            "late",
-            "late.service needs a unit that failed or came too late: journalctl -b _PID=1 -p 4",
-        ),
-        ("waiting", "waiting.service: disk.device did not appear in time"),
-        ("refused", "refused.timer needs gone.service, which does not exist"),
-        ("off", ""),
-        ("skipped", ""),
-        ("up", ""),
-    ],
-)
-@pytest.mark.parametrize("provisioning", ["exited", "running"])
-def test_units_not_started_at_boot_are_reported(
-    tmp_path: Path, unit: str, expected: str, provisioning: str
-) -> None:
-    if (unit, provisioning) == ("odd", "running"):
-        expected = ""  # the config may be about to start it
-    (tmp_path / "strake-config.service").write_text(f"SubState={provisioning}\n")
-    write_script(
-        tmp_path / "bin/journalctl",
-        "case $* in *=late.*) echo dependency ;; *=disk.*) echo timeout ;; *) exit 1 ;; esac",
-    )
-    for name, facts in UNITS.items():
-        load, active, since, *needs = facts.split()
-        (tmp_path / name).write_text(
-            f"Job=\nLoadState={load}\nActiveState={active}\nRequires={' '.join(needs)}\n"
-            f"InactiveExitTimestampMonotonic={0 if active == 'inactive' else since}\n"
-            f"ConditionTimestampMonotonic={since}\n"
-            f"ConditionResult={'yes' if load == 'loaded' and name != 'skipped.service' else 'no'}\n"
-        )
-    write_script(
-        tmp_path / "bin/systemctl",
-        f"""cd {tmp_path}
-case $2 in
---value) sed -n "s/^${{3#--property=}}=//p" "$5" ;;
-*) shift 4; for unit; do cat "$unit"; echo; done ;;
-esac""",
-    )
-    for wants in ("multi-user.target.wants", "graphical.target.wants"):
-        name = next(name for name in UNITS if name.startswith(unit))
-        link = tmp_path / f"state/etc/upper/systemd/system/{wants}/{name}"
-        link.parent.mkdir(parents=True)
-        link.symlink_to("/nowhere")
-    result = run_script(tmp_path, "left-out")
-    shown = tmp_path / "run/motd.d/60-units"
-    assert result.returncode == (1 if expected else 0)
-    assert result.text == (f"<3>Not started: {expected}\n" if expected else "")
-    assert (shown.read_text() if expected else str(shown.exists())) == (
-        f"Not started: {expected}\n" if expected else "False"
-    )
-
-
 @pytest.mark.parametrize(
     ("name", "expected"),
     [
@@ -848,33 +767,6 @@ def test_installer_writes_nothing_on_error(
     assert result.returncode in (1, 2)
     assert expected in result.stderr.decode()
     assert "sfdisk" not in result.text
-
-
-def test_inactive_unit_from_ordering_cycle_is_reported(tmp_path: Path) -> None:
-    deleted = "sysinit.target: Job {}.service/{} deleted to break ordering cycle starting with …"
-    lines = [deleted.format(*job) for job in (("up", "start"), ("off", "start"), ("on", "stop"))]
-    (tmp_path / "lines").write_text("\n".join(lines))
-    write_script(tmp_path / "bin/journalctl", f"cat {tmp_path}/lines")
-    write_script(tmp_path / "bin/systemctl", '[ "$*" = "--quiet is-active up.service" ]')
-    result = run_script(tmp_path, "left-out")
-    assert (
-        result.text
-        == "<3>Not started: off.service was skipped by systemd: journalctl -b -g off.service\n"
-    )
-
-
-def test_invalid_quadlet_file_is_reported(tmp_path: Path) -> None:
-    write_script(tmp_path / "bin/journalctl", "exit 1")
-    place = tmp_path / "etc/containers/systemd"
-    place.mkdir(parents=True)
-    for name, text in {"web": "", "own": "[Container]\nServiceName=other\n", "bad": "x"}.items():
-        (place / f"{name}.container").write_text(text)
-    generated = tmp_path / "run/systemd/generator/web.service"
-    generated.parent.mkdir(parents=True)
-    generated.touch()
-    result = run_script(tmp_path, "left-out")
-    assert result.text.startswith("<3>Not started: bad.container is not a valid Quadlet file: ")
-    assert result.text.count("\n") == 1
 
 
 @pytest.mark.parametrize("frequency", ["once", "instance"])

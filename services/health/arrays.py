@@ -1,0 +1,136 @@
+"""Storage that has lost its redundancy: md arrays, Btrfs, LVM's RAID volumes and multipath.
+
+sysfs tells every user about the first two. Only root can ask the device mapper about the others.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from services.health.service_manager import TIMEOUT_S
+from services.lib import proc
+from services.lib.machine.problems import Problem, Severity
+
+KIND = "array-degraded"
+
+
+def collect_unprivileged(root: Path) -> Iterator[Problem]:
+    """Yield the md arrays and Btrfs file systems that lack a disk."""
+    for name in _names(root / "sys/block"):
+        if name.startswith("md"):
+            yield from _md_array(root / "sys/block" / name / "md", _device_path(root, name))
+    for uuid in _names(root / "sys/fs/btrfs"):
+        devices = root / "sys/fs/btrfs" / uuid / "devinfo"
+        if any(_text(devices / number / "missing") == "1" for number in _names(devices)):
+            label = _text(devices.parent / "label") or uuid
+            hint = "replace it with `sudo btrfs replace start`; see: sudo btrfs filesystem show"
+            message = f"the Btrfs file system {label} has lost a disk"
+            yield Problem(KIND, message, hint, "critical", uuid)
+
+
+def _md_array(md: Path, path: str) -> Iterator[Problem]:
+    """See the kernel's Documentation/admin-guide/md.rst."""
+    states = {
+        name.removeprefix("dev-"): _text(md / name / "state").split(",")
+        for name in _names(md)
+        if name.startswith("dev-")
+    }
+    failed = [f"/dev/{name}" for name, state in states.items() if "faulty" in state]
+    details = f"sudo mdadm --detail {path}"
+    array_state, missing = _text(md / "array_state"), int(_text(md / "degraded") or 0)
+    is_container = re.match(r"external:[^/-]", _text(md / "metadata_version"))
+    if array_state == "broken" or (array_state == "inactive" and states and not is_container):
+        message = f"the RAID array {path} is not running: it lacks disks"
+        yield Problem(KIND, message, f"attach its disks, and see: {details}", "critical", path)
+    elif missing:
+        total = int(_text(md / "raid_disks").split()[0])
+        message = f"the RAID array {path} is degraded: it has {total - missing} of {total} disks"
+        if failed:
+            message += f", and {', '.join(failed)} failed"
+        if _text(md / "sync_action") == "recover":
+            message += f"; it is being rebuilt{_percentage(_text(md / 'sync_completed'))}"
+            yield Problem(KIND, message, "wait, and watch it: cat /proc/mdstat", "warning", path)
+        else:
+            hint = f"replace the disk: sudo mdadm {path} --remove failed --add NEW_DISK"
+            yield Problem(KIND, message, hint, "critical", path)
+    elif failed:
+        message = f"the RAID array {path} is complete, but {', '.join(failed)} failed"
+        hint = f"remove it, and add a new spare: sudo mdadm {path} --remove failed"
+        yield Problem(KIND, message, hint, "warning", path)
+
+
+def _percentage(completed: str) -> str:
+    done, _, total = completed.partition(" / ")
+    return f", {100 * int(done) // int(total)}% done" if total.isdigit() and int(total) else ""
+
+
+def _device_path(root: Path, name: str) -> str:
+    """Return the name that the owner gave to an array, such as /dev/md/data for md127."""
+    for link in _names(root / "dev/md"):
+        if os.path.basename(os.path.realpath(root / "dev/md" / link)) == name:
+            return f"/dev/md/{link}"
+    return f"/dev/{name}"
+
+
+def is_needed(root: Path) -> bool:
+    """Return whether the device mapper has a mirror, a RAID volume or a multipath device."""
+    for name in _names(root / "sys/block"):
+        if name.startswith("dm-"):
+            mapping = root / "sys/block" / name / "dm"
+            is_image = "_rimage_" in _text(mapping / "name") or "_mimage_" in _text(
+                mapping / "name"
+            )
+            if is_image or _text(mapping / "uuid").startswith("mpath-"):
+                return True
+    return False
+
+
+def collect(root: Path) -> Iterator[Problem]:
+    """Yield the mapped devices that have lost a disk or a path."""
+    return judge_mappings(proc.run(("dmsetup", "status", "--noflush"), timeout=TIMEOUT_S).text)
+
+
+def judge_mappings(status: str) -> Iterator[Problem]:
+    """Read lines such as `vg-data: 0 8192 raid raid1 2 AD 8192/8192 idle 0 0 -`.
+
+    A letter stands for each disk: `A` works, and `a` is not yet in sync.
+    """
+    for line in status.splitlines():
+        name, _, rest = line.partition(": ")
+        _, _, target, *fields = *rest.split(), "", "", ""
+        path = f"/dev/mapper/{name}"
+        if target == "multipath" and "F" in fields:
+            lost, total = fields.count("F"), fields.count("F") + _working_paths(fields)
+            message = f"the multipath device {path} has lost {lost} of its {total} paths"
+            severity: Severity = "critical" if lost == total else "warning"
+            yield Problem(KIND, message, "see which: sudo multipath -ll", severity, path)
+        elif target in ("raid", "mirror"):
+            health = fields[2] if target == "raid" else fields[int(fields[0]) + 3]
+            hint = "see which, and repair it with `lvconvert --repair`: sudo lvs -a -o +devices"
+            if health.strip("Aa"):
+                yield Problem(KIND, f"the volume {path} has lost a disk", hint, "critical", path)
+            elif "A" in health and "a" in health:
+                message = f"the volume {path} is being rebuilt"
+                yield Problem(KIND, message, "wait, and watch it: sudo lvs", "warning", path)
+
+
+def _working_paths(fields: list[str]) -> int:
+    return len(re.findall(r"\d+:\d+ A ", " ".join(fields)))
+
+
+def _names(directory: Path) -> list[str]:
+    try:
+        return sorted(os.listdir(directory))
+    except OSError:
+        return []
+
+
+def _text(path: Path) -> str:
+    """Read a file of sysfs, which goes away with its device."""
+    try:
+        return path.read_text(errors="replace").strip()
+    except OSError:
+        return ""

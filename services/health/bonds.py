@@ -1,0 +1,69 @@
+"""Bonds that have lost a link. They fail over without a word, and the next loss is an outage."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+from services.lib.machine.problems import Problem
+
+KIND = "bond-degraded"
+
+Settings = Mapping[str, Mapping[str, str]]
+"""A .network file, by section and key."""
+
+_IDENTITIES = {"Name", "MACAddress", "PermanentMACAddress"}
+
+
+def names(root: Path) -> list[str]:
+    """Return the bonds of the machine."""
+    return _text(root / "sys/class/net/bonding_masters").split()
+
+
+def degraded(root: Path, networks: Sequence[Settings]) -> Iterator[Problem]:
+    """Yield each bond that is up, and uses fewer links than it has or `networks` give it."""
+    interfaces = root / "sys/class/net"
+    for bond in names(root):
+        is_up = int(_text(interfaces / bond / "flags") or "0", 16) & 1
+        members = _text(interfaces / bond / "bonding/slaves").split()
+        down = [name for name in members if not _carries_traffic(interfaces, bond, name)]
+        total, working = max(len(members), _configured(bond, networks)), len(members) - len(down)
+        if not is_up or working == total:
+            continue
+        reasons = [f"{name} is down" for name in down]
+        if len(members) < total:
+            reasons.append("an interface is missing")
+        message = f"the bond {bond} has {working} of {total} links: {', '.join(reasons)}"
+        hint = f"check the cables and the switch, and see: cat /proc/net/bonding/{bond}"
+        yield Problem(KIND, message, hint, "warning" if working else "critical", bond)
+
+
+def _carries_traffic(interfaces: Path, bond: str, name: str) -> bool:
+    """Without link monitoring, a bond calls each link up. With LACP, it uses one aggregator."""
+    member = interfaces / name
+    has_link = _text(member / "carrier") == "1"
+    is_up = _text(member / "bonding_slave/mii_status") == "up"
+    active = _text(interfaces / bond / "bonding/ad_aggregator")
+    is_aggregated = not active or _text(member / "bonding_slave/ad_aggregator_id") == active
+    return has_link and is_up and is_aggregated
+
+
+def _configured(bond: str, networks: Sequence[Settings]) -> int:
+    """Return how many interfaces are named as members. A pattern may match any number."""
+    count = 0
+    for settings in networks:
+        match = settings.get("Match", {})
+        if settings.get("Network", {}).get("Bond") == bond and match.keys() <= _IDENTITIES:
+            count += min((_count_names(value) for value in match.values()), default=0)
+    return count
+
+
+def _count_names(value: str) -> int:
+    return 0 if any(char in value for char in "*?[!") else len(value.split())
+
+
+def _text(path: Path) -> str:
+    try:
+        return path.read_text().strip()
+    except OSError:
+        return ""

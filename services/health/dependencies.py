@@ -1,0 +1,75 @@
+"""Follows the dependencies of a unit, to name the one that keeps it from starting."""
+
+from __future__ import annotations
+
+import time
+
+from services.health.service_manager import ServiceManager
+
+MAX_WAIT_S = 600
+NEEDS = ("Requires", "BindsTo", "Requisite")
+UNUSABLE = {
+    "not-found": "does not exist",
+    "masked": "is masked",
+    "bad-setting": "is invalid",
+    "error": "is invalid",
+}
+"""What is wrong with a unit, by its LoadState."""
+_MAX_DEPTH = 8
+
+
+def obstacle(name: str, manager: ServiceManager) -> str:
+    """Return the nearest required unit that cannot be started, with the reason, or ""."""
+    level = [name]
+    for _ in range(_MAX_DEPTH):
+        pairs = [
+            (unit, needed)
+            for unit in level
+            for needed in manager.related(unit, *NEEDS)
+            if manager.state(needed) in ("inactive", "failed")
+        ]
+        manager.load(needed for _, needed in pairs)
+        for unit, needed in pairs:
+            is_requisite = needed in manager.related(unit, "Requisite")
+            if reason := _why_unavailable(needed, manager, is_requisite=is_requisite):
+                return f"{needed}, which {reason}"
+        level = sorted({needed for _, needed in pairs})
+    return ""
+
+
+def _why_unavailable(name: str, manager: ServiceManager, *, is_requisite: bool) -> str:
+    values = manager[name]
+    if values.get("ActiveState") not in ("inactive", "failed"):
+        return ""
+    if name.endswith(".device"):
+        return "is not attached"
+    if values.get("Job"):
+        return ""
+    if values["LoadState"] in UNUSABLE:
+        return UNUSABLE[values["LoadState"]]
+    if values["ActiveState"] == "failed":
+        return "has failed"
+    if has_failed_assertion(name, manager):
+        return "has failed an assertion"
+    return "is not active" if is_requisite else ""
+
+
+def has_failed_assertion(name: str, manager: ServiceManager) -> bool:
+    """Return whether a setting such as `AssertPathExists=` has refused the last start."""
+    return manager[name].get("AssertResult") == "no" and manager.time(name, "Assert") > 0
+
+
+def awaited(name: str, manager: ServiceManager) -> str:
+    """Return the unit whose start has held up this one for `MAX_WAIT_S`, or ""."""
+    latest_start = time.monotonic() - MAX_WAIT_S
+    level = [name] if latest_start > 0 else []
+    for _ in range(_MAX_DEPTH):
+        earlier = {other for unit in level for other in manager.related(unit, "After")}
+        pending = [u for u in earlier if u in manager.listed and manager.state(u) != "active"]
+        manager.load(pending)
+        level = sorted(unit for unit in pending if manager[unit].get("Job"))
+        for unit in level:
+            is_starting = manager[unit]["ActiveState"] == "activating"
+            if is_starting and manager.time(unit, "InactiveExit") < latest_start:
+                return unit
+    return ""

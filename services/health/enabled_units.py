@@ -1,0 +1,202 @@
+"""Compares what is enabled with what runs. systemd calls none of these units failed.
+
+A unit is *down* if it is enabled and inactive, and has neither done its job nor been skipped by a
+condition. A unit that is down is a problem until it runs, unless the owner has stopped it. The
+cause only decides the words and the severity.
+
+For example, web.service is enabled and requires db.service. If db fails at boot, web is down, and
+"needs db.service, which has failed". Once db runs, web is still down: it "was not started, because
+a unit that it needs was not available". The problem ends with `systemctl start web`.
+
+The service of an active timer, path unit or socket is meant to be inactive. It is a problem while
+something would keep it from starting.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from services.health import dependencies, system, unit_history
+from services.health.service_manager import ServiceManager
+from services.health.unit_history import UnitEvent
+from services.lib.machine.problems import Problem, Severity
+
+KIND = "units-not-started"
+
+_BOUND_TO = ("BindsTo", "StopPropagatedFrom")
+_STOPPED_WITH = (*_BOUND_TO, "Requires", "Requisite", "PartOf")
+_DAEMON_TYPES = ("forking", "notify", "notify-reload")
+_EXITED = "1"
+"""The ExecMainCode of a process that was not killed."""
+_SAME_MOMENT_S = 1.0
+
+
+class _Cause(NamedTuple):
+    """What follows "is enabled, but", and what to do before starting the unit."""
+
+    text: str
+    severity: Severity = "critical"
+    needs_repair: bool = False
+
+
+def down(wanted: Collection[str], manager: ServiceManager) -> list[str]:
+    """Return those of the wanted units that are down, and are not about to be started."""
+    manager.load(wanted)
+    names = {manager[name]["Id"] for name in wanted if _is_down(name, manager)}
+    return sorted(names)
+
+
+def waiting(wanted: Collection[str], manager: ServiceManager) -> Iterator[Problem]:
+    """Yield those of the wanted units whose start waits for one that does not end."""
+    manager.load(wanted)
+    for name in sorted(wanted):
+        is_queued = manager[name].get("ActiveState") == "inactive" and manager[name].get("Job")
+        if is_queued and (slow := dependencies.awaited(name, manager)):
+            what = f"waits for {slow}, which has been starting for over ten minutes"
+            hint = f"see why: {manager.command('status', slow)}"
+            yield system.unit_problem(KIND, name, what, hint, manager.user, "warning")
+
+
+def history_units(names: Iterable[str], manager: ServiceManager) -> set[str]:
+    """Return the units whose events `judge` needs."""
+    return {unit for name in names for unit in (name, *manager.related(name, *_STOPPED_WITH))}
+
+
+def judge(
+    names: Iterable[str],
+    manager: ServiceManager,
+    events: Sequence[UnitEvent],
+    in_cycles: Collection[str] = (),
+) -> Iterator[Problem]:
+    """Yield a problem for each unit that is down, unless the owner has stopped it."""
+    for name in names:
+        if not (cause := _cause(name, manager, events, is_in_cycle=name in in_cycles)):
+            continue
+        hint = "repair that, and start it" if cause.needs_repair else "start it"
+        hint += f", or disable it if you do not want it: {manager.command('start', name)}"
+        what = f"is enabled, but {cause.text}"
+        yield system.unit_problem(KIND, name, what, hint, manager.user, cause.severity)
+
+
+def blocked_jobs(triggers: Collection[str], manager: ServiceManager) -> Iterator[Problem]:
+    """Yield the services that active timers, path units and sockets cannot start."""
+    namesakes = (f"{trigger.rpartition('.')[0]}.service" for trigger in triggers)
+    manager.load((*triggers, *(name for name in namesakes if "@." not in name)))
+    for trigger in sorted(triggers):
+        for name in manager.related(trigger, "Triggers"):
+            if "@." not in name and manager[name].get("ActiveState") == "inactive":
+                yield from _blocked_job(name, trigger, manager)
+
+
+def _blocked_job(name: str, trigger: str, manager: ServiceManager) -> Iterator[Problem]:
+    was_triggered = manager[trigger].get("LastTriggerUSecMonotonic", "0") != "0"
+    if cause := _obstacle(name, manager):
+        what, hint = f"cannot be started by {trigger}: it {cause.text}", "repair that, and run it"
+    elif manager[trigger].get("SubState") == "elapsed" and not was_triggered:
+        if "OnUnit" not in manager[trigger].get("TimersMonotonic", ""):
+            return
+        what = f"is never started by {trigger}, which only counts from the last run"
+        hint = "add OnBootSec= to the timer, and run it once"
+    else:
+        return
+    hint += f": {manager.command('start', name)}"
+    severity: Severity = "critical" if was_triggered else "warning"
+    yield system.unit_problem(KIND, name, what, hint, manager.user, severity)
+
+
+def _is_down(name: str, manager: ServiceManager) -> bool:
+    values = manager[name]
+    if values.get("ActiveState") != "inactive" or values["LoadState"] == "masked":
+        return False
+    starts_on_demand = any(
+        manager.state(trigger) == "active" for trigger in manager.related(name, "TriggeredBy")
+    )
+    was_skipped = values["ConditionResult"] == "no" and manager.time(name, "Condition") > 0
+    is_one_off = values.get("Type") == "oneshot" and values["RemainAfterExit"] == "no"
+    has_run = is_one_off and manager.time(name, "InactiveExit") > 0
+    is_excused = was_skipped or has_run or values.get("Result") == "exec-condition"
+    return not (values.get("Job") or starts_on_demand or is_excused)
+
+
+def _cause(
+    name: str, manager: ServiceManager, events: Sequence[UnitEvent], *, is_in_cycle: bool
+) -> _Cause | None:
+    """Return why a unit is down, or None if that is no problem."""
+    last = unit_history.last_job(name, events)
+    has_run = manager.time(name, "InactiveExit") > 0
+    if last is not None and last.kind == "start":
+        if last.result == "done" and has_run:
+            return _ended_by_itself(name, manager)
+        return _obstacle(name, manager) or _refused(last)
+    if last is not None or has_run:
+        other = _stopped_along_with(name, last, manager, events)
+        return _stopped_by(other, name, manager) if other else None
+    if is_in_cycle:
+        text = "systemd left it out to break an ordering cycle; see `journalctl -b -g cycle`"
+        return _Cause(text, needs_repair=True)
+    return _obstacle(name, manager) or _Cause("has not been started", "warning")
+
+
+def _obstacle(name: str, manager: ServiceManager) -> _Cause | None:
+    """Return what would keep a unit from starting now."""
+    text = dependencies.UNUSABLE.get(manager[name]["LoadState"], "")
+    if manager[name]["LoadState"] == "masked":
+        return None  # That is how the owner turns a unit off.
+    if not text and (needed := dependencies.obstacle(name, manager)):
+        text = f"needs {needed}"
+    if not text and dependencies.has_failed_assertion(name, manager):
+        text = "has failed an assertion, such as AssertPathExists="
+    for started in manager.related(name, "Triggers"):
+        if not text and "@." not in started and manager[started]["LoadState"] != "loaded":
+            text = f"needs {started}, which cannot be loaded"
+    return _Cause(text, needs_repair=True) if text else None
+
+
+def _refused(start: UnitEvent) -> _Cause:
+    if start.result == "dependency":
+        return _Cause("was not started, because a unit that it needs was not available")
+    return _Cause("its last start failed")
+
+
+def _ended_by_itself(name: str, manager: ServiceManager) -> _Cause | None:
+    """Many scripts run as simple services, so a quick and successful exit is a job well done."""
+    values = manager[name]
+    if not name.endswith(".service"):
+        return None  # as after `swapoff`
+    if values["ExecMainCode"] not in ("0", _EXITED):
+        return _Cause(f"was ended by the signal {values['ExecMainStatus']}")
+    if values["ExecMainStatus"] != "0":
+        return _Cause(f"has exited with the status {values['ExecMainStatus']}")
+    # The unit of every container has Type=notify and NotifyAccess=all, whatever it runs.
+    is_daemon = values["Type"] in _DAEMON_TYPES and values["NotifyAccess"] != "all"
+    run_time = manager.time(name, "InactiveEnter") - manager.time(name, "InactiveExit")
+    if is_daemon or run_time >= system.STABLE_S:
+        return _Cause("has exited; if it is meant to, give it Type=oneshot", "warning")
+    return None
+
+
+def _stopped_along_with(
+    name: str, stop: UnitEvent | None, manager: ServiceManager, events: Sequence[UnitEvent]
+) -> str:
+    """Return the dependency that has stopped a unit, or "" if the owner has."""
+    needed, bound = manager.related(name, *_STOPPED_WITH), manager.related(name, *_BOUND_TO)
+    if stop and (
+        other := unit_history.stopped_along_with(stop, events, needed=needed, bound=bound)
+    ):
+        return other
+    # The journal has nothing about devices, and it may have been vacuumed. Then the times decide.
+    unrecorded = [other for other in needed if stop is None or other.endswith(".device")]
+    manager.load(unrecorded)
+    earliest = manager.time(name, "ActiveExit") - _SAME_MOMENT_S
+    latest = manager.time(name, "InactiveEnter") + _SAME_MOMENT_S
+    times = {other: manager.time(other, "ActiveExit") for other in unrecorded}
+    return next((other for other, at in times.items() if at and earliest <= at <= latest), "")
+
+
+def _stopped_by(other: str, name: str, manager: ServiceManager) -> _Cause | None:
+    is_back = manager.state(other) != "inactive"
+    if other.endswith(".target") and not is_back:
+        return None  # The owner has stopped the whole group.
+    text = f"was stopped along with {other}"
+    return _obstacle(name, manager) or _Cause(text, "critical" if is_back else "warning")

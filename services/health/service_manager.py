@@ -1,0 +1,93 @@
+"""The units of one systemd instance, the system's or a user's, for the length of one report."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import NamedTuple
+
+from services.lib.systemd import systemctl
+
+Properties = Mapping[str, str]
+
+TIMEOUT_S = 10
+LIST_UNITS = ("list-units", "--plain", "--no-legend", "--full")
+_PROPERTIES = """
+    Id LoadState ActiveState SubState Job Type NotifyAccess RemainAfterExit Result NRestarts
+    ExecMainCode ExecMainStatus EnvironmentFiles TimersMonotonic LastTriggerUSecMonotonic
+    After Wants Requires Requisite BindsTo PartOf StopPropagatedFrom Triggers TriggeredBy
+    ConditionResult ConditionTimestampMonotonic AssertResult AssertTimestampMonotonic
+    InactiveExitTimestampMonotonic ActiveExitTimestampMonotonic InactiveEnterTimestampMonotonic
+""".split()
+
+
+class ListedUnit(NamedTuple):
+    """The state of a unit in `systemctl list-units`, such as `active` and `running`."""
+
+    active: str
+    sub: str
+
+
+def _ask_system(*words: str) -> str:
+    return systemctl.run(*words, timeout=TIMEOUT_S).text
+
+
+class ServiceManager:
+    """Asks systemd once for the list of units, and at most once about each unit.
+
+    `ask` runs systemctl and returns its output. It raises ProgramError, and so do the methods.
+    `user` is empty for the system's manager.
+    """
+
+    def __init__(self, ask: Callable[..., str] = _ask_system, user: str = "") -> None:
+        self.user = user
+        self._ask = ask
+        self._listed: dict[str, ListedUnit] | None = None
+        self._shown: dict[str, Properties] = {}
+
+    @property
+    def listed(self) -> Mapping[str, ListedUnit]:
+        """The units that are not inactive, or have a job. If that fails, it is empty afterwards."""
+        if self._listed is None:
+            self._listed = {}
+            for line in self._ask(*LIST_UNITS).splitlines():
+                name, _, active, sub = line.split()[:4]
+                self._listed[name] = ListedUnit(active, sub)
+        return self._listed
+
+    def state(self, name: str) -> str:
+        """Return a unit's ActiveState from the list. That of an alias is `inactive`."""
+        return self.listed[name].active if name in self.listed else "inactive"
+
+    def load(self, names: Iterable[str]) -> None:
+        """Get the properties of several units with one request."""
+        if new := sorted(set(names) - self._shown.keys()):
+            output = self._ask(*systemctl.show_command(new, _PROPERTIES)[1:])
+            self._shown.update(systemctl.parse_show(new, output))
+
+    def __getitem__(self, name: str) -> Properties:
+        self.load([name])
+        return self._shown.get(name, {})
+
+    def related(self, name: str, *relations: str) -> list[str]:
+        """Return the units that these properties of a unit list."""
+        return [
+            # systemctl quotes a name that has a backslash.
+            word.strip('"').replace("\\\\", "\\")
+            for relation in relations
+            for word in self[name].get(relation, "").split()
+        ]
+
+    def time(self, name: str, event: str) -> float:
+        """Return the monotonic time of an event such as `ActiveExit`, or 0 if there was none."""
+        return int(self[name].get(f"{event}TimestampMonotonic") or 0) / 1e6
+
+    def command(self, verb: str, name: str) -> str:
+        """Return the systemctl command that the owner would type."""
+        if self.user:
+            return f"systemctl --user {verb} {quoted(name)}"
+        return f"{'' if verb == 'status' else 'sudo '}systemctl {verb} {quoted(name)}"
+
+
+def quoted(unit: str) -> str:
+    """Return the name of a unit as a word for the shell."""
+    return f"'{unit}'" if "\\" in unit else unit

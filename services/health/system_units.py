@@ -1,0 +1,66 @@
+"""Applies the checks of units to the system's manager.
+
+`collect_unprivileged` works for every user. Whether a unit that is down is a problem is in the
+journal, so `collect` runs as root, and is asked only if `has_down_units`.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+from services.health import enabled_units, quadlets, system, unit_history, unit_links
+from services.health.service_manager import ServiceManager
+from services.lib.machine.problems import Problem
+
+NAME = "the enabled units"
+
+_CONFIG_SERVICES = ("strake-config", "strake-cluster-config", "strake-cluster-config-start")
+_INTENT = "run/strake/config/intent.json"
+
+
+def is_booted(root: Path) -> bool:
+    """Return whether systemd runs, as sd_booted(3) does."""
+    return (root / "run/systemd/system").exists()
+
+
+def collect_unprivileged(root: Path, manager: ServiceManager) -> Iterator[Problem]:
+    """Yield the units that fail, wait or cannot be triggered. Raises ProgramError."""
+    if not is_booted(root):
+        return
+    yield from system.failing(manager, set(system.started_long_ago(root)))
+    yield from enabled_units.waiting(unit_links.wanted(root, manager), manager)
+    yield from enabled_units.blocked_jobs(unit_links.own_triggers(root, manager), manager)
+    yield from quadlets.of_system(root)
+
+
+def has_down_units(root: Path, manager: ServiceManager) -> bool:
+    """Return whether an enabled unit is down. Raises ProgramError."""
+    return is_booted(root) and bool(enabled_units.down(unit_links.wanted(root, manager), manager))
+
+
+def collect(root: Path, manager: ServiceManager) -> Iterator[Problem]:
+    """Yield the enabled units that are down, unless the owner has stopped them."""
+    wanted = unit_links.wanted(root, manager) - _stopped_by_config(root)
+    if not (names := enabled_units.down(wanted, manager)):
+        return
+    events = unit_history.read(enabled_units.history_units(names, manager))
+    in_cycles = unit_links.left_out_of_cycles(root)
+    is_provisioning = any(
+        unit.sub in ("start", "running")
+        for name in _CONFIG_SERVICES
+        if (unit := manager.listed.get(f"{name}.service"))
+    )
+    for problem in enabled_units.judge(names, manager, events, in_cycles):
+        # A config starts its units one after another, so this one may still get its turn.
+        if problem.severity == "critical" or not is_provisioning:
+            yield problem
+
+
+def _stopped_by_config(root: Path) -> set[str]:
+    """A cloud-config turns a unit off by stopping it at each boot, perhaps before it has run."""
+    try:
+        return set(json.loads((root / _INTENT).read_bytes())["stopped"])
+    except (FileNotFoundError, ValueError, LookupError):
+        return set()
