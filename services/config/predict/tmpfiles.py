@@ -16,13 +16,13 @@ _FIELD = re.compile(r"""(?:"[^"]*"|'[^']*'|\S)+""")
 def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield each unknown owner. systemd-tmpfiles skips its line, and fails."""
     accounts = setup.machine.accounts
+    kinds = (("user", set(accounts.users)), ("group", set(accounts.groups)))
     declared = _declared(setup)
     for path, text in setup.texts.items():
         if not _FILE.fullmatch(path):
             continue
         for line in re.findall(r"(?m)^[ \t]*[^#\s].*", text):
             owners = [field.strip("\"'").removeprefix(":") for field in _FIELD.findall(line)[3:5]]
-            kinds = (("user", accounts.users), ("group", accounts.groups))
             for name, (kind, known) in zip(owners, kinds, strict=False):
                 is_name = name not in ("", "-") and "%" not in name and not is_number(name)
                 if is_name and name not in known and name not in declared:

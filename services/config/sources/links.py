@@ -39,8 +39,6 @@ class Link:
     name: str
     mac: str = ""
     """The MAC addresses that select a physical interface, or the address of a virtual one."""
-    inherits_mac: bool = False
-    """A bond or bridge without a `mac` takes that of a member, as under NetworkManager."""
     name_pattern: str = ""
     driver: str = ""
     kind: str = ""
@@ -68,6 +66,8 @@ class Link:
     """Settings for the .network files of the members, such as the cost of a bridge's port."""
     rules: tuple[Options, ...] = ()
     """Routing policy rules."""
+    inherits_mac: bool = False
+    """A bond or bridge without a `mac` takes that of a member, as under NetworkManager."""
 
     @property
     def has_addresses(self) -> bool:
