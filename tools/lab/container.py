@@ -196,7 +196,7 @@ def check_allowed() -> None:
         )
         if _enter(config, Path(work)).wait():
             output = Path(work, "messages").read_text(errors="replace").strip()
-            raise NotAllowed(output, _NOT_ALLOWED_HINT)
+            raise NotAllowed("; ".join(output.splitlines()), _NOT_ALLOWED_HINT)
 
 
 def _enter(config: enter.Config, work: Path) -> subprocess.Popen[bytes]:
