@@ -22,7 +22,8 @@ BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
 WAIT_FOR_FLUSH = """
 cd /var/lib/containers/storage
-until stat --format='%i %y' db.sql | grep -qsxFf - /run/strake/flushed-containers; do
+changed=overlay-containers/containers.json
+until stat --format='%i %y' $changed | grep -qsxFf - /run/strake/flushed-containers; do
     sleep 0.2
 done
 """
