@@ -1,9 +1,9 @@
 import hashlib
-from types import SimpleNamespace
 
 import pytest
 
 from tools.debian import fetch
+from tools.debian.lock import LockedPackage
 from tools.debian.store import blob_path, content_path
 from tools.reproduce import isolated
 from tools.workspace import store_dir
@@ -11,7 +11,7 @@ from tools.workspace import store_dir
 DATA = b"a package"
 DIGEST = hashlib.sha256(DATA).hexdigest()
 POOL = "debian/pool/main/a/a_1_all.deb"
-PACKAGE = SimpleNamespace(name="a", version="1", size=len(DATA), sha256=DIGEST, pool=POOL)
+PACKAGE = LockedPackage("a", "1", "all", "trixie", POOL, DIGEST, len(DATA))
 
 
 def put(path, data=DATA):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import os
 import random
 import struct
 from collections.abc import Mapping
@@ -14,7 +13,7 @@ from release.contents.delta.erofs import ClusterOptions, split_clusters
 from services.lib.disk.verity import BLOCK
 from services.update.delta import ReleaseFiles
 from services.update.delta.hashtree import VerityParams
-from services.update.delta.lz4 import LIBRARY, Lz4
+from services.update.delta.lz4 import Lz4, library
 from tests.harness.programs import package_tree
 
 SALT = bytes(range(32))
@@ -44,8 +43,9 @@ class MemoryTarget:
 
 def lz4() -> Lz4:
     """Load the liblz4 that the image build uses."""
-    (found,) = (package_tree("mkimage") / "usr/lib").glob(f"*/{LIBRARY}")
-    return Lz4(os.fspath(found))
+    found = library(package_tree("mkimage"))
+    assert found is not None
+    return found
 
 
 def text(seed: int, size: int) -> bytes:
