@@ -25,6 +25,7 @@ from services.lib.text.redaction import without_secrets
 from services.lib.trust.errors import RangeNotSupportedError
 
 _CHUNK = 1 << 16
+_CONNECTIONS = 8
 _CHANGING_FILES = ("/timestamp.json", ".root.json")
 """A cache must not answer for these: the one file that changes, and the probe for a new root."""
 _LOGIN = "DOWNLOAD_USER and DOWNLOAD_PASSWORD in the machine's /etc/coreos/update.conf"
@@ -83,6 +84,8 @@ class HttpFetcher(FetcherInterface):
             allow_downgrade=True,
         )
         self._downloader = Downloader(pace or MinimumRate(), rate_limit, clock, sleep)
+        self.connections = 1 if rate_limit else _CONNECTIONS
+        """How many downloads may run at once. The rate limit applies to each of them."""
 
     def part(self, url: str, start: int, length: int) -> Iterator[bytes]:
         """Yield `length` bytes of a file from offset `start`. Raises like `download`."""

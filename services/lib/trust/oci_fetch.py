@@ -36,6 +36,7 @@ class OciFetcher(FetcherInterface):
 
     def __init__(self, store: Store) -> None:
         self._store = store
+        self.connections: int = getattr(store, "connections", 1)
         self._head: artifact.Head | None = None
         self._cache: Path | None = None
 

@@ -44,6 +44,7 @@ class RegistryStore:
     def __init__(self, reference: Reference, http: HttpFetcher, places: Places) -> None:
         self._reference = reference
         self._http = http
+        self.connections = http.connections
         self._places = places
         self._registry: Registry | None = None
 

@@ -415,6 +415,11 @@ class Session:
                 f"{target.path} is not the file that was signed: wrong digest", _DAMAGED_COPY
             )
 
+    @property
+    def connections(self) -> int:
+        """How many threads may call `part` at once."""
+        return getattr(self._source.fetcher, "connections", 1)
+
     def part(self, target: Target, start: int, length: int) -> Iterator[bytes]:
         """Yield a byte range of a target, unverified. The caller must check it with its own hashes.
 

@@ -17,6 +17,7 @@ The parts, from top to bottom:
                              system extension
     wire                     the container format
     blocks                   without a delta, downloads only the blocks that the machine lacks
+    ranges                   downloads many byte ranges over several connections
     x86                      the patches' branch filter for x86-64 code
     hashtree                 verifies a slot against the dm-verity root hash in the signed UKI
     bigint                   adds byte strings as little-endian big integers, with GMP if it is

@@ -10,20 +10,22 @@ written only once all blocks are available.
 from __future__ import annotations
 
 from array import array
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from typing import BinaryIO
 
 from services.lib.disk.verity import BLOCK, DIGEST
+from services.update.delta import ranges
 from services.update.delta.hashtree import VerityParams
+from services.update.delta.ranges import Fetch
 from services.update.errors import IntegrityError
 
-Fetch = Callable[[int, int], Iterable[bytes]]
-"""A callback that downloads a range (offset, length) of the published slot image, in chunks."""
 Progress = Callable[[int, int], None]
-"""A callback that receives the number of bytes available and the total."""
+"""A callback that receives how many bytes are done, and their total."""
 
 _BATCH_BLOCKS = 256
+_REPORT_BLOCKS = 16
 _MAX_MERGE_GAP = 32
 """Missing ranges this many blocks apart or less are merged, to save a request."""
 _MISSING = -1
@@ -91,7 +93,13 @@ class Plan:
         return sum(count for _, count in self.missing) * BLOCK
 
 
-def plan(verity: VerityParams, fetch: Fetch, local: BlockSources, target: BinaryIO) -> Plan:
+def plan(
+    verity: VerityParams,
+    fetch: Fetch,
+    local: BlockSources,
+    target: BinaryIO,
+    progress: Progress = lambda _done, _total: None,
+) -> Plan:
     """Download the hash tree, and look up each block of the new slot in the local sources.
 
     Raises:
@@ -103,13 +111,18 @@ def plan(verity: VerityParams, fetch: Fetch, local: BlockSources, target: Binary
     sources = array("i", [_MISSING]) * verity.blocks
     needed: dict[bytes, list[int]] = {}
     existing = _digests(target, verity, verity.blocks)
+    total = (verity.blocks + local.blocks) * BLOCK
     for at in range(verity.blocks):
+        if at % _BATCH_BLOCKS == 0:
+            progress(at * BLOCK, total)
         leaf = leaves[at * DIGEST : (at + 1) * DIGEST]
         if next(existing, None) == leaf:
             sources[at] = _IN_PLACE
         else:
             needed.setdefault(leaf, []).append(at)
     for source, digest in local.digests(verity):
+        if source % _BATCH_BLOCKS == 0 and source < _FETCHED:
+            progress((verity.blocks + source) * BLOCK, total)
         for at in needed.pop(digest, ()):
             sources[at] = source
     if max(sources) < _FETCHED:
@@ -117,34 +130,27 @@ def plan(verity: VerityParams, fetch: Fetch, local: BlockSources, target: Binary
     return Plan(verity, tail, leaves, sources)
 
 
-def download_missing(plan: Plan, fetch: Fetch, local: BlockSources, progress: Progress) -> None:
+def download_missing(
+    plan: Plan, fetch: Fetch, local: BlockSources, progress: Progress, connections: int = 1
+) -> None:
     """Download the missing blocks into the cache, and verify each of them.
 
     Raises:
         IntegrityError: a downloaded block does not match the hash tree.
         OSError: the disk is full.
     """
-    total = plan.verity.end
-    done = total - plan.bytes
-    progress(done, total)
-    for first, count in plan.missing:
-        at = first
-        for block in whole_blocks(fetch(first * BLOCK, count * BLOCK)):
-            leaf = plan.leaves[at * DIGEST : (at + 1) * DIGEST]
-            if plan.verity.digest(block) != leaf:
+    total = plan.bytes
+    with closing(ranges.download(fetch, plan.missing, connections)) as pieces:
+        for done, (at, block) in enumerate(ranges.blocks_of(pieces), 1):
+            if plan.verity.digest(block) != plan.leaves[at * DIGEST : (at + 1) * DIGEST]:
                 raise IntegrityError(
                     f"block {at} of the root slot does not match the signed hash tree",
                     "a mirror or a cache holds a damaged copy, or a proxy changes the file",
                 )
             if plan.sources[at] == _MISSING:
                 plan.sources[at] = local.add(block)
-            at += 1
-            if at % _BATCH_BLOCKS == 0:
-                progress(done + (at - first) * BLOCK, total)
-        if at != first + count:
-            raise IntegrityError("the server sent less of the root slot than was requested")
-        done += count * BLOCK
-        progress(done, total)
+            if done % _REPORT_BLOCKS == 0 or done * BLOCK == total:
+                progress(done * BLOCK, total)
 
 
 def write(plan: Plan, local: BlockSources, target: BinaryIO) -> None:
@@ -171,14 +177,3 @@ def _digests(slot: BinaryIO, verity: VerityParams, blocks: int) -> Iterator[byte
         slot.seek(at * BLOCK)  # the caller may seek between two yields
         data = slot.read(min(_BATCH_BLOCKS, blocks - at) * BLOCK)
         yield from verity.digests(data[: len(data) // BLOCK * BLOCK])
-
-
-def whole_blocks(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Regroup chunks of any size into blocks. An incomplete last block is dropped."""
-    rest = b""
-    for chunk in chunks:
-        rest += chunk
-        aligned = len(rest) // BLOCK * BLOCK
-        for at in range(0, aligned, BLOCK):
-            yield rest[at : at + BLOCK]
-        rest = rest[aligned:]

@@ -12,13 +12,15 @@ from __future__ import annotations
 
 import io
 import struct
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from typing import BinaryIO
 
 from services.lib.disk import gpt, verity
 from services.lib.disk.verity import BLOCK, DIGEST
-from services.update.delta.blocks import Fetch, whole_blocks
+from services.update.delta import ranges
+from services.update.delta.ranges import Fetch
 from services.update.errors import IntegrityError
 
 _HEAD = gpt.FIRST_USABLE * gpt.SECTOR
@@ -108,7 +110,13 @@ def plan(fetch: Fetch, size: int, sources: Sequence[BinaryIO]) -> Plan:
     return Plan(layout, tree.getvalue(), digests[: layout.blocks * DIGEST], local)
 
 
-def write(plan: Plan, fetch: Fetch, target: BinaryIO, on_write: Callable[[int], None]) -> None:
+def write(
+    plan: Plan,
+    fetch: Fetch,
+    target: BinaryIO,
+    on_write: Callable[[int], None],
+    connections: int = 1,
+) -> None:
     """Write the image to `target`, a zero-filled file or the result of an interrupted call.
 
     `target` may be one of the plan's sources. `on_write` receives the number of bytes written
@@ -121,7 +129,7 @@ def write(plan: Plan, fetch: Fetch, target: BinaryIO, on_write: Callable[[int], 
     for offset, data in (*layout.fixed.items(), (layout.tree_offset, plan.tree)):
         target.seek(offset)
         target.write(data)
-    span = _Span(layout.data_offset, plan.leaves, layout.salt, on_write)
+    span = _Span(layout.data_offset, plan.leaves, layout.salt, on_write, connections)
     span.assemble(fetch, plan.local, target, layout.data_offset)
 
 
@@ -133,6 +141,7 @@ class _Span:
     digests: bytes
     salt: bytes
     on_write: Callable[[int], None] = lambda _: None
+    connections: int = 1
 
     def assemble(self, fetch: Fetch, local: _Index, target: BinaryIO, start: int) -> None:
         """Write the blocks to `target` from the offset `start`."""
@@ -147,16 +156,16 @@ class _Span:
             if found := local.get(_digest(self.digests, number)):
                 found[0].seek(found[1])
                 yield number, found[0].read(BLOCK)
-        for first, count in _missing(self.digests, local):
-            chunks = fetch(self.offset + first * BLOCK, count * BLOCK)
-            number = first
-            for block in whole_blocks(chunks):
+        spans = _missing(self.digests, local)
+
+        def shifted(start: int, length: int) -> Iterable[bytes]:
+            return fetch(self.offset + start, length)
+
+        with closing(ranges.download(shifted, spans, self.connections)) as pieces:
+            for number, block in ranges.blocks_of(pieces):
                 if next(verity.digests(block, self.salt)) != _digest(self.digests, number):
                     raise IntegrityError("a block of the image does not match its hash tree")
                 yield number, block
-                number += 1
-            if number != first + count:
-                raise IntegrityError("the server sent less of the image than was requested")
 
 
 def _digest(digests: bytes, number: int) -> bytes:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -16,31 +15,31 @@ from services.lib.trust import rebuilds
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import target_path
 from services.update.delta import image_blocks
-from services.update.delta.blocks import Fetch
+from services.update.delta.ranges import ByteCounter, Fetch
 from services.update.errors import IntegrityError, NotOfferedError
 from services.update.extensions.store import ExtensionStore
 from services.update.machine.space import require_space
+from services.update.machine.write_behind import CacheLimiter
 
 _KIND = "sysext"
 _MAX_SOURCES = 2
 """The number of local builds in which blocks are looked up. Each costs about 7 MB of memory."""
-_SYNC_BYTES = 8 << 20
-"""Written data is synced in steps of this size, because dirty pages count as the agent's memory."""
 
 
 class Fetcher:
-    """The downloader of extensions. The caller holds the store's lock.
-
-    Attributes:
-        fetched: the number of bytes downloaded so far.
-    """
+    """The downloader of extensions. The caller holds the store's lock."""
 
     def __init__(self, store: ExtensionStore, session: trust.Session, channel: str) -> None:
-        self.fetched = 0
+        self._counter = ByteCounter()
         self._store = store
         self._session = session
         self._channel = channel
         self._published: dict[Version, dict[str, trust.Target]] = {}
+
+    @property
+    def fetched(self) -> int:
+        """The number of bytes downloaded so far."""
+        return self._counter.total
 
     def published(self, version: Version) -> dict[str, trust.Target]:
         """Return the extensions of a release, by name.
@@ -126,7 +125,7 @@ class Fetcher:
         try:
             with part.open("wb") as file:
                 step = _pacer(file, lambda: progress(file.tell() / target.size))
-                for chunk in self._counted(self._session.stream(target)):
+                for chunk in self._counter.counted(self._session.stream(target)):
                     file.write(chunk)
                     step(len(chunk))
         except BaseException:
@@ -145,7 +144,7 @@ class Fetcher:
             with part.open("r+b" if resumed else "w+b") as file:
                 file.truncate(target.size)
                 step = _pacer(file, lambda: progress((self.fetched - before) / total))
-                image_blocks.write(plan, ranges, file, step)
+                image_blocks.write(plan, ranges, file, step, self._session.connections)
 
     @contextmanager
     def _sources(self, version: Version, name: str) -> Iterator[list[BinaryIO]]:
@@ -157,12 +156,9 @@ class Fetcher:
             yield [stack.enter_context(path.open("rb")) for path in paths if path.exists()]
 
     def _ranges(self, target: trust.Target) -> Fetch:
-        return lambda start, length: self._counted(self._session.part(target, start, length))
-
-    def _counted(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
-        for chunk in chunks:
-            self.fetched += len(chunk)
-            yield chunk
+        return lambda start, length: self._counter.counted(
+            self._session.part(target, start, length)
+        )
 
 
 def published_extensions(
@@ -192,16 +188,13 @@ def _extensions(
 
 
 def _pacer(file: BinaryIO, report: Callable[[], None]) -> Callable[[int], None]:
-    """Return a callback for written bytes, which reports progress and syncs at intervals."""
-    unsynced = 0
+    """Return a callback for written bytes, which reports progress and limits the page cache."""
+    cache, total = CacheLimiter(file), 0
 
     def step(size: int) -> None:
-        nonlocal unsynced
-        unsynced += size
-        if unsynced >= _SYNC_BYTES:
-            unsynced = 0
-            file.flush()
-            os.fdatasync(file.fileno())
+        nonlocal total
+        total += size
+        cache.written(total)
         report()
 
     return step

@@ -44,6 +44,7 @@ class World:
         self.root = directory / "root.json"
         self.root.write_bytes(pinned_root(self.repository.keys))
         self.operations: list[str] = []
+        self.progress: list[float] = []
         self.state = State()
 
     def attempt(self, requested: Version | None = None) -> Outcome:
@@ -59,8 +60,10 @@ class World:
         served = trust.Source.at(str(self.repository.store.directory))
         return Repository(served, self.root, self.directory / "work", NOW)
 
-    def report(self, operation: str, *_: object) -> None:
+    def report(self, operation: str, progress: float = 0, *_: object) -> None:
         word = operation.removeprefix("UPDATE_STATUS_")
+        if word == "DOWNLOADING":
+            self.progress.append(progress)
         if not self.operations or self.operations[-1] != word:
             self.operations.append(word)
 
@@ -68,6 +71,12 @@ class World:
 @pytest.fixture
 def world(tmp_path: Path) -> World:
     return World(tmp_path)
+
+
+def test_the_progress_moves_in_each_stage_and_never_back(world: World) -> None:
+    world.attempt()
+    assert world.progress == sorted(set(world.progress))
+    assert {0, 0.3, 1} < set(world.progress)
 
 
 def test_newest_release_is_installed_and_booted(world: World) -> None:

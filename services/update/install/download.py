@@ -18,17 +18,25 @@ from services.lib import files, trust
 from services.lib.release import architectures, flavors, variants
 from services.lib.trust.layout import Offer, target_path
 from services.update import delta
-from services.update.delta import blocks, hashtree, uki
+from services.update.delta import blocks, hashtree, ranges, uki
 from services.update.delta.hashtree import VerityParams
 from services.update.errors import IntegrityError, UpdateError
 from services.update.machine.disk import BootDisk, version_of
 from services.update.machine.space import require_space
 from services.update.machine.status import Operation
-from services.update.machine.write_behind import OffsetWriter
+from services.update.machine.write_behind import CacheLimiter, OffsetWriter, drop_cache
 
 _KERNEL, _DELTA, _BLOCKS = "kernel.efi", "difference", "blocks"
 
 ReportProgress = Callable[[Operation, float], None]
+
+_Stage = tuple[float, float]
+"""The progress at which a part of the work begins, and that at which it ends."""
+_FIRST_FILE: _Stage = (0.0, 0.3)
+"""The download of the delta, or of the UKI."""
+_SEARCH: _Stage = (0.3, 0.4)
+_MISSING_BLOCKS: _Stage = (0.4, 1.0)
+_REBUILD: _Stage = (0.3, 1.0)
 
 
 class Downloader:
@@ -36,7 +44,6 @@ class Downloader:
 
     Attributes:
         kernel: the path of the release's UKI, valid once `fetch_uki` has returned.
-        fetched: the number of bytes downloaded so far.
     """
 
     def __init__(
@@ -50,7 +57,8 @@ class Downloader:
         flavor: str = flavors.DEFAULT,
     ) -> None:
         self.kernel = work / _KERNEL
-        self.fetched = 0
+        self._counter = ranges.ByteCounter()
+        self._percent: int | None = None
         self._machine = machine
         self._session = session
         self._channel = channel
@@ -60,6 +68,11 @@ class Downloader:
         self._report = report
         self._delta_path: Path | None = None
         self._plan: blocks.Plan | None = None
+
+    @property
+    def fetched(self) -> int:
+        """The number of bytes downloaded so far."""
+        return self._counter.total
 
     def size(self) -> tuple[int, bool]:
         """Return the download size in bytes, and whether it is exact or an upper bound."""
@@ -148,7 +161,7 @@ class Downloader:
         if self._delta_path is None or old is None:
             return False
         try:
-            progress = partial(self._report, Operation.DOWNLOADING)
+            progress = partial(self._advance, _REBUILD)
             delta.rebuild_slot(self._delta_path, old, OffsetWriter(device), progress=progress)
             self._check(verity, device)
         except UpdateError as error:
@@ -166,32 +179,41 @@ class Downloader:
         target = self._target(self._offer.slot)
 
         def part(start: int, length: int) -> Iterator[bytes]:
-            return self._counted(self._session.part(target, start, length))
+            return self._counter.counted(self._session.part(target, start, length))
 
-        def progress(done: int, total: int) -> None:
-            self._report(Operation.DOWNLOADING, done / total)
+        def download(
+            fetch: ranges.Fetch, local: blocks.BlockSources, connections: int
+        ) -> blocks.Plan:
+            cache = CacheLimiter(local.fetched)
 
-        def download(fetch: blocks.Fetch, local: blocks.BlockSources) -> blocks.Plan:
-            plan = blocks.plan(verity, fetch, local, device)
+            def searched(done: int, total: int) -> None:
+                self._advance(_SEARCH, done / total)
+
+            def downloaded(done: int, total: int) -> None:
+                cache.written(done)
+                self._advance(_MISSING_BLOCKS, done / total)
+
+            plan = blocks.plan(verity, fetch, local, device, searched)
+            drop_cache(device)
+            drop_cache(local.running)
             self._check_free_space(plan.bytes)
-            blocks.download_missing(plan, fetch, local, progress)
+            blocks.download_missing(plan, fetch, local, downloaded, connections)
+            self._advance(_MISSING_BLOCKS, 1.0)
             return plan
 
         with self._block_sources() as local:
             try:
-                return download(part, local)
+                return download(part, local, self._session.connections)
             except trust.RangeNotSupportedError:  # possibly after some ranges were served
                 self._download_full_slot(target, local.fetched)
-                return download(_range_reader(local.fetched), local)
+                return download(_range_reader(local.fetched), local, 1)
 
     def _download_full_slot(self, target: trust.Target, file: BinaryIO) -> None:
         """Download the entire slot image, for a server that does not support range requests."""
         file.truncate(0)
         self._check_free_space(target.size)
         file.seek(0)
-        for chunk in self._counted(self._session.stream(target)):
-            file.write(chunk)
-            self._report(Operation.DOWNLOADING, file.tell() / target.size)
+        self._store(target, file, _MISSING_BLOCKS)
 
     @contextmanager
     def _block_sources(self) -> Iterator[blocks.BlockSources]:
@@ -213,16 +235,29 @@ class Downloader:
         return target
 
     def _fetch(self, target: trust.Target, path: Path) -> None:
-        self._report(Operation.DOWNLOADING, 0.0)
+        self._advance(_FIRST_FILE, 0.0)
         if not trust.matches_target(path, target):
             self._check_free_space(target.size)
-            self._session.fetch(target, path)
-            self.fetched += target.size
+            path.parent.mkdir(parents=True, exist_ok=True)
+            unverified = path.with_name(f".unverified-{path.name}")
+            with files.atomic_writer(path, temporary=unverified) as file:
+                self._store(target, file, _FIRST_FILE)
 
-    def _counted(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
-        for chunk in chunks:
-            self.fetched += len(chunk)
-            yield chunk
+    def _store(self, target: trust.Target, file: BinaryIO, stage: _Stage) -> None:
+        """Download a whole file. Raises TrustError at its end if it is not the signed one."""
+        cache = CacheLimiter(file)
+        for chunk in self._counter.counted(self._session.stream(target)):
+            file.write(chunk)
+            cache.written(file.tell())
+            self._advance(stage, file.tell() / target.size)
+
+    def _advance(self, stage: _Stage, fraction: float) -> None:
+        """Report each new percentage. A report writes a file and sends a signal."""
+        first, last = stage
+        percent = int(100 * (first * (1 - fraction) + last * fraction))
+        if percent != self._percent:
+            self._percent = percent
+            self._report(Operation.DOWNLOADING, percent / 100)
 
     def _check_free_space(self, size: int) -> None:
         require_space(self._work, size, str(self._offer.version))
@@ -234,7 +269,7 @@ def clear(work: Path) -> None:
         (work / name).unlink(missing_ok=True)
 
 
-def _range_reader(file: BinaryIO) -> blocks.Fetch:
+def _range_reader(file: BinaryIO) -> ranges.Fetch:
     def part(start: int, length: int) -> Iterator[bytes]:
         file.seek(start)
         yield file.read(length)

@@ -1,7 +1,8 @@
-"""Write to a slot with immediate writeback.
+"""Write slots and downloads with immediate writeback.
 
 By default the kernel accumulates dirty pages until the unit reaches its memory limit, and then
-writes them in bursts that stall the agent.
+writes them in bursts that stall the agent. At that limit it also shrinks the unit's TCP windows to
+a few packets, so that a download slows to a few packets for each round trip.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 _BUFFER_SIZE = 1 << 20
+_MAX_UNSYNCED = 4 << 20
 
 
 class _Device(io.FileIO):
@@ -37,6 +39,30 @@ class OffsetWriter:
     def sync(self) -> None:
         """Wait until all data written so far is on disk."""
         os.fdatasync(self._file)
+
+
+class CacheLimiter:
+    """Keeps a growing file out of the page cache, also if the network is faster than the disk."""
+
+    def __init__(self, file: BinaryIO) -> None:
+        self._file = file
+        self._started = self._synced = 0
+
+    def written(self, total: int) -> None:
+        """Take note that `total` bytes have been written so far."""
+        if total - self._started < _BUFFER_SIZE:
+            return
+        self._started = total
+        self._file.flush()
+        if total - self._synced >= _MAX_UNSYNCED:
+            self._synced = total
+            os.fdatasync(self._file.fileno())
+        drop_cache(self._file)
+
+
+def drop_cache(file: BinaryIO) -> None:
+    """Free the memory that holds what has been read from a file, or has been written to disk."""
+    _start_writeback(file.fileno())
 
 
 def _start_writeback(file: int) -> None:
