@@ -1,4 +1,4 @@
-"""Measure gear: the time of an install, the latency of reads, and requests during a replacement."""
+"""Measure gear: installs, changes beside Docker Compose, reads, and requests in a replacement."""
 
 from __future__ import annotations
 
@@ -8,10 +8,12 @@ from pathlib import Path
 from typing import Any
 
 from tests.bench import containers_probes
+from tests.harness.compose import docker_compose
 from tests.harness.measurements import AS_LONG, Row
 from tools.lab import System
 
 _INSTALL_TARGET = 1.3
+_COMPOSE_TARGET = 1.5
 _READ_TARGET_MS = 10
 # The images have only symbolic links and one page. They get their programs from the machine's /usr.
 _PREPARE = """\
@@ -31,7 +33,7 @@ done
 
 
 def measure(system: System, rounds: int, log: Callable[[str], object]) -> Iterator[Row]:
-    """Run the three measurements on a machine that has no containers."""
+    """Run the measurements on a machine that has no containers."""
     system.run(_PREPARE, stdin=Path(containers_probes.__file__).read_bytes())
 
     def probe(name: str) -> Any:
@@ -44,6 +46,14 @@ def measure(system: System, rounds: int, log: Callable[[str], object]) -> Iterat
     note = f"{gear:.2f} s, and {by_hand:.2f} s by hand"
     name = "install --start, beside a Quadlet"
     yield Row(name, gear / by_hand, "times", None, note, 2, target=_INSTALL_TARGET, display=AS_LONG)
+    log(f"changing a project {rounds} times with gear and with Docker Compose")
+    system.run("install -D /dev/stdin /opt/bin/docker-compose", stdin=docker_compose().read_bytes())
+    for change, (gear, compose) in probe("compose").items():
+        note = f"{gear:.2f} s, and {compose:.2f} s with Compose"
+        name = f"{change}, beside Compose"
+        yield Row(
+            name, gear / compose, "times", None, note, 2, target=_COMPOSE_TARGET, display=AS_LONG
+        )
     log("reading from the API")
     for path, seconds in probe("read").items():
         yield Row(f"GET {path}", seconds * 1000, "ms", note="median", target=_READ_TARGET_MS)

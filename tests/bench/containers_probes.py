@@ -1,6 +1,6 @@
 """The measurements of `containers`. This script runs on the machine, and prints JSON.
 
-Its arguments are the name of a measurement and the number of installs.
+Its arguments are the name of a measurement and the number of rounds.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection, HTTPException
+from pathlib import Path
 from statistics import median
 
 _PORT = 8080
@@ -33,6 +34,53 @@ END
 systemctl daemon-reload && systemctl start by-hand
 """
 _PATHS = ("/containers", "/container/web/status", "/container/web/ports", "/environment/web")
+_PROJECT = Path("/var/tmp/bench/compose.yaml")
+_SERVICES = f"""\
+x-server: &server
+  image: localhost/web:1
+  restart: always
+  volumes: ["/usr:/usr:ro"]
+x-check: &check
+  test: [CMD, /usr/bin/bash, -c, ": </dev/tcp/127.0.0.1/80"]
+  interval: 1s
+  retries: 60
+services:
+  web: {{<<: *server, ports: ["{_PORT}:80"], depends_on: [app]}}
+  app:
+    <<: *server
+    environment: [VERSION]
+    healthcheck: *check
+    depends_on: {{db: {{condition: service_healthy}}}}
+  db: {{<<: *server, volumes: ["/usr:/usr:ro", "rows:/data"], healthcheck: *check}}
+volumes: {{rows: }}
+"""
+_DEPLOY = f"gear deploy {_PROJECT}"
+_COMPOSE = f"/opt/bin/docker-compose --file {_PROJECT}"
+_UP = f"{_COMPOSE} up --wait"
+_CHANGES = {
+    "first deployment": (f"VERSION=1 {_DEPLOY}", f"VERSION=1 {_UP}"),
+    "no change": (f"VERSION=1 {_DEPLOY}", f"VERSION=1 {_UP}"),
+    "one variable": (f"VERSION=2 {_DEPLOY}", f"VERSION=2 {_UP}"),
+    "restart": ("gear restart bench", f"{_COMPOSE} restart"),
+}
+_REMOVALS = (
+    "gear delete --volumes bench && podman network rm bench_default",
+    f"{_COMPOSE} down --volumes",
+)
+
+
+def compose(rounds: int) -> dict[str, list[float]]:
+    """Return the median seconds of each change of a project, with gear and with Docker Compose."""
+    _PROJECT.parent.mkdir(exist_ok=True)
+    _PROJECT.write_text(_SERVICES)
+    seconds: dict[str, tuple[list[float], ...]] = {change: ([], []) for change in _CHANGES}
+    for _ in range(rounds + 1):
+        for tool, removal in enumerate(_REMOVALS):
+            for change, commands in _CHANGES.items():
+                seconds[change][tool].append(_run(commands[tool]))
+                _wait_for_server()
+            _run(removal)
+    return {change: [median(times[1:]) for times in both] for change, both in seconds.items()}
 
 
 def install(rounds: int) -> tuple[float, float]:
@@ -128,6 +176,7 @@ def _read(path: str) -> float:
 if __name__ == "__main__":
     measurements: dict[str, Callable[[], object]] = {
         "install": lambda: install(int(sys.argv[2])),
+        "compose": lambda: compose(int(sys.argv[2])),
         "read": read,
         "replace": replace,
     }

@@ -49,9 +49,15 @@ class Busy(ApiError):
     http_status = 503
 
 
+class Slow(ApiError):
+    """A container is not healthy yet. It can write data, so it has been left running."""
+
+    http_status = 504
+
+
 def with_status(status: int, message: str, hint: str = "", *, command: str = "") -> ApiError:
     """Return an error of the class that belongs to an HTTP status."""
-    kinds = (Invalid, Forbidden, NotFound, Conflict, Unreachable, Busy)
+    kinds = (Invalid, Forbidden, NotFound, Conflict, Unreachable, Busy, Slow)
     kind = next((kind for kind in kinds if kind.http_status == status), ApiError)
     error = kind(message, hint, command=command)
     error.http_status = status

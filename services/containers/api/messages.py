@@ -55,6 +55,13 @@ class Request:
             raise Invalid(f"the query parameter {name} must be 1 or 0, not {value!r}")
         return value in ("", "1", "true")
 
+    def seconds(self, name: str) -> int:
+        """Return a query parameter such as `?timeout=900`, or 0 if it is missing."""
+        value = self.query.get(name, "0")
+        if not (value.isascii() and value.isdecimal() and len(value) < 10):
+            raise Invalid(f"the query parameter {name} must be a number of seconds, not {value!r}")
+        return int(value)
+
 
 @dataclass(frozen=True, slots=True)
 class Response:

@@ -111,6 +111,7 @@ ROUTES: Sequence[Route] = (
     Route("GET", "/image/archive", "services.containers.transfer.images", "send"),
     Route("PUT", "/image/archive", "services.containers.transfer.images", "receive", upload=True),
     Route("GET", "/volume/{name}", _VOLUMES, "describe"),
+    Route("DELETE", "/volume/{name}", _DEPLOYMENTS, "remove_volume"),
     Route("GET", "/volume/{name}/archive", _VOLUMES, "send"),
     Route("PUT", "/volume/{name}/archive", _VOLUMES, "receive", upload=True),
     Route("GET", "/directory", _VOLUMES, "describe_directory"),

@@ -24,7 +24,7 @@ def add_allow_shared(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--allow-shared",
         action="store_true",
-        help="start even if something else writes to the same data; gear remembers this",
+        help="start even if a copy of the server writes to the same data; gear remembers this",
     )
 
 

@@ -1,29 +1,85 @@
-"""Find the containers of a Compose project, so that a command can take the project's name."""
+"""Find the containers of a Compose project, so that a command can take a project or a service."""
 
 from __future__ import annotations
 
+import os
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from graphlib import TopologicalSorter
+from typing import Any
 
-from services.containers.api.errors import NotFound
+from services.containers.api.errors import Invalid, NotFound
 from services.containers.client.client import Client
-from services.containers.client.locator import Locator
+from services.containers.client.locator import Host, Locator
+from services.containers.model.container import NAME_LABEL
 
 
-def members(client: Client, project: Locator) -> list[Locator]:
-    """Return a project's containers in start order, or none if the host has no such project."""
-    with suppress(NotFound, LookupError, TypeError):
-        survey = client.request(project.host, "GET", "/deployments").data
-        current = survey["Deployments"][project.name]["Current"]["Deployment"]
-        if current["OneHost"] and project.name not in survey["Containers"]:
-            needs = {
-                component["Name"]: component.get("DependsOn", ())
-                for component in current["Containers"]
-            }
-            return [
-                project._replace(name=instance["Id"])
-                for service in TopologicalSorter(needs).static_order()
-                for instance in current["Instances"]
-                if instance["From"] == service and instance["Id"] in survey["Containers"]
-            ]
-    return []
+def records(client: Client, host: Host) -> dict[str, Any]:
+    """Return the stored records of a host's deployments, unless a container has the same name."""
+    survey = _survey(client, host)
+    found = survey["Deployments"].items()
+    return {name: record for name, record in found if name not in survey["Containers"]}
+
+
+def is_project(record: Any, *, or_removed: bool = False) -> bool:
+    """Return whether a stored record is that of a Compose project."""
+    if current := record.get("Current"):
+        return bool(current["Deployment"].get("OneHost"))
+    return or_removed
+
+
+def members(client: Client, target: Locator, *, services: bool = False) -> list[Locator]:
+    """Return a project's containers in start order, or none if the host has no such project.
+
+    Args:
+        services: whether the name may also be that of a service.
+    """
+    survey = _survey(client, target.host)
+    is_candidate = services or target.name in survey["Deployments"]
+    if target.name in survey["Containers"] or not is_candidate:
+        return []
+    names = containers_named(target.name, survey["Deployments"].values())
+    return [target._replace(name=name) for name in names if name in survey["Containers"]]
+
+
+def containers_named(name: str, documents: Iterable[Any]) -> list[str]:
+    """Return the containers of a project, or of `SERVICE`, `PROJECT-SERVICE` or a `container_name`.
+
+    Of several projects that have the service, that of the working directory wins. Raises Invalid.
+    """
+    matches: dict[str, list[str]] = {}
+    for document in documents:
+        with suppress(LookupError, TypeError, OSError):
+            instances = list(_instances(document["Current"]["Deployment"]))
+            if document["Name"] == name:
+                return [instance for instance, _ in instances]
+            if found := [instance for instance, names in instances if name in names]:
+                matches[document["Name"]] = found
+                if os.path.dirname(document["Origin"]) == os.getcwd():
+                    matches[""] = found
+    if len(matches) > 1 and "" not in matches:
+        choices = " or ".join(f"{project}-{name}" for project in sorted(matches))
+        raise Invalid(f"several projects have a service {name}", f"write {choices}")
+    return matches[min(matches)] if matches else []
+
+
+def _instances(deployment: Any) -> Iterator[tuple[str, set[str]]]:
+    """Yield a project's instances in start order, each with the names of its service."""
+    if not deployment["OneHost"]:
+        raise LookupError("it is no Compose project")
+    services = {component["Name"]: component for component in deployment["Containers"]}
+    needs = {name: component.get("DependsOn", ()) for name, component in services.items()}
+    for service in TopologicalSorter(needs).static_order():
+        labels = services[service].get("Labels", ())
+        given = (label.removeprefix(NAME_LABEL) for label in labels if label.startswith(NAME_LABEL))
+        names = {service, f"{deployment['Name']}-{service}", *given}
+        for instance in deployment["Instances"]:
+            if instance["From"] == service:
+                yield instance["Id"], names
+
+
+def _survey(client: Client, host: Host) -> Any:
+    try:
+        return client.request(host, "GET", "/deployments").data
+    except NotFound:
+        return {"Containers": [], "Deployments": {}}

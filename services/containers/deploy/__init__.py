@@ -8,8 +8,8 @@ The command does the work, and hosts only answer its requests. It goes through t
    `network` give it its links.
 4. `plan` compares that with what the hosts run, `relocation` checks the data that the user has to
    copy, and `builds` and `images` bring the hosts the images.
-5. `rollout` makes the changes under a `lease`, notes each move of data in the `ledger`, and undoes
-   everything if a change fails.
+5. `rollout` makes the changes under a `lease`, notes each move of data in the
+   `record_store`, and undoes everything if a change fails.
 6. `result` writes the file with the instances.
 
 `on_hosts` joins steps 2 to 5, and `routes` and `verify_route` are the hosts' side. With `--fleet`,
@@ -18,11 +18,13 @@ The command does the work, and hosts only answer its requests. It goes through t
 The parts, from top to bottom:
 
     on_hosts, on_fleet    deploy to hosts, or to a fleet cluster
+    notices               the warnings about a plan
     rollout               makes the changes, or undoes them
     scope                 finds the deployment and its hosts
-    relocation            checks the data that the user has to copy
+    relocation            collects the facts about the data of a plan
     plan                  lists the steps, without I/O
-    ledger                keeps the hosts' copies of the record up to date
+    removal               removes the volumes of a deployment
+    record_store          keeps the hosts' copies of the record up to date
     images                brings each host its images
     data, network         the volumes, and the addresses between hosts, without I/O
     result                the result file

@@ -1,7 +1,7 @@
 """Where a deployment's data is, and what that means for its instances. There is no I/O.
 
-A volume has one current copy. Its host is the volume's *home*, which the record names. An instance
-goes to its volumes' home, or the volumes go with it, and what stays behind is an outdated copy.
+A volume has one current copy, on the host that the record names. An instance
+goes to that host, or the volumes go with it, and what stays behind is an outdated copy.
 gear does not copy directories of the host, but remembers those that containers have written to.
 """
 
@@ -17,8 +17,9 @@ from services.containers.deploy.description import Description, Instance
 from services.containers.deploy.placement import Group
 from services.containers.deploy.record import Record
 from services.containers.deploy.survey import SurveyedHost
-from services.containers.host.storage import is_system_path
+from services.containers.model import data_rules
 from services.containers.model.container import Container, Volume
+from services.containers.model.data_rules import Contents, Facts, Verdict
 from services.containers.model.names import repository_of, volume_name, volume_owner
 
 
@@ -53,7 +54,7 @@ class Data:
     wanted: Description
     record: Record
     machines: Mapping[str, SurveyedHost]
-    use_outdated: bool = False
+    overrides: Collection[str] = ()
 
     def volumes_of(self, instance: Instance) -> list[str]:
         """Return an instance's volumes, including its own that only another version mounts."""
@@ -68,7 +69,7 @@ class Data:
     def _written(self) -> set[str]:
         mounts = (mount for instance in self.wanted.instances for mount in self._mounts(instance))
         return {
-            *(home[1] for home in self.record.homes),
+            *(pair[1] for pair in self.record.current_hosts),
             *(mount.source for mount in mounts if not mount.read_only),
         }
 
@@ -79,10 +80,10 @@ class Data:
             found.setdefault(volume_owner(name), set()).add(name)
         return found
 
-    def homes(self, volume: str) -> list[str]:
+    def hosts_with(self, volume: str) -> list[str]:
         """Return the machines with a volume's current data. Several never agreed on one copy."""
         holders = [key for key, machine in self.machines.items() if volume in machine.volumes]
-        if recorded := [key for key in holders if (key, volume) in self.record.homes]:
+        if recorded := [key for key in holders if (key, volume) in self.record.current_hosts]:
             return recorded
         valid = [key for key in holders if (key, volume) not in self.record.copies]
         placed = {(instance.on, instance.id) for instance in self.record.deployed.instances}
@@ -93,17 +94,20 @@ class Data:
             for key in valid
             if any((key, user[0]) in placed for user in self._users(key, volume))
         ]
-        return running or installed or valid or (holders if self.use_outdated else [])
+        accepts_copy = data_rules.OVERRIDES[Verdict.OUTDATED] in self.overrides
+        return running or installed or valid or (holders if accepts_copy else [])
 
     def groups(self, sites: Collection[str], moves: Mapping[str, str]) -> list[Group]:
         """Return the instances that must share a host, and the host that has their data."""
         found, claimed = [], set[tuple[str, str]]()
         for members, reason in self._tied():
             volumes = {name for member in members for name in self.volumes_of(member)}
-            homes = {name: self.homes(name) for name in sorted(volumes) if self.is_written(name)}
+            current_hosts = {
+                name: self.hosts_with(name) for name in sorted(volumes) if self.is_written(name)
+            }
             ids = [member.id for member in members]
             is_placed = any(member.on or member.id in moves for member in members)
-            split = {name: keys for name, keys in homes.items() if len(keys) > 1}
+            split = {name: keys for name, keys in current_hosts.items() if len(keys) > 1}
             if split and not is_placed:
                 name, keys = next(iter(split.items()))
                 raise Conflict(
@@ -111,9 +115,9 @@ class Data:
                     " is current",
                     f"choose one with --move {ids[0]}=HOST, or remove the others",
                 )
-            candidates = [key for keys in homes.values() for key in keys if key in sites]
+            candidates = [key for keys in current_hosts.values() for key in keys if key in sites]
             if not is_placed:
-                candidates[:0] = self._directory_home(members, sites, claimed)
+                candidates[:0] = self._directory_host(members, sites, claimed)
             is_split = (
                 bool(split)
                 and len({moves.get(member.id, member.on) for member in members} - {""}) > 1
@@ -126,13 +130,17 @@ class Data:
         target, found = self.machines[instance.on], list[Transfer]()
         was_on = [other.on for other in self.record.deployed.instances if other.id == instance.id]
         for volume in self.volumes_of(instance):
-            homes = self.homes(volume)
-            if volume in self.wanted.external_volumes and not homes:
+            current_hosts = self.hosts_with(volume)
+            if volume in self.wanted.external_volumes and not current_hosts:
                 message = f"{target.host} does not have the external volume {volume}"
                 raise Conflict(message, "create it", command=f"sudo podman volume create {volume}")
             settings = self.wanted.components[instance.component].template.settings
             if settings.options_of_volume(volume):
-                if homes and target.id not in homes and volume not in target.volumes:
+                if (
+                    current_hosts
+                    and target.id not in current_hosts
+                    and volume not in target.volumes
+                ):
                     raise Conflict(
                         f"cannot move {instance.id}: its volume {volume} is a mount of"
                         " other storage",
@@ -141,25 +149,29 @@ class Data:
                     )
                 continue
             if not self.is_written(volume):
-                sources = [key for key in was_on if key in homes and volume not in target.volumes]
+                sources = [
+                    key for key in was_on if key in current_hosts and volume not in target.volumes
+                ]
                 found += (Transfer(volume, self.machines[key], False) for key in sources)
                 continue
-            if len(homes) > 1:
-                homes = [key for key in was_on if key in homes] or homes
-            if not homes and volume in target.volumes:
-                raise Conflict(
-                    f"{instance.id} would start on an outdated copy of {volume} on {target.host},"
-                    " and no host has the current one",
-                    "pass --use-outdated to go on with it, or remove it there to start empty",
-                    command=f"sudo podman volume rm {volume}",
+            if len(current_hosts) > 1:
+                current_hosts = [key for key in was_on if key in current_hosts] or current_hosts
+            if not current_hosts and volume in target.volumes:
+                facts = Facts(
+                    container=instance.id,
+                    place=f"{volume} on {target.host}",
+                    earlier_place="a volume that no host has any more",
+                    is_left_behind=True,
+                    remedy=f"to start empty, run `sudo podman volume rm {volume}` there",
                 )
-            if homes and target.id not in homes:
-                self._check_transfer(instance, volume, self.machines[homes[0]])
-                found.append(Transfer(volume, self.machines[homes[0]]))
+                data_rules.enforce(facts, self.overrides)
+            if current_hosts and target.id not in current_hosts:
+                self._check_transfer(instance, volume, self.machines[current_hosts[0]])
+                found.append(Transfer(volume, self.machines[current_hosts[0]]))
         return found
 
-    def check_successors(self) -> None:
-        """Raise Conflict if a new container would start without the data of one that goes away."""
+    def renamed_volumes(self) -> Iterator[Facts]:
+        """Yield the facts about each new volume that replaces one of a container that goes away."""
         staying = {instance.id for instance in self.wanted.instances}
         kept = {name for instance in self.wanted.instances for name in self.volumes_of(instance)}
         deployed = self.record.deployed
@@ -174,47 +186,28 @@ class Data:
                     new = mounts.get(mount.path)
                     if not new and is_alike and mount.path in old.image_volumes:
                         new = Volume(mount.path, volume_name(instance.id, mount.path))
-                    is_empty = new and not new.is_host_path and not self.homes(new.source)
+                    is_empty = new and not new.is_host_path and not self.hosts_with(new.source)
                     is_left = mount.source not in kept and not mount.read_only
-                    if is_empty and is_left and self.homes(mount.source):
-                        raise Conflict(
-                            f"{instance.id} would start with an empty {mount.path}, while the data"
-                            f" of {old.name} is in the volume {mount.source} on"
-                            f" {self._labels(self.homes(mount.source))}",
-                            f'to keep it, give {instance.component} the volume "{mount.source}:'
-                            f'{mount.path}"; or pass --allow-empty',
+                    if is_empty and is_left and self.hosts_with(mount.source):
+                        kept_mount = f"{mount.source}:{mount.path}"
+                        hosts = self._labels(self.hosts_with(mount.source))
+                        yield Facts(
+                            container=instance.id,
+                            place=f"its new {mount.path}",
+                            contents=Contents(),
+                            earlier_place=f"{old.name}'s volume {mount.source} on {hosts}",
+                            remedy=f'give {instance.component} the volume "{kept_mount}"',
                         )
 
-    def warnings(self, *, allow_shared: bool = False) -> Iterator[str]:
-        """Yield what the user should know about volumes. Raises Conflict for a second writer."""
-        owned = self.record.containers
+    def warnings(self) -> Iterator[str]:
+        """Yield what the user should know about volumes."""
         for instance in self.wanted.instances:
-            machine = self.machines[instance.on]
             for volume in filter(self.is_written, self.volumes_of(instance)):
-                yield from self._volume_warnings(volume, machine)
-            image = self.wanted.components[instance.component].template.image
-            old = machine.containers.get(instance.id)
-            had = old.container.mounts if old else ()
-            for mount in (mount for mount in self._mounts(instance) if mount not in had):
-                for other in machine.mounts:
-                    is_foreign = (machine.id, other.container) not in owned
-                    if is_foreign and mount.shares_writes(Volume(*other[2:5])):
-                        fact = f"{other.container} on {machine.host} also writes to {mount.source}"
-                        is_alike = repository_of(other.image) == repository_of(image)
-                        is_same_use = (other.source, other.path) == (mount.source, mount.path)
-                        is_copy = self.wanted.one_host and is_same_use
-                        is_data = other.is_declared or (
-                            is_copy and not is_system_path(mount.source)
-                        )
-                        if is_data and is_alike and not allow_shared:
-                            hint = "to replace its deployment, pass --name; or use another volume"
-                            hint += "; if both can safely write there, pass --allow-shared"
-                            raise Conflict(f"cannot start {instance.id}: {fact}", hint)
-                        yield fact
+                yield from self._volume_warnings(volume, self.machines[instance.on])
 
     def settled(self) -> Record:
-        """Return the record with the homes that the survey has found."""
-        homes = set(self.record.homes)
+        """Return the record with the hosts of the data that the survey has found."""
+        current_hosts = set(self.record.current_hosts)
         names = {name for instance in self.wanted.instances for name in self.volumes_of(instance)}
         for key, machine in self.machines.items():
             mounts = [
@@ -225,7 +218,7 @@ class Data:
             names |= {
                 mount.source for mount in mounts if not (mount.read_only or mount.is_host_path)
             }
-            homes |= {
+            current_hosts |= {
                 (key, mount.source)
                 for mount in mounts
                 if mount.is_host_path and not mount.read_only
@@ -237,36 +230,45 @@ class Data:
             if not self.is_written(mount.source)
         }
         for name in names - only_read:
-            keys = self.homes(name)
+            keys = self.hosts_with(name)
             used = [key for key in keys if self._users(key, name)]
             chosen = [
                 instance.on
                 for instance in self.wanted.instances
                 if instance.on in keys and name in self.volumes_of(instance)
             ]
-            homes = {home for home in homes if home[1] != name or home[0] not in self.machines}
-            homes |= {(key, name) for key in (keys if len(keys) == 1 else {*used, *chosen})}
-        homes = {home for home in homes if home[1].startswith("/") or self._may_have(*home)}
-        copies = {copy for copy in self.record.copies - homes if self._may_have(*copy)}
-        return replace(self.record, homes=frozenset(homes), copies=frozenset(copies))
+            current_hosts = {
+                pair for pair in current_hosts if pair[1] != name or pair[0] not in self.machines
+            }
+            current_hosts |= {(key, name) for key in (keys if len(keys) == 1 else {*used, *chosen})}
+        current_hosts = {
+            pair for pair in current_hosts if pair[1].startswith("/") or self._may_have(*pair)
+        }
+        copies = {copy for copy in self.record.copies - current_hosts if self._may_have(*copy)}
+        return replace(
+            self.record, current_hosts=frozenset(current_hosts), copies=frozenset(copies)
+        )
 
     def _may_have(self, key: str, volume: str) -> bool:
         return key not in self.machines or volume in self.machines[key].volumes
 
     def _volume_warnings(self, volume: str, machine: SurveyedHost) -> Iterator[str]:
-        homes = self.homes(volume)
+        current_hosts = self.hosts_with(volume)
         holders = [key for key, machine in self.machines.items() if volume in machine.volumes]
-        if len(homes) > 1:
-            yield f"{self._labels(homes)} each have a volume {volume}, with different data"
-        elif homes and (homes[0], volume) in self.record.copies:
-            yield f"the outdated copy of {volume} on {self._labels(homes)} is now the current one"
-        elif not homes and holders:
+        if len(current_hosts) > 1:
+            yield f"{self._labels(current_hosts)} each have a volume {volume}, with different data"
+        elif current_hosts and (current_hosts[0], volume) in self.record.copies:
+            hosts = self._labels(current_hosts)
+            yield f"the outdated copy of {volume} on {hosts} is now the current one"
+        elif not current_hosts and holders:
             yield (
                 f"the volume {volume} starts empty on {machine.host}; {self._labels(holders)} has"
                 " an outdated copy, which --use-outdated would have used"
             )
-        elif not homes and (self.record.current or self.record.origin):  # It has been deployed.
-            for key, name in sorted(self.record.homes):
+        elif not current_hosts and (
+            self.record.current or self.record.origin
+        ):  # It has been deployed.
+            for key, name in sorted(self.record.current_hosts):
                 if name == volume and key in self.machines:
                     yield f"the volume {volume} is gone from {self._labels([key])}"
 
@@ -291,7 +293,7 @@ class Data:
                 command=f"podman volume rm {volume}",
             )
 
-    def _directory_home(
+    def _directory_host(
         self, members: Sequence[Instance], sites: Collection[str], claimed: set[tuple[str, str]]
     ) -> list[str]:
         """Return the host on which a container has left data in a directory of these instances."""
@@ -301,7 +303,7 @@ class Data:
             for mount in self._mounts(instance)
         }
         known = {instance.id for instance in self.record.deployed.instances}
-        written = {*self.record.homes}
+        written = {*self.record.current_hosts}
         for key, machine in self.machines.items():
             mounts = (
                 mount

@@ -61,12 +61,12 @@ def test_a_second_deployment_does_not_get_the_data_directory_of_a_database(hosts
 
 def test_a_renamed_container_does_not_start_empty_unasked(hosts):
     hosts.deploy(named(DB), "one")
-    with pytest.raises(Conflict, match="empty /data") as raised:
+    with pytest.raises(Conflict, match="its new /data is empty") as raised:
         hosts.deploy(named(DB, prefix="x-"))
     assert f'"{VOLUME}:/data"' in raised.value.hint
     hosts.deploy(named(DB | {"Volumes": [f"{VOLUME}:/data"]}, prefix="x-"), "two one")
     assert (hosts.names()[0], list(hosts.one.volumes)) == (["x-db-1"], [VOLUME])
-    hosts.deploy(named(DB, prefix="y-"), "one", allow_empty=True)
+    hosts.deploy(named(DB, prefix="y-"), "one", overrides={"--allow-empty"})
     assert len(hosts.one.volumes) == 2
 
 
@@ -133,9 +133,9 @@ def test_an_outdated_copy_is_used_only_on_request(hosts, named_at_the_move):
     hosts.deploy([DB])
     hosts.deploy([DB], named_at_the_move, moves=TO_TWO)
     hosts.two.is_up = False
-    with pytest.raises(Conflict, match=f"outdated copy of {VOLUME} on one"):
+    with pytest.raises(Conflict, match=f"{VOLUME} on one is an outdated copy"):
         hosts.deploy([DB], "one", abandoned=[Host("two")])
-    report = hosts.deploy([DB], "one", abandoned=[Host("two")], use_outdated=True)
+    report = hosts.deploy([DB], "one", abandoned=[Host("two")], overrides={"--use-outdated"})
     assert "is now the current one" in report.warnings[-1]
     assert hosts.deploy([DB], "one").warnings == []
 

@@ -54,6 +54,15 @@ class Build(NamedTuple):
     arguments: tuple[tuple[str, str], ...] = ()
 
 
+class MountedFile(NamedTuple):
+    """A read-only file of the machine that runs the command. Another host gets a copy."""
+
+    source: str
+    path: str
+    is_secret: bool = False
+    """Whether the file is a secret or a config, whose copy every user can read."""
+
+
 @dataclass(frozen=True, slots=True)
 class Component:
     """An element of `Containers`, which stands for `count` instances."""
@@ -83,6 +92,7 @@ class Component:
     # These fields concern only one run, and are not stored.
     build: Build | None = None
     create_paths: tuple[str, ...] = ()
+    mounted_files: tuple[MountedFile, ...] = ()
     filled_paths: tuple[str, ...] = ()
     """The project's directories that have files on the machine that runs the command."""
     port_ranges: Mapping[int, range] = field(default_factory=dict)
@@ -133,6 +143,8 @@ class Description:
     """Whether all instances stay together."""
     external_volumes: frozenset[str] = frozenset()
     """The volumes that must exist already. This concerns only one run, and is not stored."""
+    own_volumes: frozenset[str] = frozenset()
+    """The other volumes that a Compose file declares. The record collects them."""
     inactive: frozenset[str] = frozenset()
     """The services of other profiles, whose containers are left alone. This is not stored."""
 

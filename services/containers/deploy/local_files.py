@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import base64
 import os
-from dataclasses import dataclass, field
+import stat
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any
 
 from services.containers.api.errors import Invalid
-from services.containers.model import environment
+from services.containers.deploy.description import Component, MountedFile
+from services.containers.model import environment, settings
 from services.containers.model.environment import Variables
 from services.containers.model.settings import MAX_SECRET_BYTES
 from services.lib.text import textfile
@@ -16,6 +20,42 @@ from services.lib.text import textfile
 def read_text(path: Path, limit: int) -> str:
     """Return a text file of at most `limit` bytes. Raises Invalid."""
     return textfile.decode(_read_bytes(path, limit), str(path), Invalid)
+
+
+def with_copies(component: Component, deployed: Component | None, *, is_remote: bool) -> Component:
+    """Return a component that has copies of the mounted files which its host cannot use."""
+    had = {secret.path for secret in deployed.template.settings.secrets} if deployed else set()
+    copied = [
+        file
+        for file in component.mounted_files
+        # A service that has had a readable copy of a private secret may depend on that.
+        if is_remote or (file.is_secret and file.path in had and not _is_public(file.source))
+    ]
+    if not copied:
+        return component
+    template, paths = component.template, {file.path for file in copied}
+    secrets = [*settings.to_json(template.settings).get("Secrets", ()), *map(_copy, copied)]
+    process = replace(template.settings, secrets=settings.from_json({"Secrets": secrets}).secrets)
+    options = (option for option in process.mount_options if option.split(":")[0] not in paths)
+    process = replace(process, mount_options=tuple(options))
+    volumes = tuple(volume for volume in template.volumes if volume.path not in paths)
+    return replace(component, template=replace(template, settings=process, volumes=volumes))
+
+
+def _copy(file: MountedFile) -> dict[str, Any]:
+    """Return a file as a secret. Unless it is one, the same users can read the copy."""
+    data = _read_bytes(Path(file.source), MAX_SECRET_BYTES, "put it into a volume")
+    secret = {"Name": file.path, "Data": base64.b64encode(data).decode()}
+    status = os.stat(file.source)
+    if file.is_secret:
+        return secret
+    if _is_public(file.source):
+        return {**secret, "Mode": 0o555 if status.st_mode & stat.S_IXUSR else 0o444}
+    return {**secret, "Mode": status.st_mode & 0o777, "Uid": status.st_uid, "Gid": status.st_gid}
+
+
+def _is_public(path: str) -> bool:
+    return bool(os.stat(path).st_mode & stat.S_IROTH)
 
 
 def _read_bytes(path: Path, limit: int, hint: str = "") -> bytes:

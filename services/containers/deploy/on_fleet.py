@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
@@ -15,8 +15,15 @@ from services.containers.deploy import record as records
 from services.containers.deploy.description import Description
 from services.containers.deploy.plan import Action
 from services.containers.deploy.record import Record, Revision
-from services.containers.deploy.request import DeployRequest, Report, explain_rollback
+from services.containers.deploy.request import (
+    DEFAULT_TIMEOUT_S,
+    DeployRequest,
+    Report,
+    explain_rollback,
+)
 from services.containers.deploy.result import FLEET
+from services.containers.model import data_rules
+from services.containers.model.data_rules import Contents, Facts
 from services.fleet.client import Cluster, FleetError, Unit, normalized
 from services.lib.errors import StrakeError
 
@@ -41,6 +48,7 @@ def deploy(order: DeployRequest, say: Progress, cluster: Cluster | None = None) 
     """Carry out an order. On any error, the cluster gets back the units that it had."""
     if order.description.one_host:
         raise Invalid("--fleet supports neither Compose files nor OneHost", "name a host instead")
+    order = replace(order, timeout=order.timeout or DEFAULT_TIMEOUT_S)
     cluster = cluster or Cluster()
     units = cluster.units()
     record = _find_record(order, units)
@@ -49,11 +57,13 @@ def deploy(order: DeployRequest, say: Progress, cluster: Cluster | None = None) 
     steps = _steps(wanted, record, units, cluster.domain() if has_links else "")
     if not order.remove:
         _check_size(wanted, record)
-    if not order.allow_empty:
-        _check_successors(wanted, record.deployed)
+    for facts in _renamed_volumes(wanted, record.deployed):
+        data_rules.enforce(facts, order.overrides)
     if not order.dry_run:
         _roll_out(cluster, order, record, wanted, steps, units, say)
-    return Report(wanted, [step.summary() for step in steps], list(order.ignored_images(record)))
+    return Report(
+        wanted, [step.summary() for step in steps], [*order.warnings, *order.ignored_images(record)]
+    )
 
 
 def _find_record(order: DeployRequest, units: Mapping[str, Unit]) -> Record:
@@ -113,7 +123,7 @@ def _check_size(wanted: Description, record: Record) -> None:
             )
 
 
-def _check_successors(wanted: Description, deployed: Description) -> None:
+def _renamed_volumes(wanted: Description, deployed: Description) -> Iterator[Facts]:
     """fleet may put a new unit on any machine, away from the data of one that it replaces."""
 
     def written(description: Description, others: Description) -> dict[str, str]:
@@ -127,8 +137,13 @@ def _check_successors(wanted: Description, deployed: Description) -> None:
 
     old, new = written(deployed, wanted), written(wanted, deployed)
     for path in sorted(old.keys() & new.keys()):
-        message = f"{new[path]} may start without the data that {old[path]} has in {path}"
-        raise Conflict(message, "keep the container's name, or pass --allow-empty")
+        yield Facts(
+            container=new[path],
+            place=f"its own {path}",
+            contents=Contents(),
+            earlier_place=f"{path} of {old[path]}",
+            remedy="keep the container's name",
+        )
 
 
 def _steps(

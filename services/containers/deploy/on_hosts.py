@@ -3,35 +3,46 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from services.containers.api.errors import ApiError, Conflict
+from services.containers.api.errors import ApiError, Conflict, Slow
 from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
 from services.containers.api.routes import MAX_DEPLOYMENT_BYTES, MAX_JSON_BYTES
 from services.containers.client import Client, Host
-from services.containers.deploy import builds, file_format, images, lease, placement, plan, wiring
+from services.containers.deploy import (
+    builds,
+    file_format,
+    images,
+    lease,
+    local_files,
+    notices,
+    placement,
+    plan,
+    removal,
+    wiring,
+)
 from services.containers.deploy import record as records
 from services.containers.deploy.data import Data
 from services.containers.deploy.description import Description, Instance
 from services.containers.deploy.images import ImageSource
-from services.containers.deploy.ledger import Ledger
 from services.containers.deploy.network import link_address
 from services.containers.deploy.plan import Action, Step
-from services.containers.deploy.record import Contact, Record, Revision
+from services.containers.deploy.record import Contact, DataMount, Record, Revision
+from services.containers.deploy.record_store import RecordStore
 from services.containers.deploy.relocation import Relocations, mounts_of, updated_mounts
 from services.containers.deploy.request import DeployRequest, Report, explain_rollback
 from services.containers.deploy.rollout import Rollout
 from services.containers.deploy.scope import Scope, find_scope
 from services.containers.deploy.survey import SurveyedHost, contents_of, each, volumes_of
 from services.containers.host import storage
-from services.containers.lifecycle import guards
 from services.containers.model.link import is_ipv4
 from services.containers.model.names import volume_owner
 from services.lib.errors import StrakeError
+from services.lib.systemd import machine_id
 
 _Supplies = dict[tuple[str, str], ImageSource]
 """By machine and image name."""
@@ -40,8 +51,20 @@ _SPARE_BYTES = 32 << 10
 
 
 def deploy(client: Client, order: DeployRequest, say: Progress) -> Report:
-    """Carry out an order. On any error, the hosts run what they ran before."""
-    return _Deployment(client, order, find_scope(client, order), say).run()
+    """Carry out an order. On any error but `Slow`, the hosts run what they ran before."""
+    scope = find_scope(client, order)
+    former = notices.former_name(order, scope)
+    advice = f"if this is the project {former} in a renamed directory, pass --name {former}"
+    if former:
+        order = replace(
+            order, warnings=[*order.warnings, f"{scope.stored.name} is a new project; {advice}"]
+        )
+    try:
+        return _Deployment(client, order, scope, say).run()
+    except Conflict as error:
+        if former:
+            error.hint = advice
+        raise
 
 
 class _Deployment:
@@ -49,10 +72,13 @@ class _Deployment:
         self._client, self._order, self._scope, self._say = client, order, scope, say
         self._machines = scope.survey.machines
         self._record = scope.record
-        self._check_levels()
+        self._warned: set[str] = set()
+        """The keys of the warnings that are given once, and that still hold."""
+        self._said = self._warn_once(order.warnings)
         self._inspect()
-        self._wanted = _placed(scope, self._record, order)
-        self._data = Data(self._wanted, self._record, self._machines, order.use_outdated)
+        self._wanted = self._with_files(_placed(scope, self._record, order))
+        self._check_levels()
+        self._data = Data(self._wanted, self._record, self._machines, order.overrides)
         self._transfers = {
             instance.id: self._data.transfers(instance) for instance in self._wanted.instances
         }
@@ -67,15 +93,20 @@ class _Deployment:
         warnings = list(dict.fromkeys(self._warnings(steps)))
         each(self._client, self._machines.values(), lambda machine: self._check(machine, steps))
         volumes = {name for step in steps for name in step.container.named_volumes}
-        if volumes and not self._record.serial and not any(map(self._data.homes, volumes)):
+        is_new = not self._record.serial and not any(map(self._data.hosts_with, volumes))
+        if volumes and is_new and self._order.hosts:
             self._say(
                 f"{self._record.name} is new on these hosts, so its volumes start empty; to move it"
                 " here, name its present host too"
             )
-        if self._order.dry_run:
-            return self._report(steps, [*warnings, *self._unknown_images(supplies)])
         for warning in warnings:
             self._say(f"warning: {warning}")
+        warnings[:0] = self._said + self._warn_once(notices.about_project(self._wanted, steps))
+        doomed = []
+        if self._order.remove_volumes:
+            doomed = removal.choose_volumes(self._order, self._record, self._machines, self._say)
+        if self._order.dry_run:
+            return self._report(steps, [*warnings, *self._unknown_images(supplies)])
         serials = {
             machine.host: copy.serial if (copy := machine.record(self._record.name)) else 0
             for _, machine in sorted(self._machines.items())
@@ -85,12 +116,40 @@ class _Deployment:
             exact = self._order.rollback
             delivered = images.deliver(self._client, list(supplies.values()), exact, self._say)
             steps = self._steps(dict(zip(supplies, delivered, strict=True)))
-            warnings += self._roll_out(steps)
+            store = RecordStore(self._client, self._machines, self._scope.stored)
+            warnings += self._roll_out(steps, store)
+            if doomed:
+                removal.remove_volumes(store, doomed, self._say)
         return self._report(steps, warnings)
+
+    def _warn_once(self, warnings: Iterable[str]) -> list[str]:
+        """Give the warnings that no earlier run has given, and return them. A dry run gives all."""
+        given = []
+        for warning in warnings:
+            self._warned.add(key := notices.key_of(warning))
+            if self._order.dry_run or key not in self._record.warned:
+                self._say(f"warning: {warning}")
+                given.append(warning)
+        return given
+
+    def _with_files(self, wanted: Description) -> Description:
+        """Give a project on another host copies of the files that it mounts from this one."""
+        if not any(component.mounted_files for component in wanted.components.values()):
+            return wanted
+        hosts = (self._machines[instance.on] for instance in wanted.instances)
+        is_remote = any(not host.host.is_local and host.id != machine_id.find() for host in hosts)
+        deployed = self._record.deployed.components
+        components = {}
+        for name, component in wanted.components.items():
+            with file_format.located(f"service {name}"):
+                components[name] = local_files.with_copies(
+                    component, deployed.get(name), is_remote=is_remote
+                )
+        return replace(wanted, components=components)
 
     def _check_levels(self) -> None:
         """Refuse before any change if a host could not obey or store the deployment."""
-        versions = [] if self._order.remove else [self._scope.wanted, *self._record.descriptions]
+        versions = [] if self._order.remove else [self._wanted, *self._record.descriptions]
         by_level = {
             2: [name for version in versions for name in file_format.newer_fields(version)],
             3: [name for version in versions for name in file_format.level_3_fields(version)],
@@ -218,92 +277,77 @@ class _Deployment:
                 own = Host(address, user) if address else machine.host
                 locator = old[key].locator if key in old else str(own)
             contacts[key] = Contact(locator, address)
-        homes = frozenset(home for home in self._record.homes if home[0] not in self._scope.lost)
+        current_hosts = frozenset(
+            pair for pair in self._record.current_hosts if pair[0] not in self._scope.lost
+        )
         mounts = frozenset(
             mount for mount in self._record.mounts if mount.machine not in self._scope.lost
         )
         mounts = updated_mounts(mounts, self._machines.values())
-        self._record = replace(self._record, contacts=contacts, homes=homes, mounts=mounts)
+        self._record = replace(
+            self._record, contacts=contacts, current_hosts=current_hosts, mounts=mounts
+        )
 
     def _steps(self, supplies: _Supplies) -> list[Step]:
         ids = {
             instance.id: supplies[instance.on, self._image_name(instance)].id
             for instance in self._wanted.instances
         }
+        kept = self._kept_images(ids)
         runs_jobs = not self._order.rollback
         steps = plan.steps(
-            self._wanted, self._record, self._machines, ids, self._transfers, runs_jobs
+            self._wanted, self._record, self._machines, ids | kept, self._transfers, runs_jobs
         )
-        return [
-            replace(
-                step, allow_shared=self._order.allow_shared, allow_empty=self._order.allow_empty
+        overrides = self._order.overrides
+        return [replace(step, overrides=overrides, keeps_image=step.name in kept) for step in steps]
+
+    def _kept_images(self, ids: dict[str, str]) -> dict[str, str]:
+        """Return the present image of each instance whose tag still names a rejected one."""
+        kept, current = {}, self._record.current
+        for instance in self._wanted.instances:
+            component = self._wanted.components[instance.component]
+            is_asked_for = (
+                self._order.pull or self._order.rollback or component.pull or component.build
             )
+            if current and ids[instance.id] in self._record.rejected_images and not is_asked_for:
+                old = current.description.components.get(instance.component)
+                has_run_here = any(
+                    (other.id, other.on) == (instance.id, instance.on)
+                    for other in current.description.instances
+                )
+                if old and has_run_here and old.template.image == component.template.image:
+                    kept[instance.id] = current.image_ids[instance.id]
+        return kept
+
+    def _rejected_images(self, steps: Sequence[Step], *, is_undone: bool) -> frozenset[str]:
+        """Return the pulled images that only `--pull` tries again after this run."""
+        rejected, current = self._record.rejected_images, self._record.current
+        old = set(current.image_ids.values()) if current else set()
+        new = {step.container.image_id for step in steps if step.action is not Action.DELETE}
+        if is_undone:
+            return rejected | (new - old) if self._order.pull else rejected
+        if not self._order.rollback:
+            return rejected - new
+        pulled = {
+            step.before.container.image_id
             for step in steps
-        ]
+            if step.before and not step.before.container.image.startswith("localhost/")
+        }
+        return (rejected | pulled) - new
 
     def _warnings(self, steps: Sequence[Step]) -> Iterator[str]:
         """Yield the warnings about a plan. Raises Conflict if it would lose data."""
-        yield from (*self._scope.warnings, *self._order.ignored_images(self._record))
-        yield from self._differences(steps)
-        if self._order.pull and any(
-            component.build for component in self._wanted.components.values()
-        ):
-            yield "--pull leaves out the base images of builds; pull those on the host with podman"
+        yield from self._scope.warnings
         requested = set(self._order.moves)
         if self._wanted.one_host and requested:
             requested = {step.name for step in steps}
         yield from plan.check_moves(steps, requested)
-        if not self._order.allow_empty:
-            self._data.check_successors()
         yield from self._relocations(steps).check()
-        yield from self._data.warnings(allow_shared=self._order.allow_shared)
-        for machine in dict.fromkeys(
-            self._machines[instance.on] for instance in self._wanted.instances
-        ):
-            yield from plan.ambiguous_names(steps, machine)
-            if self._wanted.one_host and machine.level < 3:
-                yield (
-                    f"gear on {machine.host} is older: it does not look for other writers, keep"
-                    " addresses and host names, or follow depends_on at a reboot"
-                )
-        if any("stable address" in step.reasons for step in steps):
-            yield (
-                "the containers' addresses change for the last time; afterwards, restart any"
-                " proxy that keeps the old ones"
-            )
-        yield from plan.lost_variables(steps, self._record)
-        for step in steps:
-            holder = step.source or step.machine
-            # A newer host warns when it makes the change, and knows the volumes of the new image.
-            is_silent = self._order.dry_run or step.source or holder.level < 2
-            if is_silent and step.action in (Action.UPDATE, Action.MOVE):
-                old = holder.containers[step.name].container
-                new = replace(step.container, image_volumes=old.image_volumes)
-                yield from guards.dropped_volumes(old, new, holder.volumes)
-        if self._order.rollback and any(
-            component.is_job or component.template.settings.release
-            for component in self._record.deployed.components.values()
-        ):
-            yield "a rollback does not undo what release steps have done to the data"
+        yield from self._data.warnings()
+        yield from notices.about_changes(self._order, self._record, self._wanted, steps)
 
     def _relocations(self, steps: Sequence[Step]) -> Relocations:
         return Relocations(self._data, steps, self._order, partial(contents_of, self._client))
-
-    def _differences(self, steps: Sequence[Step]) -> Iterator[str]:
-        """Yield the differences from Compose. An update of only the images brings no new ones."""
-        if not self._wanted.one_host or self._order.rollback:
-            return
-        reasons = (reason for step in steps for reason in step.reasons)
-        if (
-            self._order.dry_run
-            or self._wanted.components.keys() - self._record.deployed.components.keys()
-            or any(not reason.startswith("image ") for reason in reasons)
-        ):
-            yield from self._order.differences
-        deleted = {step.name for step in steps if step.action is Action.DELETE}
-        for instance in self._record.deployed.instances:
-            if instance.id in deleted and instance.component not in self._wanted.components:
-                yield f"{instance.id} has left the file, so gear deletes it; its volumes stay"
 
     def _check(self, machine: SurveyedHost, steps: Sequence[Step]) -> None:
         bodies = [
@@ -317,18 +361,18 @@ class _Deployment:
                 machine.host, "POST", "/deployments/check", {"Containers": bodies, **peers}
             )
 
-    def _roll_out(self, steps: Sequence[Step]) -> list[str]:
+    def _roll_out(self, steps: Sequence[Step], store: RecordStore) -> list[str]:
         stored = self._scope.stored
-        ledger = Ledger(self._client, self._machines, stored)
         rollout = Rollout(
             self._client,
-            ledger,
+            store,
             stored.deployed,
             self._wanted,
             steps,
             self._say,
             self._order.rollback,
             self._relocations(steps),
+            timeout=self._order.timeout,
         )
         # If this command is killed, the next one must know its containers and volumes.
         claims = {
@@ -342,30 +386,47 @@ class _Deployment:
         }
         settled = self._data.settled()
         pending = replace(settled, claims=stored.claims | claims, copies=settled.copies | arriving)
-        if stored.origin and not (self._order.allow_empty or self._order.use_outdated):
-            # The new places are full copies, so they have the newest data if this run fails.
+        description = self._order.description
+        own_volumes = (stored.own_volumes | description.own_volumes) - description.external_volumes
+        pending = replace(pending, own_volumes=own_volumes)
+        if description.components and not (self._order.rollback or self._order.remove):
+            pending = replace(pending, warned=frozenset(self._warned) or stored.warned)
+        if stored.origin and not self._order.overrides:
+            # The new places have the newest data if this run fails.
             pending = replace(pending, mounts=pending.mounts | mounts_of(steps))
-        ledger.record = pending
+        replaced = _places(pending.mounts | stored.mounts) - _places(mounts_of(steps))
+        pending = replace(pending, former_places=stored.former_places | replaced)
+        store.record = pending
         try:
             if claims or arriving or pending.mounts != stored.mounts:
-                ledger.save(pending)
+                store.save(pending)
             warnings = rollout.apply()
-            after = self._finished(steps, self._with_new_volumes(ledger.record, steps))
-            ledger.save(after)
+            after = self._finished(steps, self._with_new_volumes(store.record, steps))
+            store.save(after)
+        except Slow as error:
+            # The record has the version that runs, so that a rollback returns to the one before.
+            store.save(after := self._finished(steps, self._with_new_volumes(store.record, steps)))
+            way_back = self._order.rollback_command
+            if not after.previous:
+                way_back = way_back.replace("--rollback", "--remove")
+            hint = "when it is healthy, deploy again to finish, perhaps with --timeout; or go back"
+            raise Slow(error.message, hint, command=way_back) from None
         except BaseException as error:
             with uninterrupted():
-                ledger.record = replace(
-                    ledger.record,
+                store.record = replace(
+                    store.record,
                     current=stored.current,
                     previous=stored.previous,
                     claims=pending.claims,
                     mounts=pending.mounts,
                     origin=stored.origin,
+                    rejected_images=self._rejected_images(steps, is_undone=True),
                 )
                 failures = rollout.undo()
                 with suppress(StrakeError):
-                    ledger.save(ledger.record if failures else self._undone(ledger.record, steps))
-            explain_rollback(error, failures)
+                    store.save(store.record if failures else self._undone(store.record, steps))
+            if rollout.has_begun:
+                explain_rollback(error, failures)
             raise
         left = rollout.delete_leftovers()
         if left:
@@ -377,31 +438,33 @@ class _Deployment:
         # After a removal, each host remembers where the volumes are.
         leaving = self._machines.keys() - self._scope.sites if after.current else set()
         if after.claims or leaving:
-            ledger.save(replace(after, claims=frozenset()), leaving)
+            store.save(replace(after, claims=frozenset()), leaving)
         return warnings
 
     def _with_new_volumes(self, record: Record, steps: Sequence[Step]) -> Record:
         """Return a record that also knows the volumes which the steps have created."""
         started = [step for step in steps if step.action not in (Action.KEEP, Action.DELETE)]
+        # Only the host knows the volumes that a new image declares.
+        started = [step for step in started if step.reasons != ["variables"]]
         machines = list(dict.fromkeys(step.machine for step in started))
         found = each(self._client, machines, lambda machine: volumes_of(self._client, machine))
-        homes = set(record.homes)
+        current_hosts = set(record.current_hosts)
         for machine, volumes in zip(machines, found, strict=True):
             for step in (step for step in started if step.machine is machine):
                 written = {mount.source for mount in step.container.mounts if not mount.read_only}
                 new = volumes - machine.volumes
-                homes |= {
+                current_hosts |= {
                     (machine.id, volume)
                     for volume in new
                     if (volume in written or volume_owner(volume) == step.name)
                     and (machine.id, volume) not in record.copies
                 }
-        return replace(record, homes=frozenset(homes))
+        return replace(record, current_hosts=frozenset(current_hosts))
 
     def _undone(self, record: Record, steps: Sequence[Step]) -> Record:
         """Return the record for when a run has been undone."""
         after = self._with_new_volumes(record, steps)
-        for key, volume in sorted(after.homes - record.homes):
+        for key, volume in sorted(after.current_hosts - record.current_hosts):
             self._say(f"undo: the new volume {volume} stays on {self._machines[key].host}")
         names = (
             frozenset() if after.current else after.former | records.component_names(self._wanted)
@@ -422,11 +485,20 @@ class _Deployment:
         }
         # Who moves a container has copied its directories, or has chosen to leave them.
         paths = {path for _, path in directories}
-        homes = frozenset(directories | {home for home in record.homes if home[1] not in paths})
+        current_hosts = frozenset(
+            directories | {pair for pair in record.current_hosts if pair[1] not in paths}
+        )
         mounts = mounts_of(steps)
         replaced = {(mount.instance, mount.path) for mount in mounts}
         mounts |= {mount for mount in record.mounts if (mount.instance, mount.path) not in replaced}
-        record = replace(record, claims=claims, homes=homes, mounts=mounts)
+        record = replace(
+            record,
+            claims=claims,
+            current_hosts=current_hosts,
+            mounts=mounts,
+            former_places=record.former_places - _places(mounts_of(steps)),
+            rejected_images=self._rejected_images(steps, is_undone=False),
+        )
         if self._order.remove:
             former = record.former | records.component_names(record.deployed)
             return replace(record, current=None, previous=None, former=former)
@@ -447,6 +519,10 @@ class _Deployment:
             for instance in self._wanted.instances
         )
         return Report(replace(self._wanted, instances=tuple(instances)), summaries, warnings)
+
+
+def _places(mounts: Iterable[DataMount]) -> set[tuple[str, str]]:
+    return {(mount.machine, mount.source) for mount in mounts}
 
 
 def _placed(scope: Scope, record: Record, order: DeployRequest) -> Description:
@@ -475,7 +551,7 @@ def _placed(scope: Scope, record: Record, order: DeployRequest) -> Description:
         aliases = {wanted.name: wanted.instances[0].id} if wanted.instances else {}
         aliases |= {instance.component: instance.id for instance in wanted.instances}
         moves = {aliases.get(name, name): key for name, key in moves.items()}
-    groups = Data(wanted, record, machines, order.use_outdated).groups(sites, moves)
+    groups = Data(wanted, record, machines, order.overrides).groups(sites, moves)
     wanted = placement.assign_hosts(wanted, sites, moves, groups, deployed.instances)
     leaving = record.containers - {(instance.on, instance.id) for instance in wanted.instances}
     return wiring.assign_addresses(placement.assign_ports(wanted, sites, leaving))

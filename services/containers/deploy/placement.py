@@ -46,7 +46,7 @@ class Group(NamedTuple):
     ids: Sequence[str]
     reason: str = ""
     """What they share."""
-    home: str = ""
+    data_host: str = ""
     """The site that has their data."""
     is_split: bool = False
     """Whether they are on several hosts already, each with data of its own."""
@@ -117,7 +117,7 @@ def assign_hosts(
     }
     for group in groups:
         if group.is_split:
-            on |= {name: group.home for name in group.ids if not on[name]}
+            on |= {name: group.data_host for name in group.ids if not on[name]}
         else:
             on |= dict.fromkeys(group.ids, _host_of(group, on, was_on, moves))
     for name, component in wanted.components.items():
@@ -262,7 +262,9 @@ def _host_of(
     if len(hosts) > 1 and (chosen or edited):
         one, other, *_ = hosts.values()
         raise Conflict(f"{one} and {other} cannot be on different hosts: they share {group.reason}")
-    return group.home if not hosts or (len(hosts) > 1 and group.home) else next(iter(hosts))
+    return (
+        group.data_host if not hosts or (len(hosts) > 1 and group.data_host) else next(iter(hosts))
+    )
 
 
 def _check_ports_of_groups(wanted: Description, tied: Mapping[str, Group]) -> None:

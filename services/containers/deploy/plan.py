@@ -63,8 +63,9 @@ class Step:
     is_job: bool = False
     """Whether the container is a release step, which is not installed."""
     create_paths: Sequence[str] = ()
-    allow_shared: bool = False
-    allow_empty: bool = False
+    overrides: Collection[str] = ()
+    keeps_image: bool = False
+    """Whether the image is asked for by its ID, because its tag names one that was rejected."""
 
     @property
     def name(self) -> str:
@@ -101,14 +102,13 @@ class Step:
 
     def body(self, exact: bool) -> dict[str, Any]:
         """Return the request that installs or runs the container."""
-        body = request(self.upcoming, self.variables, exact)
+        body = request(self.upcoming, self.variables, exact or self.keeps_image)
         # An older host cannot say whether a directory that moves has been copied.
         if self.create_paths and (self.machine.level >= 3 or not self.source):
             body["CreatePaths"] = list(self.create_paths)
-        if self.allow_shared and self.machine.level >= 3:
-            body["AllowShared"] = True
-        if self.allow_empty and self.machine.level >= 3:
-            body["AllowEmpty"] = True
+        for flag, name in (("--allow-shared", "AllowShared"), ("--allow-empty", "AllowEmpty")):
+            if flag in self.overrides and self.machine.level >= 3:
+                body[name] = True
         return body
 
     def summary(self) -> dict[str, Any]:
@@ -232,7 +232,7 @@ def steps(
                 step = replace(
                     step, action=Action.KEEP, container=step.before.container, reasons=()
                 )
-            found.append(step)
+            found.append(_with_renamed_peers(step, found))
     has_new_version = any(step.is_new_version for step in found)
     for index, step in enumerate(found):
         if step.is_job and runs_jobs and (has_new_version or not _has_run(step, record)):
@@ -247,6 +247,19 @@ def steps(
         for on, name in owned
         if (on, name) not in staying
     ]
+
+
+def _with_renamed_peers(step: Step, earlier: Sequence[Step]) -> Step:
+    """Update a container whose unit has another one's former `container_name`."""
+    if step.action is Action.KEEP and step.before and not step.before.container.has_finished:
+        old = step.before.container
+        for other in earlier:
+            if (
+                other.name in old.peers
+                and old.podman_name_of(other.name) != other.container.podman_name
+            ):
+                return replace(step, action=Action.UPDATE, reasons=["start order"])
+    return step
 
 
 def _started_before(wanted: Description, instance: Instance) -> tuple[str, ...]:
@@ -399,6 +412,9 @@ def _with_additions(step: Step, holder: SurveyedHost, network: Network) -> Step:
     }
     added = (link for link in old.links if link[:2] not in own_addresses)
     followed = (network.followed(link, holder.id, step.machine.id) for link in added)
-    kept = {name: value for name, value in variables.items() if name not in own_variables}
+    # A run that has ended at a slow container has not reached this one, perhaps.
+    earlier = _definition_of(replace(network.record, current=network.record.previous), step.name)[1]
+    added_variables = variables.items() - earlier.items()
+    kept = {name: value for name, value in sorted(added_variables) if name not in own_variables}
     container = replace(step.container, links=(*step.container.links, *followed))
     return replace(step, container=container, variables={**kept, **step.variables})

@@ -19,6 +19,7 @@ from services.containers.deploy import (
 )
 from services.containers.deploy.request import DeployRequest
 from services.containers.deploy.testkit import FakeHosts
+from services.containers.model import data_rules
 
 DATABASE = {"db": {"volumes": ["./data:/data"]}}
 TO_TWO = {"hosts": "one two", "moves": {"shop": Host("two")}}
@@ -55,15 +56,15 @@ def deploy(hosts, tmp_path):
     return deploy
 
 
-def test_a_directory_moves_only_as_a_current_copy(hosts, deploy, tmp_path):
+def test_a_directory_moves_only_as_a_copy(hosts, deploy, tmp_path):
     deploy(DATABASE)
     path = str(tmp_path / "a/data")
     hosts.one.directories[path] = "1,2,"
-    for copy, problem in (("", "is empty"), ("1,", "is older")):
-        hosts.two.directories[path] = copy
-        with pytest.raises(Conflict, match=problem) as raised:
-            deploy(DATABASE, **TO_TWO)
-        assert "copy the data" in raised.value.hint and not hosts.changes
+    with pytest.raises(Conflict, match="is empty") as raised:
+        deploy(DATABASE, **TO_TWO)
+    assert "copy the data" in raised.value.hint and not hosts.changes
+    hosts.two.directories[path] = "1,"
+    assert any("is older" in text for text in deploy(DATABASE, dry_run=True, **TO_TWO).warnings)
     hosts.two.directories[path] = "1,2,"
     deploy(DATABASE, **TO_TWO)
     assert hosts.names()[1] == ["shop-db-1"]
@@ -76,13 +77,14 @@ def test_a_second_checkout_starts_empty_only_on_request(hosts, deploy, tmp_path,
     deploy(DATABASE, remove=is_removed)
     with pytest.raises(Conflict, match="b/data on one is empty"):
         deploy(DATABASE, "b", dry_run=True)
-    deploy(DATABASE, "b", allow_empty=True)
-    assert hosts.changes == ["one PUT /container/shop-db-1"]
+    deploy(DATABASE, "b", overrides={"--allow-empty"})
+    assert hosts.changes[-1] == "one PUT /container/shop-db-1"
 
 
 def test_a_volume_of_docker_engine_is_not_passed_over(hosts, deploy):
     hosts.one.docker_volumes = ["shop_rows"]
-    with pytest.raises(Conflict, match="without the files of shop_rows"):
+    hosts.one.directories["/var/lib/docker/volumes/shop_rows/_data"] = "1,"
+    with pytest.raises(Conflict, match="shop_rows on one is empty"):
         deploy({"db": {"volumes": ["rows:/data"]}})
     hosts.one.volumes["shop_rows"] = "1,"
     deploy({"db": {"volumes": ["rows:/data"]}})
@@ -171,9 +173,23 @@ def test_no_history_of_a_project_loses_a_row():
 
 
 def test_the_histories_notice_when_directories_are_not_checked(monkeypatch):
-    monkeypatch.setattr(relocation.Relocations, "_compare", lambda *_: ())
+    monkeypatch.setattr(relocation.Relocations, "_earlier_places", lambda *_: ())
     with pytest.raises(AssertionError, match="lacks confirmed rows"):
         testkit_histories.search(range(12), 15)
+
+
+@pytest.mark.parametrize(
+    ("fault", "problem"),
+    [
+        (lambda facts: replace(facts, is_left_behind=False), "lacks confirmed rows"),
+        (lambda facts: replace(facts, contents=data_rules.Contents()), "is refused"),
+    ],
+)
+def test_the_histories_find_a_wrong_verdict(monkeypatch, fault, problem):
+    judge = data_rules.judge
+    monkeypatch.setattr(data_rules, "judge", lambda facts: judge(fault(facts)))
+    with pytest.raises(AssertionError, match=problem):
+        testkit_histories.search(range(40), 15)
 
 
 def test_a_fixed_address_is_kept_from_the_services_that_start_earlier(hosts, deploy):
@@ -184,11 +200,17 @@ def test_a_fixed_address_is_kept_from_the_services_that_start_earlier(hosts, dep
     assert [network.reserved for network in networks] == [("10.9.0.250",), ()]
 
 
-def test_differences_are_named_before_the_first_change_but_not_for_a_new_image(hosts, deploy):
-    deploy({"a": {}, "b": {}}, differences=["unlike"])
-    assert hosts.said[0] == "warning: unlike"
-    (warning,) = deploy({"a": {"image": "app:2"}}, differences=["unlike"]).warnings
+def test_a_warning_about_the_file_is_given_once(hosts, deploy):
+    deploy({"a": {}, "b": {}}, warnings=["compose.yaml:3: ignored"])
+    assert hosts.said[0] == "warning: compose.yaml:3: ignored"
+    (warning,) = deploy({"a": {"user": "b"}}, warnings=["compose.yaml:4: ignored"]).warnings
     assert warning.startswith("shop-b-1 has left the file")
+
+
+def test_two_databases_of_one_file_do_not_share_a_directory(deploy):
+    database = {"volumes": ["rows:/var/lib/postgresql/data"]}
+    with pytest.raises(Conflict, match="shop-old-1 also writes"):
+        deploy({"old": database, "new": database})
 
 
 def test_a_compose_file_leads_to_its_containers(deploy, tmp_path, monkeypatch):
@@ -226,7 +248,7 @@ def test_a_second_change_over_needs_a_current_copy_of_dockers_volume(hosts, depl
     hosts.one.docker_volumes = ["shop_rows"]
     hosts.one.volumes["shop_rows"] = "1,"
     hosts.one.directories["/var/lib/docker/volumes/shop_rows/_data"] = "1,2,"
-    with pytest.raises(Conflict, match="is older"):
+    with pytest.raises(Conflict, match="is an outdated copy"):
         deploy(services)
     hosts.one.volumes["shop_rows"] = "1,2,"
     deploy(services)
@@ -261,7 +283,7 @@ def test_a_new_start_order_does_not_run_a_finished_service(hosts, deploy):
     assert hosts.changes == ["one PUT /container/shop-db-2"]
 
 
-def test_a_write_at_the_stop_outdates_a_copy(hosts, deploy):
+def test_a_write_at_the_stop_is_named(hosts, deploy):
     def flush(request):
         if request.endswith("/stopped"):
             hosts.one.directories["/a"] = "1,2,"
@@ -269,7 +291,5 @@ def test_a_write_at_the_stop_outdates_a_copy(hosts, deploy):
     deploy({"db": {"volumes": ["/a:/data"]}})
     hosts.one.directories |= {"/a": "1,", "/b": "1,"}
     hosts.before_request = flush
-    with pytest.raises(Conflict, match="/b on one is older"):
-        deploy({"db": {"volumes": ["/b:/data"]}})
-    database = hosts.one.containers["shop-db-1"]
-    assert database.running and database.container.mounts[0].source == "/a"
+    deploy({"db": {"volumes": ["/b:/data"]}})
+    assert any(line.endswith("/b on one is older") for line in hosts.said)

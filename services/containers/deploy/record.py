@@ -65,7 +65,7 @@ class Record:
     """Machines and containers that an unfinished run may have left, besides those of `current`."""
     copies: frozenset[tuple[str, str]] = frozenset()
     """Machines and volumes that a move has left behind. Another move may overwrite them."""
-    homes: frozenset[tuple[str, str]] = frozenset()
+    current_hosts: frozenset[tuple[str, str]] = frozenset()
     """Machines and the volumes or directories whose current data they have, also after a removal.
 
     An older gear drops this field. The volumes that containers mount then take its place."""
@@ -75,6 +75,14 @@ class Record:
     """The file that was last deployed."""
     mounts: frozenset[DataMount] = frozenset()
     """They outlast their containers. A run that has failed may leave several for one path."""
+    former_places: frozenset[tuple[str, str]] = frozenset()
+    """Machines and the volumes or directories that another place has replaced."""
+    own_volumes: frozenset[str] = frozenset()
+    """The named volumes that a Compose file has declared, and that are not external."""
+    rejected_images: frozenset[str] = frozenset()
+    """The IDs of pulled images that were undone or rolled back. Their tags may still name them."""
+    warned: frozenset[str] = frozenset()
+    """The keys of the warnings about the file that have been given."""
 
     @property
     def deployed(self) -> Description:
@@ -97,7 +105,7 @@ class Record:
 
     def is_needed_on(self, machine: str) -> bool:
         """Return whether a machine has volumes of the deployment, or an image for a rollback."""
-        if any(on == machine for on, _ in self.homes | self.copies):
+        if any(on == machine for on, _ in self.current_hosts | self.copies):
             return True
         if not (self.current and self.previous):
             return False
@@ -133,10 +141,14 @@ def to_json(record: Record) -> dict[str, Any]:
         "Contacts": {machine: list(contact) for machine, contact in record.contacts.items()},
         "Claims": sorted(map(list, record.claims)),
         "Copies": sorted(map(list, record.copies)),
-        "Homes": sorted(map(list, record.homes)),
+        "Homes": sorted(map(list, record.current_hosts)),
         "Former": sorted(record.former),
         "Origin": record.origin,
         "Mounts": sorted(map(list, record.mounts)),
+        "FormerPlaces": sorted(map(list, record.former_places)),
+        "OwnVolumes": sorted(record.own_volumes),
+        "RejectedImages": sorted(record.rejected_images),
+        "Warned": sorted(record.warned),
     }
 
 
@@ -163,6 +175,10 @@ def from_json(document: Any) -> Record:
                 frozenset(document.get("Former", ())),
                 document.get("Origin", ""),
                 frozenset(DataMount(*fields) for fields in document.get("Mounts", ())),
+                frozenset((machine, name) for machine, name in document.get("FormerPlaces", ())),
+                frozenset(document.get("OwnVolumes", ())),
+                frozenset(document.get("RejectedImages", ())),
+                frozenset(document.get("Warned", ())),
             )
     except (LookupError, TypeError, ValueError, AttributeError, StrakeError) as error:
         raise ApiError("the record is damaged") from error
@@ -208,7 +224,9 @@ def find_name(
     }
     same = [name for name in related if re.fullmatch(rf"{re.escape(file_name)}(\.\d+)?", name)]
     living = [name for name in related if name in alive]
-    if name := min(same or living or [name for name in related if related[name].homes], default=""):
+    if name := min(
+        same or living or [name for name in related if related[name].current_hosts], default=""
+    ):
         if name in alive:
             check_same(wanted, related[name], origin, is_only=bool(same) or len(living) == 1)
         return name

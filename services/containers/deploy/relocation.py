@@ -1,4 +1,4 @@
-"""Refuse a plan in which a container would find less data at a path than there was before.
+"""Collect the facts about each mount of a plan, for `model.data_rules` to judge.
 
 gear copies a volume to another host, but only the user copies data to another directory or volume.
 That is needed after a move, an edit of the file, or a deployment from another checkout. The hosts
@@ -9,18 +9,20 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import combinations
 from typing import NamedTuple
 
-from services.containers.api.errors import Conflict
 from services.containers.deploy.data import Data
 from services.containers.deploy.plan import Action, Step
 from services.containers.deploy.record import DataMount
 from services.containers.deploy.request import DeployRequest
 from services.containers.deploy.survey import SurveyedHost
 from services.containers.host import paths
-from services.containers.host.storage import Contents, is_system_path
+from services.containers.host.storage import is_system_path
+from services.containers.model import data_rules
 from services.containers.model.container import Volume
+from services.containers.model.data_rules import Contents, Facts
 
 
 class DataPlace(NamedTuple):
@@ -65,87 +67,124 @@ class Relocations:
     ask: Callable[[SurveyedHost, str], Contents | None]
 
     def check(self) -> Iterator[str]:
-        """Yield a warning for each copy that cannot be checked. Raises Conflict."""
+        """Yield a warning for each copy that may be incomplete. Raises Conflict."""
+        found = [*self.data.renamed_volumes(), *self._second_databases()]
         for step in self.steps:
-            if step.action in (Action.KEEP, Action.DELETE):
-                continue
-            for mount in step.upcoming.mounts:
-                if is_system_path(mount.source):
-                    continue
-                yield from self._check_loss(step, mount)
-                for place in () if mount.read_only else self._earlier_places(step, mount):
-                    yield from self._compare(step, mount, place)
-                is_new = not step.before or mount not in step.before.container.mounts
-                if is_new and not self.order.allow_empty:
-                    self._check_first_use(step, mount)
-                    self._check_read_only(step, mount)
-                    self._check_return(step, mount)
-                    yield from self._hidden_files(step, mount)
-                if is_new or not (step.before and step.before.running):
-                    yield from self._compare_with_docker(step, mount)
+            if step.action not in (Action.KEEP, Action.DELETE):
+                for mount in step.upcoming.mounts:
+                    if not is_system_path(mount.source):
+                        found += self._facts(step, mount)
+                        yield from self._hidden_files(step, mount)
+        for facts in found:
+            yield from data_rules.enforce(facts, self.order.overrides)
 
     def copies_for(self, step: Step) -> list[tuple[Volume, DataPlace]]:
-        """Return the copies that must still be current when their originals' writers have ended."""
-        if step.action is Action.KEEP or self.order.allow_empty or self.order.use_outdated:
-            return []
+        """Return the copies that are compared again when their originals' writers have ended."""
         return [
             (mount, place)
             for mount in step.upcoming.mounts
-            if not (mount.read_only or is_system_path(mount.source))
+            if not (step.action is Action.KEEP or mount.read_only or is_system_path(mount.source))
             for place in self._earlier_places(step, mount)
         ]
 
-    def require_current(self, step: Step, mount: Volume, original: DataPlace) -> None:
-        """Compare two places again, without the warnings. Raises Conflict."""
-        list(self._compare(step, mount, original))
+    def check_copy(self, step: Step, mount: Volume, original: DataPlace) -> list[str]:
+        """Compare two places again, and return the warnings. Raises Conflict."""
+        return data_rules.enforce(self._compared(step, mount, original), self.order.overrides)
+
+    def _facts(self, step: Step, mount: Volume) -> Iterator[Facts]:
+        machine, place = step.machine, step.upcoming.place_of(mount.source)
+        if place in machine.unmounted:
+            yield Facts(container=step.name, place=place, contents=Contents(is_unmounted=True))
+        if not mount.read_only:
+            for earlier in self._earlier_places(step, mount):
+                yield self._compared(step, mount, earlier)
+        is_new = not step.before or mount not in step.before.container.mounts
+        if is_new:
+            yield from self._of_new_mount(step, mount)
+        is_stopped = not (step.before and step.before.running)
+        if mount.source in machine.docker_volumes and not step.transfers and (is_new or is_stopped):
+            original = DataPlace(machine.id, f"{paths.DOCKER}/volumes/{mount.source}/_data")
+            # If gear has used the volume before, the project has gone back to Docker Engine.
+            was_used = (machine.id, mount.source) in self.data.record.current_hosts
+            yield replace(self._compared(step, mount, original), is_left_behind=was_used)
+
+    def _of_new_mount(self, step: Step, mount: Volume) -> Iterator[Facts]:
+        own = Facts(container=step.name, place=f"{mount.source} on {step.host}")
+        is_filled = mount.source in self.data.wanted.components[step.component].filled_paths
+        if is_filled and not step.host.is_local:
+            found = self.ask(step.machine, mount.source)
+            if found and not found.files:
+                yield replace(own, contents=found, earlier_place=f"{mount.source} on this machine")
+        holder = step.source or step.machine
+        if mount.read_only and mount.is_host_path and step.name in holder.containers:
+            for had in holder.containers[step.name].container.mounts:
+                if had.path == mount.path:
+                    facts = self._compared(step, mount, DataPlace(holder.id, had.source))
+                    if facts.contents and not facts.contents.files:
+                        yield facts
+        for other in step.machine.mounts:
+            is_foreign = (step.machine.id, other.container) not in self.data.record.containers
+            is_alike = not data_rules.servers_of(other.image, other.path).isdisjoint(
+                data_rules.servers_of(step.container.image, mount.path)
+            )
+            is_own_data = other.is_server_directory or self._is_copy_of(step, other.container)
+            if is_foreign and is_alike and is_own_data and mount.shares_writes(other.volume):
+                name = f"{other.container} on {step.host} also writes"
+                remedy = "to replace its deployment, pass --name; or use another volume"
+                yield replace(own, place=mount.source, second_server=name, remedy=remedy)
+
+    def _is_copy_of(self, step: Step, other: str) -> bool:
+        """Return whether a service has no data apart from a container's, as after a renaming."""
+        theirs = {mount.volume for mount in step.machine.mounts if mount.container == other}
+        is_same = all(mount.read_only or mount in theirs for mount in step.container.volumes)
+        return self.data.wanted.one_host and is_same
+
+    def _second_databases(self) -> Iterator[Facts]:
+        """Yield the facts about two of the plan's database servers that have one directory."""
+        servers = [
+            (step, mount)
+            for step in self.steps
+            for mount in step.upcoming.placed_mounts
+            if data_rules.is_database_directory(mount.path)
+            if not (step.is_job or step.action is Action.DELETE)
+        ]
+        for (one, mount), (other, other_mount) in combinations(servers, 2):
+            is_pair = one.machine is other.machine and one is not other
+            is_new = not all(step.before and step.before.running for step in (one, other))
+            is_new |= any("volumes" in step.reasons for step in (one, other))
+            if is_pair and is_new and mount.shares_writes(other_mount):
+                yield Facts(
+                    container=other.name,
+                    place=mount.source,
+                    second_server=f"{one.name} also writes",
+                    remedy="give each server a directory of its own",
+                )
+
+    def _compared(self, step: Step, mount: Volume, earlier: DataPlace) -> Facts:
+        record, machine = self.data.record, self.data.machines.get(earlier.machine)
+        host = machine.host if machine else record.contacts[earlier.machine].locator
+        place = step.upcoming.place_of(mount.source)
+        holders = (transfer.source for transfer in step.transfers if transfer.volume == place)
+        holder = next(holders, step.machine)
+        return Facts(
+            container=step.name,
+            place=f"{mount.source} on {step.host}",
+            contents=self.ask(holder, place),
+            earlier_place=f"{earlier.source} on {host}",
+            earlier_contents=self.ask(machine, earlier.source) if machine else None,
+            is_left_behind=self.order.rollback or (holder.id, place) in record.former_places,
+        )
 
     def _hidden_files(self, step: Step, mount: Volume) -> Iterator[str]:
         """Warn if a new mount covers files of a directory that the container has had."""
-        for had in step.before.container.mounts if step.before else ():
-            if had.is_host_path and mount.path.startswith(f"{had.path}/"):
+        old_mounts = step.before.container.mounts if step.before else ()
+        for had in old_mounts:
+            is_inside = had.is_host_path and mount.path.startswith(f"{had.path}/")
+            if is_inside and mount not in old_mounts:
                 covered = had.source + mount.path.removeprefix(had.path)
                 found = self.ask(step.machine, covered)
                 if found and found.files and covered != mount.source:
                     yield f"{mount.source} hides the files of {covered} from {step.name}"
-
-    def _check_loss(self, step: Step, mount: Volume) -> Iterator[str]:
-        """Refuse a directory that the host knows to be lost, also after a removal."""
-        if loss := step.machine.losses.get(step.upcoming.place_of(mount.source)):
-            has_run = self.data.record.current or self.data.record.origin
-            # A removal leaves no record of a deployment that has only read.
-            if (has_run or mount.read_only) and not self.order.allow_empty:
-                raise _lost(step, mount, loss)
-            yield f"{step.name} starts without the files that were there before: {loss}"
-
-    def _check_return(self, step: Step, mount: Volume) -> None:
-        """Refuse to make a directory again in which a removed container has kept its data."""
-        if mount.is_host_path and (step.machine.id, mount.source) in self.data.record.homes:
-            found = self.ask(step.machine, step.upcoming.place_of(mount.source))
-            if found and found.loss:
-                raise _lost(step, mount, found.loss)
-
-    def _check_read_only(self, step: Step, mount: Volume) -> None:
-        """Refuse an empty directory in place of one whose files a container has read."""
-        holder = step.source or step.machine
-        if not (mount.read_only and mount.is_host_path and step.name in holder.containers):
-            return
-        for had in holder.containers[step.name].container.mounts:
-            if had.path == mount.path:
-                new = self.ask(step.machine, mount.source)
-                if new and not new.files:
-                    self.require_current(step, mount, DataPlace(holder.id, had.source))
-
-    def _compare_with_docker(self, step: Step, mount: Volume) -> Iterator[str]:
-        """Check the copy of a volume of Docker Engine, unless the deployment has written later."""
-        if mount.source not in step.machine.docker_volumes or step.transfers:
-            return
-        original = f"{paths.DOCKER}/volumes/{mount.source}/_data"
-        if (step.machine.id, mount.source) in self.data.record.homes:
-            old = self.ask(step.machine, original)
-            new = self.ask(step.machine, mount.source)
-            if old and new and new.modified > old.modified > 0:
-                return
-        yield from self._compare(step, mount, DataPlace(step.machine.id, original))
 
     def _earlier_places(self, step: Step, mount: Volume) -> list[DataPlace]:
         """Return where the data of a mount has been, unless it is in place or gear brings it."""
@@ -170,10 +209,12 @@ class Relocations:
             places = {here}
         if not (is_installed and places and holder.containers[step.name].running):
             places |= self._recorded_places(step, mount)
-        is_home = (step.machine.id, mount.source) in self.data.record.homes
-        if mount.is_host_path and not places and not is_home:
+        was_used = (step.machine.id, mount.source) in self.data.record.current_hosts
+        if mount.is_host_path and not places and not was_used:
             sources = (mount.source, self._in_last_checkout(mount.source))
-            places = {self._place(*home) for home in self.data.record.homes if home[1] in sources}
+            places = {
+                self._place(*pair) for pair in self.data.record.current_hosts if pair[1] in sources
+            }
         places.discard(here)
         if not is_installed:  # Another instance may go on with that data.
             places -= {DataPlace(mount.machine, mount.source) for mount in mounts_of(self.steps)}
@@ -206,77 +247,3 @@ class Relocations:
         if not (now.startswith("/") and last.startswith("/")):
             return source
         return posixpath.normpath(posixpath.join(last, posixpath.relpath(source, now)))
-
-    def _compare(self, step: Step, mount: Volume, place: DataPlace) -> Iterator[str]:
-        machine = self.data.machines.get(place.machine)
-        old = self.ask(machine, place.source) if machine else None
-        if old and not old.files and (mount.read_only or not old.loss):
-            return
-        arriving = (
-            transfer.source for transfer in step.transfers if transfer.volume == mount.source
-        )
-        new = self.ask(next(arriving, step.machine), step.upcoming.place_of(mount.source))
-        if old and old.loss:
-            if not (new and new.is_renamed(old)):
-                yield self._unchecked_copy(step, mount, old.loss, new)
-            return
-        if old and new and old.identity == new.identity:
-            return
-        host = machine.host if machine else self.data.record.contacts[place.machine].locator
-        here = f"{mount.source} on {step.host}"
-        there = f"{place.source} on {host}"
-        copy = "stop the containers, and copy the data with its owners and times"
-        if new and (new.files < (old.files if old else 1) or (old and new.is_smaller(old))):
-            state = "has fewer files or bytes" if new.files else "is empty"
-            fact = f"{step.name} has its data in {there}, but {here} {state}"
-            if not (self.order.allow_empty or (new.files and self.order.use_outdated)):
-                raise Conflict(fact, f"{copy}; or pass --allow-empty to start without it")
-            yield fact
-        elif old and new and new.is_unrelated(old):
-            fact = (
-                f"{step.name} has its data in {there}, but {here} has none of its top-level names"
-            )
-            if not (self.order.allow_empty or self.order.use_outdated):
-                raise Conflict(fact, f"{copy}; or pass --allow-empty to start without it")
-            yield fact
-        elif not (old and new and old.modified and new.modified):
-            yield f"gear cannot check that {here} is a current copy of {there}"
-        elif new.modified < old.modified:
-            fact = f"{step.name} has its data in {there}, and {here} is older"
-            if not self.order.use_outdated:
-                raise Conflict(fact, f"{copy}; or pass --use-outdated to go on with the older data")
-            yield fact
-
-    def _unchecked_copy(self, step: Step, mount: Volume, loss: str, copy: Contents | None) -> str:
-        """Return the warning for a place whose original is lost. Raises Conflict."""
-        fact = f"{loss}, so gear cannot check that {mount.source} has the data of {step.name}"
-        if not self.order.allow_empty:
-            if copy and not copy.files:
-                raise _lost(step, mount, loss)
-            if not self.order.use_outdated:
-                raise Conflict(
-                    fact, "mount its disk; or pass --use-outdated to go on with that copy"
-                )
-        return fact
-
-    def _check_first_use(self, step: Step, mount: Volume) -> None:
-        """Refuse an empty place whose files are with the user or with Docker Engine."""
-        if mount.source in self.data.wanted.components[step.component].filled_paths:
-            original = "its files from this machine"
-        elif mount.source in step.machine.docker_volumes and not step.transfers:
-            original = f"Docker Engine's files from {paths.DOCKER}/volumes/{mount.source}/_data"
-        else:
-            return
-        if (found := self.ask(step.machine, mount.source)) and not found.files:
-            raise Conflict(
-                f"{step.name} would start without the files of {mount.source} on {step.host}",
-                f"copy {original}; or pass --allow-empty",
-            )
-
-
-def _lost(step: Step, mount: Volume, loss: str) -> Conflict:
-    return Conflict(
-        f"{step.name} would start without its data: {loss}",
-        f"mount its disk, or put the data into {mount.source} on {step.host}; or pass"
-        " --allow-empty",
-    )

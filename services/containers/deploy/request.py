@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import Any, NamedTuple
 
 from services.containers.api.errors import ApiError
@@ -13,6 +13,9 @@ from services.containers.deploy.description import Description
 from services.containers.deploy.record import Record
 from services.lib.errors import StrakeError
 
+DEFAULT_TIMEOUT_S = 300
+"""For a download, and for a fleet unit."""
+
 
 @dataclass(frozen=True, slots=True)
 class DeployRequest:
@@ -20,27 +23,26 @@ class DeployRequest:
     file_name: str
     """The name for a new deployment whose description has none."""
     hosts: Sequence[Host] = ()
+    _: KW_ONLY
     moves: Mapping[str, Host] = field(default_factory=dict)
     abandoned: Sequence[Host] = ()
     isolate: bool = False
     rollback: bool = False
     remove: bool = False
     dry_run: bool = False
-    timeout: float = 300
+    remove_volumes: bool = False
+    timeout: int = 0
+    """How long to wait for each container, if the user has said so."""
     origin: str = ""
     """The file's full path or URL."""
     has_derived_name: bool = False
     """Whether the description's name is only that of its directory."""
     pull: bool = False
-    allow_empty: bool = False
-    """Whether a container may start without the data of the one that it replaces."""
-    use_outdated: bool = False
-    """Whether an outdated copy may take the place of a volume that is lost."""
-    allow_shared: bool = False
-    """Whether a container may start although something else writes to its data."""
-
-    differences: Sequence[str] = ()
-    """What gear does with the file that Docker Compose would not."""
+    overrides: frozenset[str] = frozenset()
+    """The flags of `data_rules.OVERRIDES` that the user has passed."""
+    warnings: Sequence[str] = ()
+    """Those about the file."""
+    rollback_command: str = ""
 
     def target(self, record: Record, installed: Collection[str] = ()) -> Description:
         """Return the description to deploy. Raises ApiError if there is nothing to go back to.
@@ -48,7 +50,8 @@ class DeployRequest:
         Args:
             installed: the hosts' containers. A service of an inactive profile stays if it has one.
         """
-        if (self.rollback or self.remove) and not (record.current or record.claims):
+        has_volumes = self.remove_volumes and record.serial
+        if (self.rollback or self.remove) and not (record.current or record.claims or has_volumes):
             raise records.unknown(record.name)
         if self.remove:
             return Description(name=record.name)

@@ -8,14 +8,14 @@ from dataclasses import dataclass, field, replace
 from itertools import groupby
 from typing import Any
 
-from services.containers.api.errors import ApiError, Conflict
+from services.containers.api.errors import ApiError, Conflict, Slow
 from services.containers.api.messages import Progress
 from services.containers.client import Client
 from services.containers.deploy import plan
 from services.containers.deploy.data import Transfer
 from services.containers.deploy.description import Description
-from services.containers.deploy.ledger import Ledger
 from services.containers.deploy.plan import Action, Step
+from services.containers.deploy.record_store import RecordStore
 from services.containers.deploy.relocation import DataPlace, Relocations
 from services.containers.deploy.survey import SurveyedHost, each
 from services.containers.model.container import Container
@@ -31,11 +31,11 @@ class Rollout:
     """One run of a plan. Containers that go away are deleted last, when the others are healthy.
 
     A container is stopped before another one gets its data. A volume is copied only while nothing
-    uses it, and the ledger names its new home before anything writes there.
+    uses it, and the store names its new host before anything writes there.
     """
 
     client: Client
-    ledger: Ledger
+    store: RecordStore
     deployed: Description
     """What ran before."""
     wanted: Description
@@ -44,6 +44,8 @@ class Rollout:
     is_rollback: bool
     """If so, images are named by ID, and no release step runs."""
     relocations: Relocations
+    timeout: int = 0
+    """How long to wait for each container, if the user has said so."""
     _compared: set[tuple[str, DataPlace]] = field(default_factory=set, init=False)
     """The copies that were current after the last write to their originals."""
     _created: list[Step] = field(default_factory=list, init=False)
@@ -57,12 +59,41 @@ class Rollout:
     _released: set[str] = field(default_factory=set, init=False)
     """The components whose release step has begun."""
     _creating: dict[SurveyedHost, threading.Lock] = field(default_factory=dict, init=False)
+    _healthy: set[str] = field(default_factory=set, init=False)
+    """The services that have passed their checks in this run."""
     _has_failed: bool = field(default=False, init=False)
     _unattended: list[Step] = field(default_factory=list, init=False)
     """The steps whose containers were started, but have not been checked yet."""
 
+    @property
+    def has_begun(self) -> bool:
+        return bool(self._changed or self._touched or self._released or self._arrived)
+
     def apply(self) -> list[str]:
-        """Make every change except the deletions, and return warnings. Raises StrakeError."""
+        """Make every change except the deletions, and return warnings.
+
+        Raises:
+            Slow: a changed container is not healthy yet, and must not be stopped.
+            StrakeError: the changes have to be undone.
+        """
+        try:
+            return self._apply()
+        except Slow:
+            raise
+        except StrakeError:
+            # The undo must not stop a container that is still migrating its data.
+            busy = [step for step in self._unattended if step in self._changed]
+            for step in busy:
+                try:
+                    self._verify(Started=[step])
+                except Slow as error:
+                    self.say(f"warning: nothing is undone while {step.name} is starting")
+                    raise error from None
+                except StrakeError:
+                    continue
+            raise
+
+    def _apply(self) -> list[str]:
         changes = [
             step
             for step in self.steps
@@ -96,7 +127,12 @@ class Rollout:
             ):
                 continue
             is_affected = step.action is Action.KEEP and changed & step.links_to
-            (affected if is_affected or step.action is Action.RELINK else others).append(step)
+            # As `docker compose up --wait` does, a run without changes waits for health too.
+            is_awaited = self.wanted.one_host and not changes and _has_check(step)
+            if is_affected or is_awaited or step.action is Action.RELINK:
+                affected.append(step)
+            elif step.container.links or step.name not in self._healthy:
+                others.append(step)
         return warnings + self._verify(Affected=affected, Others=others)
 
     def delete_leftovers(self) -> list[tuple[Step, StrakeError]]:
@@ -196,7 +232,7 @@ class Rollout:
         try:
             return self._verify_started(due, Unattended=due)
         except ApiError as error:
-            if error.command:
+            if error.command and not isinstance(error, Slow):
                 error.advice = f"if it needs another service, add depends_on; or {error.advice}"
             raise
 
@@ -207,9 +243,10 @@ class Rollout:
                 step
                 for step in self.steps
                 if step.action is Action.KEEP and step.component in components
-                if step.before and step.before.running and step.before.container.has_health_check
+                if _has_check(step)
             ]
             self._verify(Affected=unchanged)
+            self._healthy.update(step.name for step in unchanged)
 
     def _change_component(self, steps: Sequence[Step]) -> None:
         """Start new instances together. The others serve clients, and change one at a time."""
@@ -290,7 +327,8 @@ class Rollout:
                     }
                     if other.before.running and original.source in sources:
                         self._stop(other.machine, other.name)
-            self.relocations.require_current(step, mount, original)
+            for warning in self.relocations.check_copy(step, mount, original):
+                self.say(f"warning: {warning}")
 
     def _bring(self, transfer: Transfer, target: SurveyedHost) -> None:
         volume, source, is_tracked = transfer
@@ -307,7 +345,7 @@ class Rollout:
             raise Conflict(error.message, "stop that container, and deploy again") from None
         self._arrived[target, volume] = transfer
         if is_tracked:
-            self.ledger.moved(volume, source, target)
+            self.store.moved(volume, source, target)
 
     def _change(self, step: Step) -> None:
         if step.action is Action.KEEP:
@@ -341,6 +379,9 @@ class Rollout:
             body["SkipRelease"] = not is_due
             self._released.update([step.component] if is_due else [])
         self._call(step.machine, "PUT", step.name, body)
+        is_awaited = step.is_new_version and step not in self._unattended
+        if is_awaited and step.container.has_health_check and self.wanted.one_host:
+            self._healthy.add(step.name)
 
     def _stop(self, machine: SurveyedHost, name: str) -> None:
         if (machine, name) not in self._out_of_use:
@@ -364,13 +405,16 @@ class Rollout:
         return name not in listed
 
     def _verify_started(self, steps: Sequence[Step], **more_roles: Sequence[Step]) -> list[str]:
+        steps = [step for step in steps if step.name not in self._healthy]
         needed = {name for step in self.steps for name in step.links_to}
         # In a network, others connect to ports that are not published.
         awaited = [
             step for step in steps if step.component in needed and step.container.settings.networks
         ]
         started = [step for step in steps if step not in awaited]
-        return self._verify(Started=started, Needed=awaited, **more_roles)
+        warnings = self._verify(Started=started, Needed=awaited, **more_roles)
+        self._healthy.update(step.name for step in steps if self.wanted.one_host)
+        return warnings
 
     def _verify(self, **steps_by_role: Sequence[Step]) -> list[str]:
         """Have the hosts check containers, and return their warnings. See `verify_route`."""
@@ -381,13 +425,18 @@ class Rollout:
                 for role, steps in steps_by_role.items()
                 if (names := [step.name for step in steps if step.machine is machine])
             }
-            found = self.client.request(machine.host, "POST", "/deployments/verify", body).data
+            path = "/deployments/verify"
+            found = self.client.request(machine.host, "POST", path, body, query=self._query).data
             return [
                 f"{name} on {machine.host}: {problem}" for name in found for problem in found[name]
             ]
 
         machines = dict.fromkeys(step.machine for steps in steps_by_role.values() for step in steps)
         return [warning for found in each(self.client, machines, verify) for warning in found]
+
+    @property
+    def _query(self) -> dict[str, str]:
+        return {"timeout": str(self.timeout)} if self.timeout else {}
 
     def _clearing(self, step: Step) -> Callable[[Step], None] | None:
         """Return what gets a changed container out of the way of the old ones, if it is in it."""
@@ -432,7 +481,7 @@ class Rollout:
             ):
                 raise Conflict("its container there could not be stopped")
             copy_volume(self.client, target.host, source.host, volume, replace=True)
-            self.ledger.moved(volume, target, source)
+            self.store.moved(volume, target, source)
         except StrakeError as error:
             fact = f"the current data of {volume} is on {target.host}"
             raise ApiError(
@@ -443,15 +492,18 @@ class Rollout:
         container, variables, running, history, _ = machine.containers[name]
         was_replaced = any((step.machine, step.name) == (machine, name) for step in self._changed)
         self.say(f"undo: restore {name} on {machine.host}")
-        places = (mount.source for mount in container.placed_mounts)
-        if loss := next(filter(None, map(machine.losses.get, places)), ""):
-            self.say(f"warning: {name} stays stopped until `gear start {name}`: {loss}")
+        unmounted = machine.unmounted.intersection(
+            mount.source for mount in container.placed_mounts
+        )
+        if unmounted:
+            reason = f"the disk of {min(unmounted)} is not mounted"
+            self.say(f"warning: {name} stays stopped until `gear start {name}`: {reason}")
             container = replace(container, started=False)
         if not (running and container.started) and not self._is_deleted(machine, name):
             self._call(machine, "PUT", f"{name}/stopped")
         body = plan.request(container, variables, exact=True)
         body["Started"] = running and container.started
-        if loss:
+        if unmounted:
             body["AllowEmpty"] = True
         if history:
             body |= {"History": history, "SkipRelease": True}
@@ -474,22 +526,28 @@ class Rollout:
             elif line.startswith(f"{path.partition('/')[0]} | "):
                 self.say(line)
 
-        self.client.request(machine.host, method, f"/container/{path}", body, progress=forward)
+        route = f"/container/{path}"
+        self.client.request(machine.host, method, route, body, query=self._query, progress=forward)
 
 
 def _is_first_start(step: Step) -> bool:
     return step.action in (Action.CREATE, Action.START, Action.MOVE)
 
 
+def _has_check(step: Step) -> bool:
+    return bool(step.before and step.before.running and step.before.container.has_health_check)
+
+
 def _takes_endpoint(step: Step, machine: SurveyedHost, other: Container) -> bool:
-    """Return whether a step needs a port or an address that another keeps until it is deleted."""
+    """Return whether a step needs a port, address or name that another keeps until it is gone."""
     has_port = any(taken.collides(port) for taken in other.ports for port in step.container.ports)
     has_address = any(
         not set(network.addresses).isdisjoint(attachment.addresses)
         for network in step.container.settings.networks
         if (attachment := other.attachment(network.name))
     )
-    return machine is step.machine and (has_port or has_address)
+    has_name = step.container.given_name == other.given_name != ""
+    return machine is step.machine and (has_port or has_address or has_name)
 
 
 def _shares_data(step: Step, machine: SurveyedHost, other: Container) -> bool:

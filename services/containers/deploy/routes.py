@@ -16,24 +16,23 @@ from services.containers.api.errors import Conflict, Invalid
 from services.containers.api.messages import Request, Response, known_fields
 from services.containers.deploy import record as records
 from services.containers.deploy.lease import LEASE_S
-from services.containers.host import local_images, network, paths, sightings, storage, systemd
+from services.containers.host import local_images, network, paths, queries, storage, systemd
 from services.containers.lifecycle import (
     addressing,
     allocation,
-    directories,
-    guards,
+    data,
+    deployments,
     holds,
     inventory,
     operations,
-    single_writer,
     store,
 )
 from services.containers.lifecycle.change import has_newer_variables, is_unfinished
-from services.containers.lifecycle.deployments import deployed_images
 from services.containers.links import runtime as links
 from services.containers.model import documents
 from services.containers.model.container import DNS_PORT, Container
 from services.containers.model.names import check_image, check_name, podman_name
+from services.containers.transfer.lookup import check_volume
 from services.containers.units import sockets
 from services.lib import files, proc
 from services.lib.errors import StrakeError
@@ -85,6 +84,7 @@ def inspect(request: Request) -> Response:
         mount.source for container in containers for mount in storage.directories(container)
     )
     places = {source: storage.resolved(source) for source in sources}
+    contents = {source: storage.contents(source) for source in fields["Contents"]}
     return Response(
         {
             "Containers": {
@@ -92,8 +92,7 @@ def inspect(request: Request) -> Response:
                     "Record": documents.to_record(container),
                     "Variables": store.find_variables(container.environment_id) or {},
                     "Running": not running.isdisjoint(units[container.name]),
-                    "History": store.history(found_records[container.name])
-                    | directories.history(container),
+                    "History": store.history(found_records[container.name]),
                     "Pending": list(_pending(container)),
                 }
                 for container in containers
@@ -112,9 +111,14 @@ def inspect(request: Request) -> Response:
                 for container, *_ in store.records()
                 for joined in container.settings.networks
             ],
-            "Contents": {source: storage.contents(source) for source in fields["Contents"]},
+            # Without a time here, an earlier release does not compare the sizes, which are 0.
+            "Contents": {
+                source: [found.files, 0, found.identity, 0, [], storage.loss(source)]
+                for source, found in contents.items()
+            },
+            "LastWrites": {source: found.modified for source, found in contents.items()},
             "Places": places,
-            "Losses": {place: sightings.loss(place) for place in {*places, *places.values()}},
+            "Losses": {place: storage.loss(place) for place in {*places, *places.values()}},
             "DockerVolumes": storage.docker_volumes(),
         }
     )
@@ -133,11 +137,11 @@ def check(request: Request) -> Response:
         name = body.get("Id") if isinstance(body, dict) else None
         wanted = documents.install_request(str(name), body)
         operations.check_host(
-            wanted.container, wanted.create_paths, peers, allow_empty=wanted.allow_empty
+            wanted.container, wanted.create_paths, peers, overrides=wanted.overrides
         )
         containers.append(wanted.container)
         _check_network_owner(wanted.container, known)
-        known.add(wanted.container.podman_name)
+        known.add(podman_name(wanted.container.name))
         if wanted.container.links:
             links.check_host()
         if "Peers" in fields:
@@ -158,11 +162,11 @@ def _check_network_owner(container: Container, known: Collection[str]) -> None:
 
 
 def _check_start(wanted: documents.InstallRequest, peers: Collection[str]) -> None:
-    image = local_images.find_image(wanted.container.image)
-    new = replace(wanted.container, image_volumes=image.volumes if image else ())
-    if new.named_volumes and (before := store.find(new.name)):
-        guards.require_volumes(before, new, inventory.all_volumes())
-    single_writer.admit(new, lambda line: None, allow_shared=wanted.allow_shared, peers=peers)
+    new = wanted.container
+    if new.named_volumes or storage.data_directories(new):
+        image = local_images.find_image(new.image)
+        new = replace(new, image_volumes=image.volumes if image else ())
+        data.admit(new, wanted.overrides, peers)
     taken = [
         (port, container.name) for container, *_ in store.records() for port in container.ports
     ]
@@ -181,6 +185,7 @@ def pull(request: Request) -> Response:
     Those in `Fresh` are pulled even if the host has them.
     """
     lists = _lists(request, "Images", "Fresh")
+    queries.forget("image")  # A build or a copy may have moved a tag.
     return Response(
         {
             name: local_images.obtain_image(name, request.progress, pull=name in lists["Fresh"]).id
@@ -206,6 +211,26 @@ def forget(request: Request) -> Response:
     with _maintaining_holds(request, path, None), suppress(FileNotFoundError):
         path.unlink()
         files.sync_directory(path.parent)
+    return Response()
+
+
+def remove_volume(request: Request) -> Response:
+    """Remove a volume, unless a container has it, or a deployment other than `deployment`."""
+    name = check_volume(request.params["name"])
+    with store.locked(request.progress):
+        users = deployments.users_of(name) - {request.query.get("deployment")}
+        users.update(
+            container.name for container, *_ in store.records() if name in container.named_volumes
+        )
+        if users:
+            raise Conflict(f"the volume {name} stays, because {min(users)} uses it")
+        done = (
+            podman.run("volume", "rm", name, check=False)
+            if name in inventory.all_volumes()
+            else None
+        )
+        if done and done.returncode:
+            raise Conflict(f"the volume {name} stays: {podman.reason(done)}")
     return Response()
 
 
@@ -239,7 +264,7 @@ def release_lease(request: Request) -> Response:
 @contextmanager
 def _maintaining_holds(request: Request, path: Path, document: object) -> Iterator[None]:
     """The lock may be taken for minutes, so it is awaited only if the record's images change."""
-    if deployed_images(_document(path)) == deployed_images(document):
+    if deployments.deployed_images(_document(path)) == deployments.deployed_images(document):
         yield
     else:
         with store.locked(request.progress), holds.maintained(request.progress):
@@ -251,7 +276,8 @@ def _pending(container: Container) -> Iterator[str]:
         yield "unfinished change"
     if has_newer_variables(container.name):
         yield "variables"
-    if storage.relinked(container) or directories.losses(container):
+    is_unmounted = any(storage.loss(mount.source) for mount in storage.directories(container))
+    if is_unmounted or storage.relinked(container) or storage.missing_directories(container):
         yield "volumes"
 
 

@@ -82,7 +82,7 @@ def find_scope(client: Client, order: DeployRequest) -> Scope:
     hosts = {instance.on for instance in stored.deployed.instances}
     warnings += (
         f"the data in {volume} is abandoned on {stored.contacts[key].locator}"
-        for key, volume in sorted(stored.homes)
+        for key, volume in sorted(stored.current_hosts)
         if key in lost and key not in hosts
     )
     sites = list(dict.fromkeys([*sites, *moves.values()]))
@@ -94,7 +94,7 @@ def _all_records(survey: Survey) -> tuple[list[Record], set[str]]:
     found, living = list[Record](), set[str]()
     machines = survey.machines
     for machine in machines.values():
-        for record in _readable(machine):
+        for record in readable_records(machine):
             found.append(record)
             if any(
                 on not in machines or instance_id in machines[on].names
@@ -104,7 +104,7 @@ def _all_records(survey: Survey) -> tuple[list[Record], set[str]]:
     return found, living
 
 
-def _readable(machine: SurveyedHost) -> Iterator[Record]:
+def readable_records(machine: SurveyedHost) -> Iterator[Record]:
     for name in machine.records:
         record = Record(name)
         with suppress(ApiError):  # A damaged record must not block other deployments.
@@ -125,11 +125,16 @@ def _follow_record(survey: Survey, name: str, order: DeployRequest) -> tuple[Rec
         wanted = (
             record.previous.description if order.rollback and record.previous else order.description
         )
-        for machine, volume in () if order.remove else record.homes:
-            if not volume.startswith("/") and data.may_use(wanted, record.deployed, volume):
+        for machine, volume in record.current_hosts:
+            is_needed = (
+                order.remove_volumes
+                if order.remove
+                else data.may_use(wanted, record.deployed, volume)
+            )
+            if is_needed and not volume.startswith("/"):
                 needed.add(machine)
         needed -= survey.machines.keys()
-        away = needed | {key for key, _ in record.homes if key not in survey.machines}
+        away = needed | {key for key, _ in record.current_hosts if key not in survey.machines}
         lost = {key for key in away if _is_among(record.contacts[key], order.abandoned)}
         if needed <= lost:
             return record, lost
@@ -180,7 +185,7 @@ def _taken_over(survey: Survey, name: str, listed: Mapping[str, str]) -> set[tup
     owned -= {
         place
         for key, machine in survey.machines.items()
-        for other in _readable(machine)
+        for other in readable_records(machine)
         if other.name != name
         for place in other.containers
         if place[0] == key

@@ -31,8 +31,8 @@ class Source(NamedTuple):
     warnings: Sequence[str] = ()
     is_compose: bool = False
     has_derived_name: bool = False
-    differences: Sequence[str] = ()
-    """What gear does with the file that Docker Compose would not."""
+    written_name: str = ""
+    """The `name` of a Compose file, if the project's name is a normalized form of it."""
 
 
 def read(
@@ -69,7 +69,7 @@ def read(
         text, where, files, os.environ if path else {}, env_files, name, host_access
     )
     return Source(
-        found.description, origin, found.warnings, True, found.has_derived_name, found.differences
+        found.description, origin, found.warnings, True, found.has_derived_name, found.written_name
     )
 
 

@@ -11,9 +11,9 @@ from services.containers.api.errors import ApiError, Conflict
 from services.containers.client import Client, Host
 from services.containers.deploy import record as records
 from services.containers.deploy.record import Record
-from services.containers.host.storage import Contents
-from services.containers.model import documents
-from services.containers.model.container import Container
+from services.containers.model import data_rules, documents
+from services.containers.model.container import Container, Volume
+from services.containers.model.data_rules import Contents
 from services.containers.model.environment import Variables
 
 Item = TypeVar("Item")
@@ -42,6 +42,14 @@ class Mount(NamedTuple):
     read_only: bool
     is_declared: bool
     """Whether the image declares the path as a volume."""
+
+    @property
+    def volume(self) -> Volume:
+        return Volume(self.path, self.source, self.read_only)
+
+    @property
+    def is_server_directory(self) -> bool:
+        return self.is_declared or data_rules.is_database_directory(self.path)
 
 
 class NetworkMember(NamedTuple):
@@ -83,8 +91,8 @@ class SurveyedHost:
     docker_volumes: Sequence[str] = ()
     places: Mapping[str, str] = field(default_factory=dict)
     """Where the deployment's paths lead on this host, through their symbolic links."""
-    losses: Mapping[str, str] = field(default_factory=dict)
-    """For those paths and places, why they no longer have what containers have used."""
+    unmounted: frozenset[str] = frozenset()
+    """Those paths and places whose disk is not mounted."""
 
     def resolved_path(self, source: str) -> str:
         return self.places.get(source, source)
@@ -158,7 +166,8 @@ class Survey:
             machine.members = [NetworkMember(*fields) for fields in data.get("Aliases", ())]
             machine.docker_volumes = data.get("DockerVolumes", ())
             machine.places = data.get("Places", {})
-            machine.losses = data.get("Losses", {})
+            losses = data.get("Losses", {}).items()
+            machine.unmounted = frozenset(place for place, loss in losses if _is_unmounted(loss))
 
         each(self._client, self.machines.values(), ask)
 
@@ -175,7 +184,16 @@ def contents_of(client: Client, machine: SurveyedHost, source: str) -> Contents 
     if machine.level < 3:
         return None
     found = client.request(machine.host, "POST", "/deployments/inspect", {"Contents": [source]})
-    return Contents(*found.data["Contents"][source])
+    files, modified, identity, *rest = found.data["Contents"][source]
+    modified = found.data.get("LastWrites", {}).get(source, modified)
+    return Contents(
+        files, modified, identity, any(_is_unmounted(str(field)) for field in rest[2:3])
+    )
+
+
+def _is_unmounted(loss: str) -> bool:
+    """An earlier release also reports directories that are gone, or that look smaller."""
+    return loss.endswith("is not mounted")
 
 
 def each(client: Client, items: Iterable[Item], function: Callable[[Item], Value]) -> list[Value]:

@@ -2,6 +2,10 @@
 
 The owner deploys from two checkouts, switches between a directory and a volume, moves the project,
 and copies its data by hand, properly or not. A running database adds a row before every request.
+
+- The database never runs on an empty place, or on one that a move has left behind. It lacks rows
+  only on a copy that the owner has made too early, and then gear has warned.
+- Deploying again, and moving to a proper copy of a directory, are never refused.
 """
 
 from __future__ import annotations
@@ -36,6 +40,8 @@ EVENTS = frozenset(
         "refusal",
         "row",
         "order",
+        "ordinary",
+        "warned",
         "unhealthy",
         "interrupt",
         "kill",
@@ -84,14 +90,21 @@ class _History:
         self.hosts = SerialHosts()
         self.place = self.random.choice(_PLACES)
         self.confirmed = ""
+        self.copies: set[tuple[str, str]] = set()
+        """The hosts and places that the owner has filled, and that nothing has used since."""
+        self.is_ordinary = True
+        self.longest = 0
+        self.last_place = ("", "")
         self.log = [f"seed {seed}"]
         self.broken: list[str] = []
 
     def step(self) -> None:
         operation = self.random.choice(("deploy", "relocate", "relocate", "rollback", "remove"))
         place = self.random.choice(_PLACES) if operation == "relocate" else self.place
-        if operation == "relocate" and (kind := self.random.choice(("", "copy", "stale copy"))):
-            self._copy(kind, place)
+        if operation == "relocate":
+            if kind := self.random.choice(("", "copy", "stale copy")):
+                self._copy(kind, place)
+            self.is_ordinary &= kind == "copy" and place[2] == "./data"
         self.run(
             operation, place, self.random.choice(("", "", "", "unhealthy", "interrupt", "kill"))
         )
@@ -110,6 +123,8 @@ class _History:
             **options,
         )
         self.log.append(f"{operation} {place} {fault}")
+        is_ordinary = self.is_ordinary and operation in ("deploy", "relocate")
+        self.is_ordinary = False
         self.hosts.changes.clear()
         self._inject("")
         try:
@@ -117,6 +132,7 @@ class _History:
         except (Conflict, NotFound) as error:
             self.log.append(error.message)
             self._check("refusal", not self.hosts.changes, "a refusal has changed a container")
+            self._check("ordinary", not is_ordinary, "ordinary work is refused")
             return
         self._inject(fault)
         try:
@@ -126,6 +142,7 @@ class _History:
         else:
             self.counts[operation] += 1
             self.place = place
+            self.is_ordinary = operation in ("deploy", "relocate")
             for found in self.hosts.containers():
                 if web := found.get("shop-web-1"):
                     self._check("order", _DATABASE in web.container.after, "web would outlive db")
@@ -154,6 +171,7 @@ class _History:
         name, checkout, data = place
         source = "shop_rows" if data == "rows" else f"{checkout}/data"
         self.hosts.named(Host(name)).storage(source)[source] = self.confirmed
+        self.copies.add((self.hosts.named(Host(name)).address, source))
         self.counts[kind] += 1
         self.log.append(kind)
 
@@ -162,8 +180,17 @@ class _History:
             if (database := host.containers.get(_DATABASE)) and database.running:
                 source = database.container.mounts[0].source
                 rows = host.storage(source).get(source, "")
+                if rows and rows != self.confirmed and (host.address, source) in self.copies:
+                    has_warned = any(line.endswith("is older") for line in self.log)
+                    self._check("warned", has_warned, "db gets an older copy without a warning")
+                    self.confirmed = rows
+                    self.copies.add(self.last_place)  # An undo returns to the original.
+                self.last_place = (host.address, source)
+                self.copies.discard(self.last_place)
                 self._check("row", rows == self.confirmed, f"db lacks confirmed rows in {source}")
-                host.storage(source)[source] = self.confirmed = f"{rows}."
+                # A longer text counts as written later, also than the rows that were given up.
+                self.longest = max(self.longest, len(rows)) + 1
+                host.storage(source)[source] = self.confirmed = rows.ljust(self.longest, ".")
 
     def _check(self, event: str, holds: bool, problem: str) -> None:
         self.counts[event] += 1

@@ -5,17 +5,18 @@ from __future__ import annotations
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from services.containers.api.errors import Slow
 from services.containers.api.messages import Request, Response, known_fields
-from services.containers.host import network, systemd
-from services.containers.lifecycle import directories, health, operations, store
+from services.containers.host import local_images, network, systemd
+from services.containers.lifecycle import health, operations, store
 from services.containers.links import runtime as links
 from services.containers.model.container import Container
 
 LISTEN_WAIT_S = 10.0
 """How long a container without a health check gets to open its ports. It need not open them."""
 NEEDED_WAIT_S = 20.0
-"""The same for one that others depend on, and that need not publish its ports."""
-_INTERVAL_S = 0.2
+"""The same for one that others depend on, and whose image exposes a port."""
+_INTERVAL_S = 0.05
 _LOG_AGE_S = 600
 """How long ago a container that was not awaited may have printed why it exits."""
 
@@ -26,92 +27,109 @@ def verify(request: Request) -> Response:
     Those in `Started` must not exit. Those in `Affected` may restart, as programs do when they lose
     their database. Those in `Needed` are awaited until they listen on any port. For `Others`, a
     problem is only a warning. Those that are also in `Unattended` were started with `NoWait`: they
-    may restart until their peers are up, or finish.
+    may restart until their peers are up, or finish. Raises Slow for a started container that must
+    not be stopped, even if another one has failed.
     """
     types = dict.fromkeys(("Started", "Needed", "Affected", "Others"), list)
     lists = known_fields(request.json(), "the request", Unattended=list, **types)
     unattended = lists.pop("Unattended", ())
     roles = {str(name): role for role, names in lists.items() for name in names}
 
+    timeout = request.seconds("timeout")
+
     def warnings(name: str) -> list[str]:
-        container = store.get(name).container
-        if container.socket_activated and not network.process_of(name):
-            return []
-        if container.has_finished:
+        container, role = store.get(name).container, roles[name]
+        if container.has_finished or (container.socket_activated and not network.process_of(name)):
             return []
         try:
-            if name in unattended:
-                if container.may_finish and _has_succeeded(container):
-                    operations.mark_finished(name, request.progress)
-                    return ["it has exited with status 0, and runs again only when it changes"]
-                _await_recovery(container, is_needed=roles[name] == "Needed")
-                if (
-                    container.may_finish
-                    and container.settings.restart == "no"
-                    and not _listens(container)
-                ):
-                    return ["it still runs, so its result is unknown, and it starts at every boot"]
+            if name in unattended and container.may_finish and _has_succeeded(container, timeout):
+                operations.mark_finished(name, request.progress)
                 return []
-            if roles[name] in ("Started", "Needed"):
-                _await_start(container, is_needed=roles[name] == "Needed")
-                return []
-            if roles[name] == "Affected":
-                _await_recovery(container)
+            if role != "Others":
+                may_restart = name in unattended or role == "Affected"
+                _await(container, timeout, is_needed=role == "Needed", may_restart=may_restart)
         except health.Unhealthy as error:
+            is_slow = isinstance(error, health.TimedOut) and role != "Affected"
+            if is_slow and health.can_write_data(container):
+                raise Slow(
+                    f"{name} is not healthy yet, and keeps running: {error.message}"
+                ) from None
             message = f"{name} is unhealthy: {error.message}"
             raise health.Unhealthy(message, error.advice, command=error.command) from None
-        if not network.process_of(name):
-            return ["it is not running"]
-        down = (
-            link for link in links.probe(container.podman_name, container.links) if link.problem
-        )
-        return [*filter(None, [health.problem(container)]), *(f"the link {link}" for link in down)]
+        return _problems(container, role, is_unattended=name in unattended)
 
     with ThreadPoolExecutor(16) as pool:
-        found = dict(zip(roles, pool.map(warnings, roles), strict=True))
-    for name in roles:
-        directories.measure(store.get(name).container)
-    return Response(found)
+        results = {name: pool.submit(warnings, name) for name in roles}
+    for result in results.values():
+        if isinstance(failure := result.exception(), Slow):
+            raise failure
+    return Response({name: result.result() for name, result in results.items()})
 
 
-def _listens(container: Container) -> bool:
-    if container.shares_network:  # The sockets may be those of others.
-        return False
-    return bool(network.listening_ports(network.process_of(container.name)))
+def _problems(container: Container, role: str, *, is_unattended: bool) -> list[str]:
+    is_job = is_unattended and container.may_finish and container.settings.restart == "no"
+    if is_job and not health.listens(container):
+        return ["it still runs, so its result is unknown, and it starts at every boot"]
+    if role in ("Started", "Needed"):
+        return []
+    if not network.process_of(container.name):
+        return ["it is not running"]
+    problem = health.problem(container) if role == "Others" else ""
+    down = (link for link in links.probe(container.podman_name, container.links) if link.problem)
+    return [*filter(None, [problem]), *(f"the link {link}" for link in down)]
 
 
-def _has_succeeded(container: Container) -> bool:
+def _has_succeeded(container: Container, timeout: float) -> bool:
     """Wait for what may be a job, and return whether it has exited with status 0."""
-    began = time.monotonic()
-    limit = container.health.timeout if container.settings.restart == "no" else LISTEN_WAIT_S
+    began, timeout = time.monotonic(), timeout or container.health.timeout
+    limit = timeout if container.settings.restart == "no" else health.SETTLE_S
     while (state := systemd.active_state(container.service)) not in ("inactive", "failed"):
         if state != "active":  # It may succeed when systemd has restarted it.
-            limit = container.health.timeout
-        if _listens(container) or time.monotonic() - began >= limit:
+            limit = timeout
+        if health.listens(container) or time.monotonic() - began >= limit:
             break
-        time.sleep(_INTERVAL_S)
+        time.sleep(4 * _INTERVAL_S)
     return state == "inactive"
 
 
-def _await_start(container: Container, *, is_needed: bool = False, age: float = 1) -> None:
-    pid, deadline = network.process_of(container.name), time.monotonic() + LISTEN_WAIT_S
-    health.wait(container, settle=health.SETTLE_S, age=age)
-    ports = set() if container.has_health_check else container.tcp_ports
-    while not ports <= network.listening_ports(pid) and time.monotonic() < deadline:
-        health.wait(container, settle=_INTERVAL_S)
-    deadline += NEEDED_WAIT_S - LISTEN_WAIT_S
-    while is_needed and not container.has_health_check and time.monotonic() < deadline:
-        if network.listening_ports(pid):
-            return
-        health.wait(container, settle=_INTERVAL_S)
-
-
-def _await_recovery(container: Container, *, is_needed: bool = False) -> None:
-    deadline = time.monotonic() + container.health.timeout
+def _await(container: Container, timeout: float, *, is_needed: bool, may_restart: bool) -> None:
+    deadline = time.monotonic() + (timeout or container.health.timeout)
     while True:
         try:
-            return _await_start(container, is_needed=is_needed, age=_LOG_AGE_S)
-        except health.Unhealthy:
-            if time.monotonic() >= deadline or container.settings.restart == "no":
+            health.wait(
+                container,
+                settle=_time_to_settle(container),
+                age=_LOG_AGE_S if may_restart else 1,
+                timeout=timeout,
+            )
+            if not container.has_health_check:
+                _await_ports(container, is_needed=is_needed)
+            return
+        except health.Unhealthy as error:
+            is_final = isinstance(error, health.TimedOut) or container.settings.restart == "no"
+            if is_final or not may_restart or time.monotonic() >= deadline:
                 raise
+        time.sleep(4 * _INTERVAL_S)
+
+
+def _time_to_settle(container: Container) -> float:
+    """The time that a container has run already counts."""
+    return max(health.SETTLE_S - network.age_of(container.name), 0)
+
+
+def _await_ports(container: Container, *, is_needed: bool) -> None:
+    """Give a container the time to open the ports that others will use."""
+    pid, began = network.process_of(container.name), time.monotonic()
+    image = None
+    if is_needed and not network.listening_ports(pid):
+        image = local_images.find_image(container.image_id)
+    is_server = bool(image and image.exposed_ports)
+    while True:
+        listening, elapsed = network.listening_ports(pid), time.monotonic() - began
+        lacks_published = not container.tcp_ports <= listening and elapsed < LISTEN_WAIT_S
+        lacks_any = is_server and not listening and elapsed < NEEDED_WAIT_S
+        if not (lacks_published or lacks_any):
+            return
         time.sleep(_INTERVAL_S)
+        if network.process_of(container.name) != pid:
+            raise health.exited(container, time.time() - elapsed - 1)

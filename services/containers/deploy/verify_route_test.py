@@ -38,7 +38,7 @@ def test_a_new_container_is_awaited_until_it_listens(verify):
 def test_only_an_affected_container_may_restart(verify):
     assert verify("Affected", 7, 7, 0, 0, 0, 8, looks=12) == []
     with pytest.raises(health.Unhealthy, match="web is unhealthy: it exited"):
-        verify("Started", 7, 7, 0)
+        verify("Started", 7, 0)
 
 
 def test_another_container_is_only_reported(verify):

@@ -8,10 +8,11 @@ The parts, from top to bottom:
     network_support
                   the files that units need for their networks
     storage       the directories and volumes that hold containers' data
-    sightings     remembers containers' directories, to notice when one is lost
+    disks         remembers the mount point of each directory that a container uses
     writers       finds what can write to a directory
     paths         where gear keeps its files
     local_images  finds, pulls and keeps the images in this host's podman
+    queries       asks podman about images and networks only once during a deployment
     mounts        what the host's file systems can do, and where they are mounted
     systemd       starts, stops and observes units
 """

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from services.containers.api.errors import ApiError, NotFound
 from services.containers.api.messages import Progress
+from services.containers.host import queries
 from services.containers.model.container import normal_path
 from services.containers.model.names import check_image
 from services.containers.trust import admission
@@ -31,11 +32,13 @@ class Image(NamedTuple):
     exposed_ports: tuple[int, ...] = ()
     has_check: bool = False
     is_pinned: bool = False
+    check_seconds: float = 0
+    """How long its health check may fail before Docker would call a new container unhealthy."""
 
 
 def find_image(name: str) -> Image | None:
     """Return an image that the host has."""
-    done = podman.run("image", "inspect", check_image(name), check=False)
+    done = queries.ask("image", "inspect", check_image(name))
     if done.returncode:
         return None
     document = json.loads(done.stdout)[0]
@@ -48,7 +51,14 @@ def find_image(name: str) -> Image | None:
         tuple(sorted(int(port) for port, _, kind in ports if port.isdecimal() and kind != "udp")),
         (check.get("Test") or ["NONE"])[0] != "NONE",
         _pin_name(document["Id"]) in (document.get("RepoTags") or ()),
+        _check_seconds(check) if check else 0,
     )
+
+
+def _check_seconds(check: dict[str, int]) -> float:
+    """The times are in nanoseconds, and 0 stands for Docker's default."""
+    attempt = sum(check.get(key) or 30 * 10**9 for key in ("Interval", "Timeout"))
+    return (check.get("StartPeriod", 0) + (check.get("Retries") or 3) * attempt) / 10**9
 
 
 def lacks_path(image_id: str, path: str) -> bool:
@@ -96,6 +106,7 @@ def obtain_image(name: str, progress: Progress, *, pull: bool = False) -> Image:
         done = podman.run(
             "pull", "--quiet", f"docker://docker.io/{name}", check=False, timeout=None
         )
+    queries.forget("image")
     if done.returncode or not (image := find_image(done.text.split()[-1])):
         raise _pull_error(name, done, is_missing=not pull)
     progress(f"Pulled {name}")
@@ -129,6 +140,7 @@ def unpin(image_ids: Iterable[str]) -> None:
     """Remove gear's tag from images. The images themselves stay."""
     for image_id in image_ids:
         podman.run("untag", image_id, _pin_name(image_id), check=False)
+        queries.forget("image")
 
 
 def pinned_images() -> set[str]:

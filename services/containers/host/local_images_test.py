@@ -32,7 +32,7 @@ def test_an_image_is_described_by_podman(monkeypatch, is_pinned):
         return proc.Completed(argv, 0 if argv[-1] == "nginx" else 125, output, b"", 0)
 
     monkeypatch.setattr(proc, "run", run)
-    expected = local_images.Image("a" * 64, ("/data",), (80,), True, is_pinned)
+    expected = local_images.Image("a" * 64, ("/data",), (80,), True, is_pinned, 180)
     assert local_images.find_image("nginx") == expected
     assert local_images.find_image("other") is None
 

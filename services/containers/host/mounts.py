@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import os
-import struct
-from pathlib import Path
+import re
+from pathlib import Path, PurePosixPath
+from typing import NamedTuple
 
 from services.lib import proc
 
 _WITHOUT_ID_MAPPING = frozenset({"overlayfs", "nfs", "cifs", "smb2", "fuse", "fuseblk", "v9fs"})
-_WITHOUT_STABLE_INODES = frozenset(
-    {"overlayfs", "cifs", "smb2", "fuse", "fuseblk", "v9fs", "msdos", "exfat"}
-)
-_AT_FDCWD = -100
-_STATX_BTIME = 0x800
-_STATX = struct.Struct("=I76xqI164x")
-"""The fields `stx_mask` and `stx_btime` of statx(2)."""
+
+
+class KernelMount(NamedTuple):
+    device: str
+    root: PurePosixPath
+    """What is mounted, as a path in its file system."""
+    point: PurePosixPath
+    is_writable: bool
 
 
 def can_map_ids(path: str) -> bool:
@@ -23,37 +25,27 @@ def can_map_ids(path: str) -> bool:
     return _kind(path) not in _WITHOUT_ID_MAPPING
 
 
-def is_in_memory(path: str) -> bool:
-    return _kind(path) in ("tmpfs", "ramfs")
+def mount_points() -> list[PurePosixPath]:
+    return [mount.point for mount in of_process(Path("/proc/self"))]
 
 
 def mount_point_of(path: Path) -> Path:
-    """Return where the file system of a path begins. The path has no links, and need not exist."""
-    return next(
-        above for above in (path, *path.parents) if above.is_dir() and os.path.ismount(above)
-    )
+    """Return the mount that has a path. The path has no links, and need not exist."""
+    points = set(map(Path, mount_points()))
+    return next((above for above in (path, *path.parents) if above in points), Path("/"))
 
 
-def fingerprint(path: Path) -> str:
-    """Return what identifies a file through renames and reboots, or else an empty string.
+def of_process(process: Path) -> list[KernelMount]:
+    """Return the mounts that a process sees, given its directory in /proc."""
 
-    An inode's number is used again, and files that are created together have one birth time.
-    """
-    if not (birth_time := _birth_time(path)):
-        return ""
-    inode = 0 if _kind(str(path)) in _WITHOUT_STABLE_INODES else path.stat().st_ino
-    return f"{birth_time} {inode}"
+    def path(text: str) -> PurePosixPath:
+        return PurePosixPath(re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), text))
 
-
-def _birth_time(path: Path) -> int:
-    """Return when a file was created, in nanoseconds, or 0 if its file system does not say."""
-    import ctypes  # It is slow to load.
-
-    status = ctypes.create_string_buffer(_STATX.size)
-    if ctypes.CDLL(None).statx(_AT_FDCWD, bytes(path), 0, _STATX_BTIME, status):
-        return 0
-    mask, seconds, nanoseconds = _STATX.unpack(status.raw)
-    return int(seconds * 10**9 + nanoseconds) if mask & _STATX_BTIME else 0
+    lines = (process / "mountinfo").read_bytes().split(b"\n")
+    rows = (os.fsdecode(line).split(" ") for line in lines if line)
+    return [
+        KernelMount(row[2], path(row[3]), path(row[4]), row[5].startswith("rw")) for row in rows
+    ]
 
 
 def _kind(path: str) -> str:

@@ -6,12 +6,13 @@ import errno
 import json
 import shutil
 import socket
+import time
 from collections.abc import Callable, Iterator
 from ipaddress import ip_network
 from pathlib import Path
 from typing import NamedTuple
 
-from services.containers.host import network_support, paths
+from services.containers.host import network_support, paths, queries
 from services.containers.model.container import DNS_PORT, Container
 from services.containers.model.settings import Subnet
 from services.lib import proc
@@ -82,6 +83,14 @@ def process_of(name: str) -> int:
     return 0 if state in "ZX" else pid
 
 
+def age_of(name: str) -> float:
+    """Return the seconds since a container has started, or 0 if that is unknown."""
+    try:
+        return max(time.time() - paths.real(paths.pid_file(name)).stat().st_mtime, 0)
+    except FileNotFoundError:
+        return 0
+
+
 def listening_ports(pid: int) -> set[int]:
     """Return the TCP ports that are open to other hosts in a process's network namespace."""
     loopback = ("0100007F", "00000000000000000000000001000000")
@@ -116,7 +125,7 @@ def address_of(container: str) -> str:
 
 def is_internal(name: str) -> bool | None:
     """Return whether a podman network has no route to others, or None if it does not exist."""
-    shown = podman.run("network", "inspect", "--format={{.Name}} {{.Internal}}", name, check=False)
+    shown = queries.ask("network", "inspect", "--format={{.Name}} {{.Internal}}", name)
     # podman also finds a network by the start of its ID.
     return {f"{name} true": True, f"{name} false": False}.get(shown.text.strip())
 
@@ -131,13 +140,15 @@ def podman_networks() -> dict[str, PodmanNetwork]:
             ),
             int((network.get("options") or {}).get("mtu", 0)),
         )
-        for network in json.loads(podman.run("network", "ls", "--format=json").stdout or "[]")
+        for network in json.loads(
+            queries.ask("network", "ls", "--format=json", check=True).stdout or "[]"
+        )
     }
 
 
 def used_addresses(name: str) -> dict[str, str]:
     """Return the running podman container that has each address of a network."""
-    ids = podman.run("ps", "--quiet", f"--filter=network={name}").text.split()
+    ids = queries.ask("ps", "--quiet", f"--filter=network={name}", check=True).text.split()
     if not ids:
         return {}
     found = {}

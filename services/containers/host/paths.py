@@ -10,7 +10,7 @@ STATE = PurePosixPath("/var/lib/gear")
 RECORDS = STATE / "containers"
 ENVIRONMENTS = STATE / "environments"
 DEPLOYMENTS = STATE / "deployments"
-SIGHTINGS = STATE / "directories"
+DIRECTORIES = STATE / "directories"
 VARIABLE_FILES = STATE / "variables"
 """Each container's copy of its variables, in the forms that podman and systemd read."""
 QUADLETS = PurePosixPath("/etc/containers/systemd")

@@ -4,59 +4,25 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import stat
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path, PurePosixPath
-from typing import NamedTuple
 
 from services.containers.api.errors import Conflict
-from services.containers.host import mounts, paths, sightings
+from services.containers.host import disks, paths
 from services.containers.model.container import Container, Volume
+from services.containers.model.data_rules import Contents
 from services.lib.machine import podman
 
 _MAX_FILES = 200_000
-_MAX_NAMES = 1000
+_PLACEHOLDER = re.compile(r"\.git(keep|ignore)|\.keep|\.DS_Store|README(\.\w+)?")
+"""Files that only keep a directory in a repository."""
 _SYSTEM_TREES = ("/dev", "/proc", "/run", "/sys", "/usr", "/var/run", "/lib")
 _OWNERS_TREES = ("/usr/local/", "/run/media/", "/run/mnt/", "/var/run/media/")
 _RUNTIME_TREES = ("/run/", "/var/run/", "/dev/shm/")
 _SYSTEM_PATHS = ("/", "/etc", "/etc/localtime", "/etc/timezone", "/tmp", "/var", "/var/log")
-
-
-class Contents(NamedTuple):
-    """Enough about a place to tell whether another one is a full and current copy of it."""
-
-    files: int = 0
-    modified: int = 0
-    """The Unix time of the last write to a file, or 0 if there are too many to tell."""
-    identity: str = ""
-    """It is equal on hosts that share the storage."""
-    size: int = 0
-    names: tuple[str, ...] = ()
-    """The top-level entries that have files, unless there are too many."""
-    loss: str = ""
-    """For a path of the host that once had data, why it has that no longer."""
-    fingerprint: str = ""
-    """It stays the same after a rename. After a loss, it is that of what was there before."""
-
-    def is_renamed(self, original: Contents) -> bool:
-        """Return whether this is the very directory that another path has lost."""
-        return not self.loss and self.fingerprint == original.fingerprint != ""
-
-    def is_unrelated(self, original: Contents) -> bool:
-        return bool(self.names and original.names) and set(self.names).isdisjoint(original.names)
-
-    def is_behind(self, original: Contents) -> bool:
-        is_older = 0 < self.modified < original.modified
-        return (
-            self.files < original.files
-            or self.is_smaller(original)
-            or is_older
-            or self.is_unrelated(original)
-        )
-
-    def is_smaller(self, original: Contents) -> bool:
-        return bool(self.modified) and self.size < original.size
 
 
 def is_system_path(source: str) -> bool:
@@ -138,9 +104,18 @@ def has_broken_link(source: str) -> bool:
 
 
 def loss(place: str) -> str:
-    """Say why a path that was written to has lost its data, also if it has no sighting."""
-    is_gone = not (paths.real(PurePosixPath(place)).exists() or sightings.is_volatile(place))
-    return sightings.loss(place) or (f"{place} is gone" if is_gone else "")
+    """Say that the disk of a path is not mounted, or return an empty string."""
+    return f"the disk of {place} is not mounted" if disks.is_unmounted(place) else ""
+
+
+def has_files(source: str) -> bool:
+    path = locate(source)
+    return bool(path and (path.is_file() or any(path.iterdir())))
+
+
+def missing_directories(container: Container) -> list[str]:
+    sources = (mount.source for mount in directories(container))
+    return [source for source in sources if not paths.real(PurePosixPath(source)).exists()]
 
 
 def relinked(container: Container) -> dict[str, str]:
@@ -149,15 +124,10 @@ def relinked(container: Container) -> dict[str, str]:
 
 
 def contents(source: str) -> Contents:
-    path = locate(source)
-    found = _counted(path) if path else Contents()
-    if source.startswith("/") and (lost := loss(source)):
-        sighting = sightings.find(source)
-        return found._replace(loss=lost, fingerprint=sighting.fingerprint if sighting else "")
-    return found._replace(fingerprint=mounts.fingerprint(path) if path else "")
-
-
-def _counted(path: Path) -> Contents:
+    if source.startswith("/") and disks.is_unmounted(source):
+        return Contents(is_unmounted=True)
+    if not (path := locate(source)):
+        return Contents()
     below = (Path(parent, name) for parent, _, names in os.walk(path) for name in names)
     found = [path] if path.is_file() else list(islice(below, _MAX_FILES))
     top = path.stat()
@@ -165,16 +135,15 @@ def _counted(path: Path) -> Contents:
     if len(found) == _MAX_FILES:
         return Contents(_MAX_FILES, 0, identity)
     times = []
-    size = 0
     for file in found:
         with suppress(FileNotFoundError):
             status = file.lstat()
-            if stat.S_ISREG(status.st_mode) and (status.st_size or file != path):
+            is_placeholder = (
+                not status.st_size if file == path else _PLACEHOLDER.fullmatch(file.name)
+            )
+            if stat.S_ISREG(status.st_mode) and not is_placeholder:
                 times.append(int(status.st_mtime))
-                size += status.st_size
-    names = {file.parts[len(path.parts)] for file in found if file != path}
-    listed = tuple(sorted(map(ascii, names))) if len(names) <= _MAX_NAMES else ()
-    return Contents(len(times), max(times, default=0), identity, size, listed)
+    return Contents(len(times), max(times, default=0), identity)
 
 
 def docker_volumes() -> list[str]:

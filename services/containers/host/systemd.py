@@ -75,10 +75,11 @@ def states(units: Sequence[str]) -> dict[str, UnitState]:
     return {unit: loaded.get(unit, UnitState("loaded", "inactive", "dead")) for unit in units}
 
 
-def journal_matches(unit: str) -> list[str]:
+def journal_matches(unit: str, container: str) -> list[str]:
     """Return journalctl's matches for a container's output, podman's errors and unit events."""
-    container = unit.removesuffix(".service")
-    output = [f"CONTAINER_NAME={container}", "+", f"_SYSTEMD_UNIT={unit}", "_TRANSPORT=stdout"]
+    names = dict.fromkeys((unit.removesuffix(".service"), container))
+    output = [f"CONTAINER_NAME={name}" for name in names]
+    output += ["+", f"_SYSTEMD_UNIT={unit}", "_TRANSPORT=stdout"]
     return [*output, "+", f"UNIT={unit}", "_PID=1"]
 
 
@@ -96,7 +97,7 @@ def memory_limit(unit: str) -> int:
     return int(text) if text.isdecimal() else 0
 
 
-def last_error(unit: str, since: float) -> str:
+def last_error(unit: str, container: str, since: float) -> str:
     """Return podman's error, or else the container's last line of output, since a Unix time."""
     proc.run(["journalctl", "--sync"], check=False, timeout=_TIMEOUT_S)
     argv = ["journalctl", "--quiet", "--output=cat", "--lines=20", f"--since=@{since:.6f}"]
@@ -107,5 +108,5 @@ def last_error(unit: str, since: float) -> str:
 
     from_podman = lines(f"_SYSTEMD_UNIT={unit}", "_TRANSPORT=stdout")
     errors = [line.removeprefix("Error: ") for line in from_podman if line.startswith("Error: ")]
-    found = errors[:1] or lines(f"CONTAINER_NAME={unit.removesuffix('.service')}")[-1:]
+    found = errors[:1] or lines(f"CONTAINER_NAME={container}")[-1:]
     return drop_unprintable("".join(found))[:300]

@@ -12,10 +12,12 @@ import re
 import stat
 from collections.abc import Collection, Iterator
 from contextlib import suppress
+from functools import cache
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from services.containers.host import paths
+from services.containers.host.mounts import KernelMount, of_process
 from services.lib.machine import podman
 
 _PROC = PurePosixPath("/proc")
@@ -33,30 +35,38 @@ class Writer(NamedTuple):
     """Whether it mounts the directory itself, as opposed to one above or below it."""
     is_running: bool = True
     """If it is not, its engine starts it at the next boot."""
+    is_above: bool = False
+    path: str = ""
+    """Where it mounts the directory."""
+    program: str = ""
 
 
-class _KernelMount(NamedTuple):
-    device: str
-    root: PurePosixPath
-    """What is mounted, as a path in its file system."""
-    point: PurePosixPath
-    is_writable: bool
+def find(directories: Collection[str], *, with_stopped: bool = False) -> list[Writer]:
+    """Return the writers of directories or files, whose paths have no symbolic links.
 
-
-def find(directories: Collection[str]) -> list[Writer]:
-    """Return the writers of directories or files, whose paths have no symbolic links."""
+    Args:
+        with_stopped: whether to include the containers that their engine starts at the next boot.
+    """
     if not directories:
         return []
-    return list(dict.fromkeys((*_running(directories), *_started_at_boot(directories))))
+    stopped = _started_at_boot(directories) if with_stopped else ()
+    return list(dict.fromkeys((*_running(directories), *stopped)))
 
 
-def mount_points() -> list[PurePosixPath]:
-    return [mount.point for mount in _mounts(Path(_PROC, "self"))]
+def overlapping(directories: Collection[str], source: str, writer: Writer) -> Iterator[Writer]:
+    """Yield a writer that mounts `source` once for each directory that it can write to."""
+    for directory in directories:
+        if _overlap(PurePosixPath(source), PurePosixPath(directory)):
+            is_above = len(source) < len(directory)
+            yield writer._replace(
+                directory=directory, is_exact=source == directory, is_above=is_above
+            )
 
 
 def _running(directories: Collection[str]) -> Iterator[Writer]:
     proc = paths.real(_PROC)
     views = set()
+    own_mounts = cache(lambda: of_process(proc / "self"))
     for process in proc.glob("[0-9]*"):
         with suppress(OSError):  # A process may end at any moment.
             if (process / "root").samefile(proc / "self/root"):
@@ -65,7 +75,7 @@ def _running(directories: Collection[str]) -> Iterator[Writer]:
             # After chroot(2), a process sees only some mounts of its namespace.
             view = (os.readlink(process / "ns/mnt"), (process / "root").stat().st_ino)
             if view not in views:
-                yield from _with_mounts(process, directories)
+                yield from _with_mounts(process, directories, own_mounts())
                 views.add(view)
 
 
@@ -76,40 +86,32 @@ def _with_open_files(process: Path, directories: Collection[str]) -> Iterator[Wr
             for directory in directories:
                 is_inside = f"{target}/".startswith(f"{directory}/")
                 if is_inside and link.lstat().st_mode & stat.S_IWUSR and link.is_file():
-                    yield Writer(directory, _process_name(process), is_container=False)
+                    name, program = _process_name(process), _program(process)
+                    yield Writer(directory, name, is_container=False, program=program)
 
 
-def _with_mounts(process: Path, directories: Collection[str]) -> Iterator[Writer]:
-    mounts = _mounts(process)
-    own_mounts = _mounts(process.parent / "self")
+def _with_mounts(
+    process: Path, directories: Collection[str], own_mounts: list[KernelMount]
+) -> Iterator[Writer]:
+    mounts = of_process(process)
     for directory in directories:
         path = PurePosixPath(directory)
         above = [mount for mount in reversed(own_mounts) if path.is_relative_to(mount.point)]
         holder = max(above, key=lambda mount: len(mount.point.parts))
         place = holder.root / path.relative_to(holder.point)
-        roots = [
-            mount.root for mount in mounts if mount.is_writable and mount.device == holder.device
-        ]
-        if any(_overlap(root, place) for root in roots):
-            name, image = _identity(process, mounts)
-            yield Writer(directory, name, image, is_exact=place in roots)
+        for mount in mounts:
+            if mount.is_writable and mount.device == holder.device and _overlap(mount.root, place):
+                yield Writer(
+                    directory,
+                    *_identity(process, mounts),
+                    is_exact=mount.root == place,
+                    is_above=mount.root in place.parents,
+                    path=str(mount.point),
+                    program=_program(process),
+                )
 
 
-def _mounts(process: Path) -> list[_KernelMount]:
-    def path(text: str) -> PurePosixPath:
-        return PurePosixPath(re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), text))
-
-    rows = (
-        os.fsdecode(line).split(" ")
-        for line in (process / "mountinfo").read_bytes().split(b"\n")
-        if line
-    )
-    return [
-        _KernelMount(row[2], path(row[3]), path(row[4]), row[5].startswith("rw")) for row in rows
-    ]
-
-
-def _identity(process: Path, mounts: Collection[_KernelMount]) -> tuple[str, str]:
+def _identity(process: Path, mounts: Collection[KernelMount]) -> tuple[str, str]:
     """Return a container's name and image. Its cgroup and its engine's files have its ID."""
     texts = [str(mount.root) for mount in mounts if str(mount.point) == "/etc/hostname"]
     texts.append((process / "cgroup").read_text())
@@ -127,7 +129,11 @@ def _identity(process: Path, mounts: Collection[_KernelMount]) -> tuple[str, str
 
 
 def _process_name(process: Path) -> str:
-    return f"the process {process.name} ({(process / 'comm').read_text(errors='replace').strip()})"
+    return f"the process {process.name} ({_program(process)})"
+
+
+def _program(process: Path) -> str:
+    return (process / "comm").read_text(errors="replace").strip()
 
 
 def _started_at_boot(directories: Collection[str]) -> Iterator[Writer]:
@@ -147,14 +153,10 @@ def _started_at_boot(directories: Collection[str]) -> Iterator[Writer]:
                 name = f"Docker's {config['Name'].lstrip('/')}"
                 stopped.append((name, config["Config"]["Image"], config["MountPoints"].values()))
     for name, image, mounts in stopped:
-        for source in (
-            os.path.realpath(mount["Source"]) for mount in mounts if mount["RW"] and mount["Source"]
-        ):
-            for directory in directories:
-                if _overlap(PurePosixPath(source), PurePosixPath(directory)):
-                    yield Writer(
-                        directory, name, image, is_exact=source == directory, is_running=False
-                    )
+        for mount in mounts:
+            if mount["RW"] and mount["Source"]:
+                writer = Writer("", name, image, is_running=False, path=mount["Destination"])
+                yield from overlapping(directories, os.path.realpath(mount["Source"]), writer)
 
 
 def _overlap(one: PurePosixPath, other: PurePosixPath) -> bool:

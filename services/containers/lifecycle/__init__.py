@@ -4,8 +4,9 @@
 operation takes the host's lock, checks the request against the records (`store`, `allocation`),
 and hands the old and the new definition to `change`. That writes the derived files in a
 `transaction`, restarts what differs, waits for `health`, and saves the record last. If a step
-fails, it restores the files and the old container. `handover` keeps a socket-activated container's
-requests flowing meanwhile, and `clean` finishes what a power cut has interrupted.
+fails, it restores the files and the old container, unless the new one is only slow and can write
+data. `handover` keeps a socket-activated container's requests flowing meanwhile, and `clean`
+finishes what a power cut has interrupted.
 
 The parts, from top to bottom:
 
@@ -18,10 +19,8 @@ The parts, from top to bottom:
     change        takes a container from one definition to another, or leaves it as it was
     holds         keeps podman's `prune` commands away from the images and volumes that containers
                   need
-    guards        the checks that protect data
-    directories   keeps a container from starting without the data of its directories
-    single_writer
-                  keeps a container from starting on data that something else writes to
+    guards        warns of changes that may surprise
+    data          collects the facts about a container's data, which `model.data_rules` judges
     addressing    gives a container stable addresses in its networks
     handover      restarts a socket-activated container without losing a request
     inventory     finds the files and volumes that belong to containers, whether or not those have a

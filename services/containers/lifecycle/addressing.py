@@ -14,6 +14,7 @@ from itertools import chain
 
 from services.containers.api.errors import Conflict, Invalid
 from services.containers.host import network as host_network
+from services.containers.host import queries
 from services.containers.host.network import PodmanNetwork
 from services.containers.model.container import Attachment, Container
 from services.containers.model.settings import Network, Subnet
@@ -29,9 +30,16 @@ def attached(wanted: Container, old: Container | None, others: Sequence[Containe
         found = host_network.podman_networks().get(network.name) or _create(network)
         if not (found and found.bridge and found.subnets):
             continue  # Another driver or a DHCP server owns the addresses.
-        owners = _owners(network.name, wanted, others)
-        _require_free(network, owners)
         before = old.attachment(network.name) if old else None
+        # Nothing can have taken the addresses of a running container.
+        is_kept = bool(
+            old
+            and before
+            and network in old.settings.networks
+            and host_network.process_of(old.name)
+        )
+        owners = {} if is_kept else _owners(network.name, wanted, others)
+        _require_free(network, owners)
         preferred = (*network.addresses, *(before.addresses if before else ()))
         ranges = {subnet.prefix: subnet.dynamic_range for subnet in network.subnets}
         subnets = tuple(
@@ -119,6 +127,7 @@ def check(
 def _create(network: Network) -> PodmanNetwork | None:
     def create(subnets: Sequence[Subnet]) -> PodmanNetwork | None:
         proc.run(networks.creation(network, subnets), base=podman.system_environment())
+        queries.forget("network")
         return host_network.podman_networks().get(network.name)
 
     found = create(network.subnets)

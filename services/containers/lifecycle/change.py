@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 
 from services.containers import units
+from services.containers.api.errors import Slow
 from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
 from services.containers.host import network, network_support, paths, storage, systemd
@@ -57,6 +58,7 @@ class Change:
     """Whether the release step runs first."""
     no_wait: bool = False
     """Whether the caller checks the container later, so that it may exit at first."""
+    timeout: float = 0
 
     _files: Transaction = field(default_factory=Transaction, init=False)
     _was_up: Collection[str] = field(default=(), init=False)
@@ -64,13 +66,18 @@ class Change:
     """The published ports on which the old version listened."""
     _reloaded: bool = field(default=False, init=False)
     _launched: bool = field(default=False, init=False)
+    _slowness: str = field(default="", init=False)
+    """Why the new version is not healthy yet, if it has been left running."""
 
     @property
     def new(self) -> Container:
         return self.record.container
 
     def apply(self) -> bool:
-        """Make the change, and return whether the container or its sockets were started."""
+        """Make the change, and return whether the container or its sockets were started.
+
+        Raises Slow if the change is made, but the container is not healthy yet.
+        """
         old, new = self.old, self.new
         self._was_up = systemd.running([old.service, *sockets.socket_names(old)]) if old else ()
         if old and new.started and not self._was_up:
@@ -91,8 +98,17 @@ class Change:
                     raise
         except (health.Unhealthy, one_off.Failed) as error:
             outcome = "keeps its previous version" if replaces else "stays stopped"
+            if old and not self.check_health:
+                outcome = "is not running"
             error.message = f"{new.name} {outcome if old else 'was not installed'}: {error.message}"
             raise
+        if self._slowness:
+            verb = "rollback" if old and self.record.previous == old else "stop"
+            raise Slow(
+                f"{new.name} is not healthy yet, and keeps running: {self._slowness}",
+                f"watch it with `gear logs -f {new.name}`; or go back",
+                command=f"gear {verb} {new.name}",
+            )
         return started
 
     def _is_outdated(self, old: Container) -> bool:
@@ -137,13 +153,21 @@ class Change:
                 health.launch(new, may_exit=self.no_wait)
             if self.check_health and (replaces or gated) and not self.no_wait:
                 self.progress(f"Waiting for {new.name} to become healthy")
-                health.wait(new, ports, settle)
+                self._await_health(ports, settle)
         elif old and old.links != new.links:
             links.attach(new.podman_name, new.links)
         listeners = sockets.socket_names(new) if new.started else []
         if listeners:
             systemd.start(*listeners)
         return self._launched or any(unit not in self._was_up for unit in listeners)
+
+    def _await_health(self, ports: Collection[int], settle: float) -> None:
+        try:
+            health.wait(self.new, ports, settle, timeout=self.timeout)
+        except health.TimedOut as error:
+            if not health.can_write_data(self.new):
+                raise
+            self._slowness = error.message
 
     def _release(self) -> bool:
         """Run the release step, and return whether the old version was stopped for it."""

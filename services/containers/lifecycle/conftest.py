@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from services.containers.cli.__main__ import main
-from services.containers.host import network, paths, systemd
+from services.containers.host import mounts, network, paths, systemd
 from services.containers.lifecycle import handover, health, operations
 from services.containers.links import runtime as links
 from services.containers.trust import admission
@@ -34,7 +34,7 @@ class Host:
         self.images, self.registry, self.pinned, self.volumes = {}, {}, set(), set()
         self.loaded, self.active, self.running, self.busy_ports = {}, set(), {}, set()
         self.events, self.configs, self.holds, self.journal = [], {}, {}, ""
-        self.networks = {}
+        self.networks, self.mount_points = {}, set()
         self.before_start = lambda unit: None
         for name in ("web:1", "web:2", "crash", "deaf", "sick"):
             self.images[name] = sha256(name.encode()).hexdigest()
@@ -157,7 +157,9 @@ class Host:
             case "container", "inspect", *_:
                 return "10.88.0.2"
             case "healthcheck", "run", name:
-                return None if self.image_of(name.removeprefix("ctr-")) == "sick" else ""
+                units = (unit for unit, text in self.loaded.items() if f"Name={name}\n" in text)
+                owner = next(units, name).removeprefix("ctr-").removesuffix(".service")
+                return None if self.image_of(owner) == "sick" else ""
         return ""
 
 
@@ -183,11 +185,13 @@ def host(tmp_path, monkeypatch, capsys):
     for module, name, value in (
         (paths, "ROOT", tmp_path),
         (proc, "run", host.run),
+        (mounts, "mount_points", lambda: list(host.mount_points)),
         (os, "fsync", lambda descriptor: None),
         (os, "geteuid", lambda: 0),
         (network, "process_of", process_of),
         (network, "listening_ports", lambda pid: set() if host.image_of(pid) == "deaf" else {80}),
         (network, "is_port_free", lambda port, *_: port not in host.busy_ports),
+        (network, "busy_ports", lambda pid: set()),
         (network, "has_nftables", lambda: True),
         (systemd, "states", states),
         (health, "SETTLE_S", 0),

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator
 from contextlib import suppress
 from typing import Any
 
+from services.containers.client import projects
 from services.containers.host import paths
 from services.lib.systemd import machine_id
 
@@ -38,6 +39,30 @@ def outdated_copies(volumes: Collection[str]) -> dict[str, str]:
                 if volume in volumes and [machine_id.find(), volume] in document["Copies"]:
                     found[volume] = document["Contacts"][machine][0]
     return found
+
+
+def is_left_behind(place: str) -> bool:
+    """Return whether a deployment's data has moved away from a place of this host."""
+    for document in _documents():
+        with suppress(*_UNREADABLE):
+            if [machine_id.find(), place] in document["FormerPlaces"]:
+                return True
+    return False
+
+
+def users_of(volume: str) -> set[str]:
+    """Return the deployments that have data in a volume of this host, also after their removal."""
+    found = set()
+    for document in _documents():
+        with suppress(*_UNREADABLE):
+            if [machine_id.find(), volume] in document["Homes"]:
+                found.add(document["Name"])
+    return found
+
+
+def containers_named(name: str) -> list[str]:
+    """Return the containers of a Compose project, or of one of its services."""
+    return projects.containers_named(name, _documents())
 
 
 def peers_of(name: str) -> set[str]:

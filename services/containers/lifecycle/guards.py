@@ -1,4 +1,4 @@
-"""Refuse a change that would lose data, and warn of one that may surprise."""
+"""Refuse settings that this host cannot obey, and warn of changes that may surprise."""
 
 from __future__ import annotations
 
@@ -14,17 +14,31 @@ from services.containers.lifecycle.store import Record
 from services.containers.lifecycle.transaction import read
 from services.containers.model.container import UNLIMITED_SLICE, Container
 from services.containers.model.environment import Variables
+from services.lib.machine import podman
 from services.lib.text.sizes import exact_size
 
 
-def require_volumes(record: Record, new: Container, existing: Collection[str]) -> None:
-    """Raise Conflict if a container would start without a volume that has had data."""
-    if gone := sorted((record.used_volumes & new.named_volumes).difference(existing)):
-        raise Conflict(
-            f"the volume {gone[0]} of {new.name} has been removed, with its data",
-            f"bring it back with `gear restore {new.name} FILE`, or start with an empty one",
-            command=f"sudo podman volume create {gone[0]}",
-        )
+def removed_volumes(record: Record, new: Container, existing: Collection[str]) -> Iterator[str]:
+    for volume in sorted((record.used_volumes & new.named_volumes).difference(existing)):
+        yield f"the volume {volume} has been removed, so {new.name} starts with an empty one"
+
+
+def check_given_name(
+    container: Container, others: Sequence[Container], peers: Collection[str]
+) -> None:
+    """Raise Conflict if another container has the name, which podman would then replace."""
+    if not (name := container.given_name):
+        return
+    owner = next((other.name for other in others if other.podman_name == name), "")
+    if owner and owner not in peers:
+        raise Conflict(f"the container_name {name} is taken by {owner}", "choose another")
+    template = '--format={{.Name}} {{index .Config.Labels "PODMAN_SYSTEMD_UNIT"}}'
+    found, _, unit = podman.run("container", "inspect", template, name, check=False).text.partition(
+        " "
+    )
+    if found == name and not owner and unit.strip() != container.service:
+        hint = "remove it; if it is Compose's, end the project with `docker compose down`"
+        raise Conflict(f"podman has another container with the container_name {name}", hint)
 
 
 def check_networks(container: Container) -> None:
@@ -57,10 +71,14 @@ def check_variables(
 
 
 def dropped_volumes(old: Container, new: Container, existing: Collection[str]) -> Iterator[str]:
-    """Warn of each place with data that the new version does not mount where the old one did."""
+    """Warn of each place with data that the new version does not mount where the old one did.
+
+    Args:
+        existing: the volumes and directories that have files.
+    """
     paths = {mount.source: mount.path for mount in new.mounts}
     for mount in old.mounts:
-        if mount.read_only or not (mount.is_host_path or mount.source in existing):
+        if mount.read_only or mount.source not in existing:
             continue
         if mount.source not in paths:
             yield (
@@ -77,9 +95,7 @@ def outdated_volumes(container: Container, existing: Collection[str]) -> Iterato
         yield f"the volume {volume} is an outdated copy: a deployment has moved its data to {host}"
 
 
-def surprises(
-    before: Record | None, new: Container, image: local_images.Image, others: Sequence[Container]
-) -> Iterator[str]:
+def surprises(before: Record | None, new: Container, image: local_images.Image) -> Iterator[str]:
     """Warn of settings that are valid, but probably not what was meant."""
     for port in new.ports:
         exposed = image.exposed_ports if port.protocol == "tcp" else ()
@@ -103,12 +119,6 @@ def surprises(
     is_new_image = before and before.container.image_id != new.image_id
     if is_new_image and read(paths.rejected_image(new.name)) == new.image_id:
         yield f"{new.image} is now {new.image_id[:12]}, with which an update has failed"
-    old_mounts = before.container.mounts if before else ()
-    for mount in new.mounts:
-        if mount.path in new.image_volumes and mount not in old_mounts:
-            for other in others:
-                if other.started and any(map(mount.shares_writes, other.mounts)):
-                    yield f"{other.name} also writes to {mount.source}"
     if new.settings.memory and new.slice != UNLIMITED_SLICE:
         limit = systemd.memory_limit(f"{new.slice}.slice")
         if 0 < limit < new.settings.memory:

@@ -34,14 +34,13 @@ def test_what_a_container_needs_is_held_until_it_is_deleted(host):
 
 
 @pytest.mark.parametrize("command", ["start db", "restart db", f"{DB} -v rows:/data"])
-def test_a_container_does_not_start_without_a_volume_that_it_had(host, command):
+def test_a_volume_that_has_been_removed_is_named(host, command):
     host.gear("install web:1 db -v rows:/data")
     host.gear("start db")
     host.gear("stop db")
     host.volumes.clear()
-    assert "the volume rows of db has been removed" in host.gear(command, status=1)
-    host.volumes.add("rows")
     host.gear(command)
+    assert "warning: the volume rows has been removed" in host.stderr
 
 
 def test_a_volume_that_another_container_has_taken_over_is_not_deleted(host):

@@ -8,19 +8,24 @@ import time
 from collections.abc import Collection
 
 from services.containers.api.errors import ApiError
-from services.containers.host import network, systemd
-from services.containers.model.container import Container
+from services.containers.host import local_images, network, systemd
+from services.containers.lifecycle import store
+from services.containers.model.container import DEFAULT_HEALTH_TIMEOUT_S, Container
 from services.lib import proc
 from services.lib.machine import podman
 
 SETTLE_S = 2.0
-"""How long a replacement without a health check must keep running."""
-_INTERVAL_S = 0.1
+"""How long a container must keep running, if it neither has a health check nor listens."""
+_MIN_INTERVAL_S, _MAX_INTERVAL_S = 0.05, 1.0
 _PROBE_TIMEOUT_S = 5.0
 
 
 class Unhealthy(ApiError):
     """A container did not start, has exited, or fails its check."""
+
+
+class TimedOut(Unhealthy):
+    """A container still runs, but has not passed its checks in time."""
 
 
 def launch(container: Container, *, may_exit: bool = False) -> None:
@@ -31,21 +36,30 @@ def launch(container: Container, *, may_exit: bool = False) -> None:
     except proc.ProgramFailed as error:
         if may_exit:
             return  # systemd also reports a failure if the process exits at once.
-        reason = systemd.last_error(container.service, since) or error.tail.partition("\n")[0]
+        reason = (
+            systemd.last_error(container.service, container.podman_name, since)
+            or error.tail.partition("\n")[0]
+        )
         raise _unhealthy(container, f"it did not start: {reason}") from error
     if not (may_exit or network.process_of(container.name)):
-        raise _exited(container, since)
+        raise exited(container, since)
 
 
 def wait(
-    container: Container, ports: Collection[int] = (), settle: float = 0, age: float = 1
+    container: Container,
+    ports: Collection[int] = (),
+    settle: float = 0,
+    *,
+    age: float = 1,
+    timeout: float = 0,
 ) -> None:
     """Wait until a running container passes its checks. Raises Unhealthy.
 
     Args:
         ports: internal ports on which it must also listen.
-        settle: how long it must keep running, if it has no check.
+        settle: how long it must keep running, if it has no check and does not listen.
         age: how many seconds old its last output may be, to be quoted in the error.
+        timeout: how long to wait, if its settings and its image should not decide.
     """
     began, since = time.monotonic(), time.time() - age
     pid = network.process_of(container.name)
@@ -54,13 +68,45 @@ def wait(
         closed = sorted(set(ports) - network.listening_ports(pid))
         found = f"it does not listen on port {closed[0]}" if closed else problem(container, address)
         if not pid or network.process_of(container.name) != pid:
-            raise _exited(container, since)
+            raise exited(container, since)
         elapsed = time.monotonic() - began
-        if not found and (container.has_health_check or elapsed >= settle):
+        if not found and (container.has_health_check or elapsed >= settle or listens(container)):
             return
-        if found and elapsed >= container.health.timeout:
-            raise _unhealthy(container, f"after {container.health.timeout} s, {found}")
-        time.sleep(_INTERVAL_S)
+        if not timeout and elapsed >= container.health.timeout:
+            timeout = _timeout_of(container)
+        if found and 0 < timeout <= elapsed:
+            raise _unhealthy(container, f"after {timeout:.0f} s, {found}", TimedOut)
+        time.sleep(min(_MIN_INTERVAL_S + elapsed / 20, _MAX_INTERVAL_S))
+
+
+def listens(container: Container) -> bool:
+    if container.shares_network:  # The sockets may be those of others.
+        return False
+    return bool(network.listening_ports(network.process_of(container.name)))
+
+
+def can_write_data(container: Container) -> bool:
+    """Return whether stopping a container may cut a migration short, here or in a database."""
+    networks = {joined.name for joined in container.settings.networks}
+    neighbours = (
+        other
+        for other, *_ in store.records()
+        if networks.intersection(joined.name for joined in other.settings.networks)
+    )
+    mounts = (mount for member in (container, *neighbours) for mount in member.mounts)
+    if container.links or any(not mount.read_only for mount in mounts):
+        return True
+    pid = network.process_of(container.name)
+    return bool(network.busy_ports(pid) - network.listening_ports(pid))
+
+
+def _timeout_of(container: Container) -> float:
+    """The image's times count too, unless the user has asked for less than the default."""
+    own = container.health.timeout
+    if own < DEFAULT_HEALTH_TIMEOUT_S or not container.image_has_check:
+        return own
+    image = local_images.find_image(container.image_id)
+    return max(own, image.check_seconds if image else 0)
 
 
 def problem(container: Container, address: str = "") -> str:
@@ -99,10 +145,10 @@ def probe(address: str, port: int, path: str) -> str:
     return "" if 200 <= int(status[1]) < 400 else f"GET {path} returns status {int(status[1])}"
 
 
-def _exited(container: Container, since: float) -> Unhealthy:
-    words = systemd.last_error(container.service, since)
+def exited(container: Container, since: float) -> Unhealthy:
+    words = systemd.last_error(container.service, container.podman_name, since)
     return _unhealthy(container, f"it exited after printing {words!r}" if words else "it exited")
 
 
-def _unhealthy(container: Container, reason: str) -> Unhealthy:
-    return Unhealthy(reason, "read its log", command=f"journalctl -u {container.service}")
+def _unhealthy(container: Container, reason: str, kind: type[Unhealthy] = Unhealthy) -> Unhealthy:
+    return kind(reason, "read its log", command=f"journalctl -u {container.service}")

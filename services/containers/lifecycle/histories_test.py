@@ -1,8 +1,9 @@
 import pytest
 
-from services.containers.host import sightings
+from services.containers.host import disks
 from services.containers.lifecycle import addressing, testkit_directories, testkit_histories
 from services.containers.lifecycle.testkit_directories import DirectoryHistory
+from services.containers.model import data_rules
 from services.containers.model.container import Container
 from services.containers.units import quadlet
 
@@ -25,13 +26,20 @@ def test_the_histories_find_a_fault_that_is_put_back(host, monkeypatch, module, 
         testkit_histories.search(host, range(9), 40)
 
 
+def test_the_histories_find_a_safeguard_that_guesses(host, monkeypatch):
+    monkeypatch.setattr(data_rules, "servers_of", lambda *_: {"every writer is a rival"})
+    with pytest.raises(AssertionError, match=r"is not back|is refused"):
+        testkit_histories.search(host, range(9), 40)
+
+
 def test_no_history_starts_a_service_without_its_directory(host):
     counts = testkit_histories.search(host, range(3), 40, DirectoryHistory)
     assert set(counts) == testkit_directories.EVENTS
 
 
 @pytest.mark.parametrize(
-    "fault", [(sightings, "loss", lambda _: ""), (Container, "place_of", lambda _, source: source)]
+    "fault",
+    [(disks, "is_unmounted", lambda _: False), (Container, "place_of", lambda _, source: source)],
 )
 def test_the_histories_need_both_guards_of_directories(host, monkeypatch, fault):
     monkeypatch.setattr(*fault)

@@ -21,14 +21,14 @@ POD = "gear-holds"
 
 
 @contextmanager
-def maintained(progress: Progress) -> Iterator[None]:
+def maintained(progress: Progress, *, creates_volumes: bool = False) -> Iterator[None]:
     """Bring the pins and holds up to date after a block that changes records."""
-    images, had_holds = needed_images(), bool(_wanted())
+    images, before = needed_images(), _wanted()
     try:
         yield
     finally:
         with uninterrupted():
-            if had_holds or _wanted():
+            if _wanted() != before or (before and creates_volumes):
                 update(progress)
             local_images.unpin(images - needed_images())
 

@@ -3,32 +3,31 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from importlib import import_module
 from itertools import filterfalse
 from pathlib import PurePosixPath
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from services.containers import units
-from services.containers.api.errors import ApiError, Conflict, Invalid, NotFound
+from services.containers.api.errors import ApiError, Conflict, Invalid, NotFound, Slow
 from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
-from services.containers.host import local_images, network, paths, storage, systemd
+from services.containers.host import disks, local_images, network, paths, storage, systemd
 from services.containers.host.files import HOST_FILES, has_unit
 from services.containers.host.mounts import can_map_ids
 from services.containers.lifecycle import (
     addressing,
     allocation,
-    directories,
+    data,
     environments,
     guards,
     health,
     holds,
     inventory,
     one_off,
-    single_writer,
     store,
 )
 from services.containers.lifecycle.change import Change, definition
@@ -64,11 +63,11 @@ class Result(NamedTuple):
 def install(request: InstallRequest, progress: Progress, *, watch: bool = False) -> Result:
     """Install a container or replace it. One that was started stays started.
 
-    Returns when the container is healthy. On any failure, the host is left as it was. With
-    `watch`, a first start must keep running for a moment, as a replacement must.
+    Returns when the container is healthy. On any failure but `Slow`, the host is left as it was.
+    With `watch`, a first start must keep running for a moment, as a replacement must.
     """
     wanted = request.container
-    check_host(wanted, request.create_paths, allow_empty=request.allow_empty)
+    check_host(wanted, request.create_paths, overrides=request.overrides)
     variables = environments.requested(request.environment, progress)
     image = _image_for(request, progress)
     if wanted.settings.auto_update and local_images.is_built(wanted.image):
@@ -77,43 +76,31 @@ def install(request: InstallRequest, progress: Progress, *, watch: bool = False)
         progress(f"warning: the name {host} cannot be resolved, so its link is down until it can")
     if request.simple and not wanted.ports:
         wanted = replace(wanted, ports=tuple(map(Port, image.exposed_ports)))
-    with _changing(progress):
+    creates_volumes = bool(wanted.named_volumes or image.volumes) and not network.process_of(
+        wanted.name
+    )
+    with _changing(progress, creates_volumes=creates_volumes):
         _create_paths(request.create_paths)
         if before := store.find(wanted.name):
             links = before.container.links if request.keep_links else wanted.links
             started = wanted.started or before.container.started
             wanted = replace(wanted, links=links, started=started)
-        return _install(
-            before,
-            wanted,
-            image,
-            variables,
-            progress,
-            watch=watch,
-            release=not request.skip_release,
-            history=request.history,
-            allow_shared=request.allow_shared,
-            allow_empty=request.allow_empty,
-            no_wait=request.no_wait,
-        )
+        request = request._replace(container=wanted)
+        return _install(before, request, image, variables, progress, watch=watch)
 
 
 def run(request: InstallRequest, progress: Progress) -> None:
     """Run a container's command once as a release step, without installing the container."""
     wanted = request.container
-    check_host(wanted, request.create_paths, allow_empty=request.allow_empty)
+    check_host(wanted, request.create_paths, overrides=request.overrides)
     variables = environments.requested(request.environment, progress) or {}
     image = _image_for(request, progress)
     with store.locked(progress):
         _create_paths(request.create_paths)
         others = [record.container for record in store.records()]
         new = _completed(replace(wanted, ports=()), image, None, others)
-        single_writer.admit(
-            new, progress, allow_shared=request.allow_shared, peers=[other.name for other in others]
-        )
-        if not request.allow_empty:
-            directories.require(new)
-        directories.accept(new)
+        data.admit(new, request.overrides, peers=[other.name for other in others])
+        data.prepare(new)
         storage.create_volumes(new)
         try:
             # What the image declares as a volume goes away with the container.
@@ -146,9 +133,9 @@ def update(name: str, progress: Progress, *, scheduled: bool = False) -> Result:
         avoided = (read(rejected), before.previous and before.previous.image_id)
         if image.id == before.container.image_id or (scheduled and image.id in avoided):
             return Result(before.container, False, False)
-        wanted = directories.follow_links(before.container, before.container)
+        wanted = data.follow_links(before.container, before.container, progress)
         try:
-            return _install(before, wanted, image, None, progress)
+            return _install(before, InstallRequest(wanted), image, None, progress)
         except (health.Unhealthy, one_off.Failed):
             paths.real(rejected).write_text(image.id)
             raise
@@ -160,8 +147,8 @@ def replace_image(name: str, image: str, progress: Progress, *, watch: bool = Fa
     with _changing(progress):
         before = store.get(name)
         wanted = replace(before.container, image=image, started=True)
-        wanted = directories.follow_links(before.container, wanted)
-        return _install(before, wanted, found, None, progress, watch=watch)
+        wanted = data.follow_links(before.container, wanted, progress)
+        return _install(before, InstallRequest(wanted), found, None, progress, watch=watch)
 
 
 def roll_back(name: str, progress: Progress) -> Result:
@@ -173,9 +160,8 @@ def roll_back(name: str, progress: Progress) -> Result:
         if not (image := local_images.find_image(previous.image_id)):
             raise NotFound(f"the previous image of {name}, {previous.image}, has been removed")
         wanted = replace(previous, links=current.links, started=current.started)
-        wanted = directories.follow_links(current, wanted)
+        wanted = data.follow_links(current, wanted, progress, is_rollback=True)
         check_host(wanted)
-        directories.require(wanted, [wanted])
         identifier = wanted.environment_id
         users = {
             container.name
@@ -184,9 +170,8 @@ def roll_back(name: str, progress: Progress) -> Result:
         }
         if variables is not None and users - {name}:
             variables = {**(store.find_variables(identifier) or {}), **variables}
-        result = _install(
-            before, wanted, image, variables, progress, release=False, is_rollback=True
-        )
+        request = InstallRequest(wanted, skip_release=True)
+        result = _install(before, request, image, variables, progress, is_rollback=True)
         _move_latest(current, wanted)
         return result
 
@@ -196,35 +181,39 @@ def start(
     progress: Progress,
     *,
     restart: bool = False,
-    allow_shared: bool = False,
-    allow_empty: bool = False,
+    overrides: Collection[str] = (),
 ) -> Result:
     """Start a container, or its sockets, now and after every reboot."""
-    with _changing(progress):
+    creates_volumes = bool(store.get(name).container.named_volumes) and not network.process_of(name)
+    with _changing(progress, creates_volumes=creates_volumes):
         before = store.get(name)
         old = before.container
         new = replace(old, started=True, has_finished=False)
-        existing = inventory.all_volumes() if new.named_volumes else []
-        guards.require_volumes(before, new, existing)
-        launches = restart or not network.process_of(name)
+        is_running = bool(network.process_of(name))
+        launches = restart or not is_running
         if launches:
-            new = directories.follow_links(old, new, allow_empty=allow_empty)
-        if not allow_empty:
-            directories.require(new, [new])
-        for warning in guards.outdated_volumes(new, existing):
-            progress(f"warning: {warning}")
+            new = data.follow_links(old, new, progress, overrides)
+        data.require_disks(new, overrides)
+        if new.named_volumes and not is_running:
+            existing = inventory.all_volumes()
+            removed = guards.removed_volumes(before, new, existing)
+            for warning in (*removed, *guards.outdated_volumes(new, existing)):
+                progress(f"warning: {warning}")
         if not old.started and not local_images.find_image(new.image_id):
             raise NotFound(f"the image of {name}, {new.image}, is gone", f"install {name} again")
-        new = single_writer.admit(new, progress, allow_shared=allow_shared)
-        if launches:
+        if overrides or not is_running:  # A running container's unit checks for itself.
+            new = data.admit(new, overrides)
+        if launches and not (is_running and old.has_identity):
             new = addressing.attached(new, old, _others(name))
         variables = store.find_variables(new.environment_id) or {}
         # Containers may be started before those that they need, so their health is not awaited.
         # Only connections that were diverted must wait for it.
         check = restart and new.socket_activated
         record = _with_volumes(before._replace(container=new), before.used_volumes)
-        was_lost = directories.accept(new)
-        change = Change(old, record, variables, progress, restart or was_lost, check)
+        # A unit that waits for its next try counts as up, so only a restart starts it now.
+        is_down = not (is_running or new.socket_activated)
+        restart = data.prepare(new) or restart or is_down
+        change = Change(old, record, variables, progress, restart=restart, check_health=check)
         started = change.apply()
         return Result(new, started or old != new, started)
 
@@ -246,7 +235,6 @@ def stop(name: str, progress: Progress, *, wait: bool = True) -> Container:
             raise ApiError(message, "make room, and stop it again") from error
         with guards.stopping(old, progress):
             systemd.stop(running, wait=wait)
-        directories.measure(old)
         return new
 
 
@@ -312,10 +300,12 @@ def delete(name: str, progress: Progress, *, volumes: bool = False) -> bool:
                     path.unlink()
                     sync_directory(path.parent)
         if record:
-            directories.measure(record.container)
             in_use = {other.environment_id for other in others}
             if record.container.environment_id == name and name not in in_use:
                 paths.real(store.environment_path(name)).unlink(missing_ok=True)
+        if volumes and record:
+            for volume in sorted(filterfalse(volume_owner, record.container.named_volumes)):
+                progress(f"The named volume {volume} stays")
         if volumes and (own := set(inventory.volumes_by_owner().get(name, ()))):
             for other in others:
                 for volume in sorted(own & other.named_volumes):
@@ -328,98 +318,115 @@ def delete(name: str, progress: Progress, *, volumes: bool = False) -> bool:
 
 
 @contextmanager
-def _changing(progress: Progress) -> Iterator[None]:
-    with store.locked(progress), holds.maintained(progress):
+def _changing(progress: Progress, *, creates_volumes: bool = False) -> Iterator[None]:
+    with store.locked(progress), holds.maintained(progress, creates_volumes=creates_volumes):
         yield
 
 
 def _install(
     before: Record | None,
-    wanted: Container,
+    request: InstallRequest,
     image: local_images.Image,
     variables: Variables | None,
     progress: Progress,
     *,
     watch: bool = False,
-    release: bool = True,
     is_rollback: bool = False,
-    history: Mapping[str, Any] | None = None,
-    allow_shared: bool = False,
-    allow_empty: bool = False,
-    no_wait: bool = False,
 ) -> Result:
     """Complete a definition and apply it. If `variables` is None, the stored ones stay."""
-    old = before.container if before else None
-    inventory.remove_leftovers([canary_name(wanted.name), *([] if old else [wanted.name])])
-    others = _others(wanted.name)
-    new = _completed(wanted, image, old, others)
-    undone_to = before.previous if before and history is not None else None
-    if old and undone_to and old.settings.networks != new.settings.networks:
-        # Peers that the failed deployment has not reached still use the earlier addresses.
-        new = addressing.attached(new, undone_to, others)
+    old, name = before.container if before else None, request.container.name
+    inventory.remove_leftovers([canary_name(name), *([] if old else [name])])
+    others = _others(name)
+    new = _admitted(before, request, image, others)
     stored = store.find_variables(new.environment_id)
     if variables is None and stored is None and new.environment_id != new.name:
         raise environments.unknown(new.environment_id)
     stored = stored or {}
     variables = stored if variables is None else variables
     existing = inventory.all_volumes() if new.named_volumes or (old and old.named_volumes) else []
-    if before and new.started:
-        guards.require_volumes(before, new, existing)
-    if not allow_empty:
-        directories.require(new)
-    if new.started or allow_shared or (release and new.settings.release):
-        new = single_writer.admit(new, progress, allow_shared=allow_shared)
-    warnings = [
-        *(
-            f"{source} cannot be ID-mapped, so its files belong to nobody inside"
-            for source in new.unmapped_sources
-        ),
-        *guards.check_variables(new, stored, variables, others),
-        *(guards.dropped_volumes(old, new, existing) if old else ()),
-        *guards.outdated_volumes(new, existing),
-        *(() if is_rollback else guards.surprises(before, new, image, others)),
-    ]
+    warnings = [*guards.check_variables(new, stored, variables, others)]
+    warnings += _storage_warnings(before, new, existing)
+    if not is_rollback:
+        warnings += guards.surprises(before, new, image)
     for warning in warnings:
         progress(f"warning: {warning}")
-    record = before._replace(container=new) if before else Record(new)
     # New addresses alone are no new version.
     same = old and definition(replace(old, attachments=new.attachments)) == definition(new)
     differs = not same or variables != stored
+    record = before._replace(container=new) if before else Record(new)
     if old and differs:
         overwrites = old.environment_id == new.environment_id and variables != stored
         record = Record(new, old, stored if overwrites else None)
-    if history is not None:
-        record = store.with_history(record, history)
+    if request.history is not None:
+        record = store.with_history(record, request.history)
     record = _with_volumes(record, before.used_volumes if before else ())
-    releases = release and differs and bool(new.settings.release)
-    created = {volume for volume in new.named_volumes if volume_owner(volume)}.difference(existing)
+    with _cleaning_up(before, new, existing), local_images.pinning(image, progress):
+        storage.create_volumes(new)
+        started = Change(
+            old,
+            record,
+            variables,
+            progress,
+            restart=data.prepare(new),
+            watch=watch,
+            release=differs and bool(new.settings.release) and not request.skip_release,
+            no_wait=request.no_wait,
+            timeout=request.timeout,
+        ).apply()
+    if request.history and record.previous and local_images.find_image(record.previous.image_id):
+        local_images.pin(record.previous.image_id)
+    return Result(new, started or record != before, started)
+
+
+def _admitted(
+    before: Record | None,
+    request: InstallRequest,
+    image: local_images.Image,
+    others: Sequence[Container],
+) -> Container:
+    """Return the complete container. Raises Conflict if it may not start on its data."""
+    new = _completed(request.container, image, before.container if before else None, others)
+    is_undone = before and request.history is not None
+    if before and is_undone and before.container.settings.networks != new.settings.networks:
+        # Peers that the failed deployment has not reached still use the earlier addresses.
+        new = addressing.attached(new, before.previous or before.container, others)
+    data.require_disks(new, request.overrides)
+    releases = bool(new.settings.release) and not request.skip_release
+    if new.started or releases or request.overrides:
+        return data.admit(new, request.overrides)
+    return new
+
+
+def _storage_warnings(
+    before: Record | None, new: Container, existing: Collection[str]
+) -> Iterator[str]:
+    for source in new.unmapped_sources:
+        yield f"{source} cannot be ID-mapped, so its files belong to nobody inside"
+    yield from guards.outdated_volumes(new, existing)
+    if before:
+        filled = filter(storage.has_files, storage.data_directories(before.container))
+        yield from guards.dropped_volumes(before.container, new, {*existing, *filled})
+    if before and new.started:
+        yield from guards.removed_volumes(before, new, existing)
+
+
+@contextmanager
+def _cleaning_up(
+    before: Record | None, new: Container, existing: Collection[str]
+) -> Iterator[None]:
+    """Remove what an install has added, if it is undone."""
     try:
-        with local_images.pinning(image, progress):
-            storage.create_volumes(new)
-            was_lost = directories.accept(new)
-            change = Change(
-                old,
-                record,
-                variables,
-                progress,
-                restart=was_lost,
-                watch=watch,
-                release=releases,
-                no_wait=no_wait,
-            )
-            started = change.apply()
+        yield
+    except Slow:
+        raise
     except BaseException:
         with uninterrupted():
             # What a failed version has put into new volumes must not meet the next attempt.
+            created = set(filter(volume_owner, new.named_volumes)).difference(existing)
             if created and store.find(new.name) == before:
                 podman.run("volume", "rm", *created, check=False)
-            local_images.unpin({image.id} - holds.needed_images())
+            local_images.unpin({new.image_id} - holds.needed_images())
         raise
-    if history:
-        directories.reinstate(new, history)
-    if history and record.previous and local_images.find_image(record.previous.image_id):
-        local_images.pin(record.previous.image_id)
-    return Result(new, started or record != before, started)
 
 
 def _others(name: str) -> list[Container]:
@@ -472,6 +479,11 @@ def _completed(
         has_controllers=bool(process.memory or process.cpus) and _has_controllers(),
         runtime_directories=storage.runtime_directories(wanted),
         shared_sources=old.shared_sources if old else (),
+        peer_names=tuple(
+            (other.name, other.given_name)
+            for other in others
+            if other.given_name and other.name in wanted.peers
+        ),
         has_finished=wanted.has_finished and not wanted.started,
     )
     checked_volumes(new.mounts)
@@ -512,7 +524,7 @@ def check_host(
     created: Collection[str] = (),
     peers: Collection[str] = (),
     *,
-    allow_empty: bool = False,
+    overrides: Collection[str] = (),
 ) -> None:
     """Check that the host has what a container names, and that its unit is gear's to write.
 
@@ -528,8 +540,8 @@ def check_host(
     addressing.check(
         container, installed.container if installed else None, _others(container.name), peers
     )
-    if not allow_empty:
-        directories.require(container)
+    guards.check_given_name(container, _others(container.name), peers)
+    data.require_disks(container, overrides)
     storage.check_volume_options(container)
     for device in (mapping.partition(":")[0] for mapping in container.settings.devices):
         if not paths.real(PurePosixPath(device)).exists():
@@ -544,7 +556,7 @@ def check_host(
         if is_missing and storage.has_broken_link(volume.source):
             message = f"{volume.source} has a symbolic link that leads nowhere"
             raise Invalid(message, "mount its disk, or create the link's target")
-        if is_missing and volume.source not in created:
+        if is_missing and volume.source not in created and not disks.was_directory(place):
             hint = "copy it to the host with its files; create it only if it should start empty"
             raise Invalid(f"the volume {volume.source} does not exist on the host", hint)
     own = (quadlet.path(container.name), *(paths.UNITS / unit for unit in sockets.texts(container)))

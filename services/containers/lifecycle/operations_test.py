@@ -64,12 +64,37 @@ def test_an_image_id_selects_the_image_and_keeps_the_name(host):
     ],
 )
 @pytest.mark.usefixtures("_quick_clock")
-def test_an_unhealthy_replacement_is_undone(host, image, reason, flags):
+def test_an_unhealthy_replacement_without_data_is_undone(host, image, reason, flags):
     host.gear(WEB, "A=1")
     before = host.snapshot()
-    error = host.gear(f"install {image} web -p 80:9090 -v /new {flags} A=2", status=1)
+    error = host.gear(f"install {image} web -p 80:9090 {flags} A=2", status=1)
     assert error == f"error: web keeps its previous version: {reason}"
     assert host.snapshot() == before
+
+
+@pytest.mark.usefixtures("_quick_clock")
+def test_a_slow_container_with_data_keeps_running_until_it_is_rolled_back(host):
+    host.gear(f"{WEB} -v /data")
+    error = host.gear("install sick web -v /data --health-cmd x", status=1)
+    assert "keeps running: after 60 s" in error and "gear rollback web" in host.stderr
+    host.reboot()
+    assert host.image_of("web") == "sick"
+    host.gear("rollback web")
+    assert host.image_of("web") == "web:1"
+
+
+@pytest.mark.usefixtures("_quick_clock")
+def test_the_start_period_of_an_image_counts(host):
+    check = {"Test": ["CMD", "x"], "StartPeriod": 180 * 10**9, "Retries": 1}
+    host.configs["sick"] = host.configs[host.images["sick"]] = {"Healthcheck": check}
+    assert "after 240 s" in host.gear("install sick web --start", status=1)
+
+
+def test_a_start_does_not_mistake_a_waiting_unit_for_a_running_one(host):
+    host.gear(WEB)
+    host.running["web"] = ("crash", "")
+    host.gear("start web")
+    assert host.image_of("web") == "web:1"
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from services.containers.api.messages import Request, Response
 from services.containers.api.programs import output_of
 from services.containers.host import systemd
 from services.containers.lifecycle import clean as cleaning
-from services.containers.lifecycle import directories, environments, status, store
+from services.containers.lifecycle import data, deployments, environments, status, store
 from services.containers.model import documents, environment
 from services.containers.trust import admission
 
@@ -23,7 +23,8 @@ def container(request: Request) -> Response:
     record = store.get(request.params["id"])
     document = status.describe(record)
     if request.flag("directories"):
-        document["Directories"] = directories.describe(record.container)
+        document["Directories"] = data.describe(record.container)
+        document["Peers"] = sorted(deployments.peers_of(record.container.name))
     return Response(document)
 
 
@@ -39,7 +40,12 @@ def ports(request: Request) -> Response:
 
 def log(request: Request) -> Response:
     """Without the parameter `follow`, the log is followed for 30 seconds, as in geard."""
-    unit = store.get(request.params["id"]).container.service
+    name = request.params["id"]
+    members = [] if store.find(name) else deployments.containers_named(name)
+    matches = []
+    for record in list(filter(None, map(store.find, members))) or [store.get(name)]:
+        own = systemd.journal_matches(record.container.service, record.container.podman_name)
+        matches += ["+", *own]
     lines = request.query.get("lines", "30")
     if lines != "all" and not (lines.isascii() and lines.isdecimal() and len(lines) < 10):
         raise Invalid(f"the number of lines must be a number or 'all', not {lines!r}")
@@ -48,7 +54,7 @@ def log(request: Request) -> Response:
     argv.append("--output=json" if request.flag("json") else "--output=short-iso")
     argv += ["--follow"] if like_geard or request.flag("follow") else []
     seconds = _GEARD_LOG_S if like_geard else None
-    return Response(stream=output_of([*argv, *systemd.journal_matches(unit)], seconds=seconds))
+    return Response(stream=output_of([*argv, *matches[1:]], seconds=seconds))
 
 
 def get_environment(request: Request) -> Response:

@@ -7,12 +7,13 @@ from services.containers.host import paths
 from services.containers.lifecycle import environments, holds, inventory, operations, store
 from services.containers.lifecycle.change import has_newer_variables
 from services.containers.lifecycle.operations import Result
-from services.containers.model import documents
+from services.containers.model import data_rules, documents
 from services.lib import files
 
 
 def install(request: Request) -> Response:
     wanted = documents.install_request(request.params["id"], request.json())
+    wanted = wanted._replace(timeout=request.seconds("timeout"))
     result = operations.install(wanted, request.progress)
     return _changed(result, _state(result) if result.changed else "is unchanged")
 
@@ -35,8 +36,7 @@ def start(request: Request) -> Response:
     result = operations.start(
         request.params["id"],
         request.progress,
-        allow_shared=request.flag("shared"),
-        allow_empty=request.flag("empty"),
+        overrides=_overrides(request),
     )
     return _changed(result, _state(result))
 
@@ -46,8 +46,7 @@ def restart(request: Request) -> Response:
         request.params["id"],
         request.progress,
         restart=True,
-        allow_shared=request.flag("shared"),
-        allow_empty=request.flag("empty"),
+        overrides=_overrides(request),
     )
     return _changed(result, "is restarted")
 
@@ -88,8 +87,8 @@ def purge(request: Request) -> Response:
         if (deployments := paths.real(paths.DEPLOYMENTS)).exists():
             with holds.maintained(request.progress):
                 files.remove_tree(deployments)
-        if (sightings := paths.real(paths.SIGHTINGS)).exists():
-            files.remove_tree(sightings)
+        if (directories := paths.real(paths.DIRECTORIES)).exists():
+            files.remove_tree(directories)
     return Response()
 
 
@@ -103,6 +102,11 @@ def set_environment(request: Request) -> Response:
         if container.environment_id == identifier and has_newer_variables(container.name):
             request.progress(f"Restart {container.name} to give it the new variables")
     return Response()
+
+
+def _overrides(request: Request) -> frozenset[str]:
+    shared, empty = request.flag("shared"), request.flag("empty")
+    return data_rules.given_flags(allow_shared=shared, allow_empty=empty)
 
 
 def _state(result: Result) -> str:

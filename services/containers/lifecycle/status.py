@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import re
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import filterfalse
+from pathlib import PurePosixPath
 from typing import Any
 
 from services.containers.host import network, systemd
 from services.containers.host.systemd import UnitState
-from services.containers.lifecycle import directories, health, single_writer, store
+from services.containers.lifecycle import data, health, store
 from services.containers.lifecycle.change import has_newer_variables, is_unfinished
 from services.containers.lifecycle.store import Record
 from services.containers.lifecycle.transaction import read
@@ -20,6 +23,13 @@ from services.containers.model.names import service_name
 from services.containers.trust import admission
 from services.containers.units import quadlet, sockets
 from services.lib.machine import podman
+from services.lib.text.controls import drop_unprintable
+
+_DISPOSABLE = re.compile(
+    r"^/(dev|proc|run|sys|tmp|var/(cache|log|run|tmp)|etc(/(hostname|hosts|mtab|resolv.conf))?$)(/|$)"
+    r"|/(__pycache__|\.cache)(/|$)|\.(pid|sock)$"
+)
+_MAX_NAMED = 5
 
 
 def summaries(*, include_inactive: bool) -> list[dict[str, Any]]:
@@ -77,6 +87,8 @@ def report(name: str, *, probe: bool) -> tuple[dict[str, Any], str]:
         link_states = links.probe(container.podman_name, container.links)
         document["Links"] = [state.to_json() for state in link_states]
         link_lines = list(map(str, link_states))
+        if document["Pid"] and (unsaved := _unsaved_files(container)):
+            document["UnsavedFiles"] = unsaved
         if document["Pid"] and container.has_health_check:
             problem = health.problem(container)
             document |= {"Health": "unhealthy" if problem else "healthy", "HealthReason": problem}
@@ -94,12 +106,7 @@ def _warnings(container: Container, probe: bool) -> Iterator[str]:
     except store.Damaged as error:
         yield error.message
     if probe:
-        yield from directories.warnings(container)
-    for fact in single_writer.foreign_writers(container) if probe else ():
-        yield (
-            f"{fact}, which keeps {name} from starting, also at boot; remove that, or allow it:"
-            f" gear start --allow-shared {name}"
-        )
+        yield from data.warnings(container)
     if probe and (pid := network.process_of(name)):
         listening = network.listening_ports(pid)
         for port in container.ports:
@@ -108,6 +115,26 @@ def _warnings(container: Container, probe: bool) -> Iterator[str]:
                     f"{name} listens on port {port.external}, but not on {port.internal}; ports are"
                     f" written INTERNAL:EXTERNAL, so you may mean {port.external}:{port.internal}"
                 )
+
+
+def _unsaved_files(container: Container) -> list[str]:
+    """Return the files that a container has created outside of its volumes."""
+    shown = podman.run("diff", container.podman_name, check=False).text
+    added = {line[2:] for line in shown.splitlines() if line.startswith("A /")}
+    mounted = [mount.path for mount in container.mounts]
+    mounted += (secret.path for secret in container.settings.secrets)
+    mounted += (option.partition(":")[0] for option in container.settings.tmpfs)
+    mounted.append(container.settings.working_directory)
+    directories = {
+        str(parent) for path in (*added, *mounted) for parent in PurePosixPath(path).parents
+    }
+    return sorted(filterfalse(_DISPOSABLE.search, added.difference(directories, mounted)))
+
+
+def _unsaved_text(files: Sequence[str]) -> str:
+    more = f" and {len(files) - _MAX_NAMED} more" if len(files) > _MAX_NAMED else ""
+    named = drop_unprintable(", ".join(files[:_MAX_NAMED]))
+    return named and f"{named}{more} (in no volume, so gone after a restart or a reboot)"
 
 
 def _setting_rows(container: Container) -> Iterator[tuple[str, object]]:
@@ -160,6 +187,7 @@ def _text(record: Record, document: Mapping[str, Any], link_lines: list[str]) ->
             ("Volume", f"{source}:{path}{':ro' if read_only else ''}")
             for path, source, read_only in container.mounts
         ),
+        ("Not kept", _unsaved_text(document.get("UnsavedFiles", ()))),
         *(("Link", line) for line in link_lines),
         ("Environment", f"{container.environment_id}{pending}"),
         ("Slice", f"{container.slice}.slice"),

@@ -4,8 +4,9 @@ A database writes a row whenever it starts, and a web server reads pages. Each r
 through a symbolic link. The owner changes those links, and a disk is sometimes not mounted. These
 rules always hold:
 
-- The database starts only with all its rows, and the web server only with its pages.
-- While the links lead to that data, no deployment is refused.
+- The database starts only with all its rows, and neither starts without its disk.
+- While the links lead to that data, no deployment is refused, and a reboot brings all back. That
+  also holds after a directory was replaced by a smaller one, or moved.
 """
 
 from __future__ import annotations
@@ -24,13 +25,13 @@ _OPERATIONS = ("deploy", "rollback", "remove", "stop", "start", "restart")
 _SURROUNDINGS = (
     "reboot",
     "link to a copy",
-    "link to a seed",
+    "replace",
     "link to nothing",
     "unmount",
     "repair",
 )
 _FREQUENT = ("deploy", "deploy", "deploy", "repair", "repair", "rollback", "reboot")
-EVENTS = frozenset((*_OPERATIONS, *_SURROUNDINGS, "db", "web", "refusal", "held back"))
+EVENTS = frozenset((*_OPERATIONS, *_SURROUNDINGS, "db", "web", "back", "refusal", "held back"))
 """What a search must have done or checked at least once."""
 _FILE = """
 services:
@@ -43,18 +44,20 @@ class DirectoryHistory(HostHistory):
     def __init__(self, host: Any, seed: int, counts: Counter[str]) -> None:
         super().__init__(host, seed, counts)
         self.texts = {"db": "row", "web": "page"}
-        self.homes: dict[str, Path] = {}
+        self.places: dict[str, Path] = {}
         """The directory with which each service has last started."""
         self.is_intact = True
+        self.copies: set[Path] = set()
+        """The owner's copies, which may be older than their originals."""
         for service, text in self.texts.items():
-            self.homes[service] = self._link_to_new(service)
-            (self.homes[service] / "file").write_text(text)
+            self.places[service] = self._link_to_new(service)
+            (self.places[service] / "file").write_text(text)
 
     def step(self) -> None:
         operation = self.random.choice((*_OPERATIONS, *_SURROUNDINGS, *_FREQUENT))
         service = self.random.choice(("db", "web"))
         self.log.append(f"{operation} {service}")
-        home = self.homes[service]
+        place = self.places[service]
         if operation in _OPERATIONS:
             if not self.command(operation, "shop"):
                 return
@@ -62,20 +65,25 @@ class DirectoryHistory(HostHistory):
             self._reboot()
         elif operation == "repair":
             self._repair()
-        elif home.with_suffix(".disk").exists():
+        elif place.with_suffix(".disk").exists():
             return
+        elif operation == "replace":
+            shutil.rmtree(place)
+            place.mkdir()
+            self.texts[service] = "r"
+            (place / "file").write_text("r")
         elif operation == "unmount":
             self.is_intact = False
-            home.rename(home.with_suffix(".disk"))
-            home.mkdir()
+            place.rename(place.with_suffix(".disk"))
+            place.mkdir()
+            self.host.mount_points.discard(place)
             self._reboot()
         else:
             self.is_intact = False
             directory = self._link_to_new(service)
             if operation == "link to a copy":
-                shutil.copy2(home / "file", directory)
-            elif operation == "link to a seed" and service == "db":
-                (directory / "file").write_text("x" * (len(self.texts["db"]) - 1))
+                shutil.copy2(place / "file", directory)
+                self.copies.add(directory)
         self.counts[operation] += 1
 
     def command(self, operation: str, project: str) -> bool:
@@ -92,6 +100,7 @@ class DirectoryHistory(HostHistory):
     def _link_to_new(self, service: str) -> Path:
         directory: Path = self.host.root / f"{service}-{len(self.log)}"
         directory.mkdir()
+        self.host.mount_points.add(directory)
         self._link(service, directory)
         return directory
 
@@ -102,26 +111,35 @@ class DirectoryHistory(HostHistory):
     def _repair(self) -> None:
         for disk in list(self.host.root.glob("*.disk")):
             disk.replace(disk.with_suffix(""))
-        for service, home in self.homes.items():
-            self._link(service, home)
+            self.host.mount_points.add(disk.with_suffix(""))
+        for service, place in self.places.items():
+            self._link(service, place)
         self.is_intact = True
 
     def _reboot(self) -> None:
+        was_running = set(self.host.running)
         self.host.active.clear()
         self.host.running.clear()
         for unit, text in sorted(self.host.loaded.items()):
             if "WantedBy=" in text:
                 with suppress(proc.ProgramFailed):
                     self.host.run(["systemctl", "start", unit])
+        if self.is_intact:
+            self._check("back", was_running <= self.host.running.keys(), "a service is not back")
 
     def _before_start(self, unit: str) -> None:
         self._run_check(unit)
         service = unit.split("-")[2]
         (source,) = re.findall("PodmanArgs=--volume=/(.*):/data", self.host.loaded[unit])
         file = (self.host.root / source / "file").resolve()
+        if file.parent in self.copies and file.exists():
+            self.texts[service] = file.read_text()
+            self.copies.discard(file.parent)
+        if service == "web" and file.parent != self.places[service] and not file.exists():
+            return  # As in Compose, a read-only mount follows its link at each start.
         has_data = file.exists() and file.read_text() == self.texts[service]
         self._check(service, has_data, f"{service} starts without its data")
-        self.homes[service] = file.parent
+        self.places[service] = file.parent
         if service == "db":
             self.texts[service] += "."
             file.write_text(self.texts[service])

@@ -1,9 +1,11 @@
 """Random histories of two Compose projects on one host, through gear's real commands.
 
 Only systemd, podman and the kernel's tables are simulated. The projects share a small network with
-another tool's container, which may also mount the database's directory. These rules always hold:
+another tool's container. A file server and a second database may also mount the database's
+directory. These rules always hold:
 
-- A database never starts beside another writer, unless the owner has allowed that.
+- Without a second database or an image that crashes, no command is refused.
+- A database never starts beside a second one, unless the owner has allowed that.
 - An installed service keeps its host name, and its address unless the file gives it another.
 - No two containers have the same address.
 - After a reboot, each service that was running runs again, after those that it depends on.
@@ -35,8 +37,18 @@ from services.lib.errors import StrakeError
 from services.lib.systemd import machine_id
 
 _OPERATIONS = ("deploy", "rollback", "remove", "stop", "start", "restart", "allow")
-_SURROUNDINGS = ("reboot", "foreign writer", "foreign address")
-_RULES = ("one writer", "identity", "distinct", "order", "back", "refusal", "undo", "held back")
+_SURROUNDINGS = ("reboot", "foreign writer", "file server", "foreign address")
+_RULES = (
+    "one writer",
+    "identity",
+    "distinct",
+    "order",
+    "back",
+    "refusal",
+    "undo",
+    "held back",
+    "ordinary",
+)
 EVENTS = frozenset((*_OPERATIONS, *_SURROUNDINGS, *_RULES, "fixed address"))
 """What a search must have done or checked at least once."""
 _ADDRESSES = [f"10.9.0.{last}" for last in range(7, 15)]
@@ -80,6 +92,7 @@ class HostHistory:
         self.contested: set[str] = set()
         """The projects to whose data the other tool's container writes."""
         self.allowed: set[str] = set()
+        self.has_file_server = self.has_crashed = False
         self.foreign_address = ""
         for project in _FIXED:
             (host.root / "srv" / project).mkdir(parents=True)
@@ -108,6 +121,7 @@ class HostHistory:
         project = self.random.choice(("shop", "shop", "blog"))
         self.log.append(f"{operation} {project}")
         before = self._identities()
+        self.has_crashed = False
         succeeded = True
         if operation == "reboot":
             self._reboot()
@@ -115,11 +129,17 @@ class HostHistory:
             self.contested = {project} - self.contested
             if self.random.random() < 0.5:
                 self._reboot()
+        elif operation == "file server":
+            self.has_file_server = not self.has_file_server
         elif operation == "foreign address":
             used = {address for _, address in before.values()}
             self.foreign_address = self.random.choice(sorted(set(_ADDRESSES) - used))
         else:
+            is_installed = any(project in unit for unit in self.host.loaded)
             succeeded = self.command(operation, project)
+            may_fail = project in self.contested or operation == "rollback" or self.has_crashed
+            if not may_fail and (is_installed or operation == "deploy"):
+                self._check("ordinary", succeeded, "ordinary work is refused")
         if succeeded:
             self.counts[operation] += 1
         after = self._identities()
@@ -140,6 +160,7 @@ class HostHistory:
             return not self._gear(operation, project)
         choice = self.random.choice
         web = choice(("web:1", "web:2", "web:2", "crash"))
+        self.has_crashed = (operation, web) == ("deploy", "crash")
         address = choice(("", "", _FIXED[project]))
         database = choice(("web:1", "web:2"))
         text = _FILE.format(
@@ -195,8 +216,8 @@ class HostHistory:
 
     def _before_start(self, unit: str) -> None:
         self._run_check(unit)
-        _, project, service, _ = unit.split("-")
-        if service == "db":
+        if unit.endswith("-db-1.service"):
+            project = unit.split("-")[1]
             is_alone = project not in self.contested - self.allowed
             self._check("one writer", is_alone, f"{unit} starts beside another writer")
 
@@ -206,9 +227,12 @@ class HostHistory:
             for unit, text in self.host.loaded.items()
         }
 
-    def _writers(self, directories: Collection[str]) -> list[writers.Writer]:
-        endings = tuple(self.contested)
-        return [writers.Writer(path, "other") for path in directories if path.endswith(endings)]
+    def _writers(self, directories: Collection[str], **_: bool) -> list[writers.Writer]:
+        contested = (path for path in directories if path.endswith(tuple(self.contested)))
+        found = [writers.Writer(path, "other", "mirror.example/web:0") for path in contested]
+        if self.has_file_server:
+            found += (writers.Writer(path, "files", "fileserver") for path in directories)
+        return found
 
     def _image(self, name: str) -> dict[str, object]:
         return {"Id": self.host.images.get(name, name), "Created": 0, "Built": False}

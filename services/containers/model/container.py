@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from services.containers.api.errors import Invalid
-from services.containers.model import names
+from services.containers.model import data_rules, names
 from services.containers.model.link import Link
 from services.containers.model.settings import DEFAULT, Settings, Subnet
 
@@ -18,6 +18,8 @@ DEFAULT_SLICE = "container-small"
 UNLIMITED_SLICE = "container"
 DEFAULT_HEALTH_TIMEOUT_S = 60
 DNS_PORT = 53
+NAME_LABEL = "gear.name="
+"""Has Compose's `container_name`. As a label, it leaves the record readable for an older gear."""
 _PORT_FORM = "write INTERNAL:[ADDRESS:]EXTERNAL[/udp], such as 80:8080, or 80:0 for any free port"
 _PORT = r"([0-9]{1,9})(?::(?:([0-9.]+|\[[0-9a-fA-F:.]+\]):)?([0-9]{1,9}))?(?:/(tcp|udp))?"
 _VOLUME_FORM = "write /PATH, /HOST_PATH:/PATH[:ro] or VOLUME:/PATH[:ro]"
@@ -142,6 +144,8 @@ class Container:
     """The mounted directories of the host that must be made again after a reboot."""
     lacks_working_directory: bool = False
     """Whether neither the image nor a mount has the working directory."""
+    peer_names: tuple[tuple[str, str], ...] = ()
+    """The containers that it waits for or joins and that have a `NAME_LABEL`, with that name."""
     has_finished: bool = False
     """Whether it is stopped because it has exited with status 0 during a deployment."""
 
@@ -150,9 +154,10 @@ class Container:
         networks = tuple(
             network._replace(aliases=(), addresses=()) for network in self.settings.networks
         )
+        labels = tuple(label for label in self.settings.labels if not label.startswith(NAME_LABEL))
         return replace(
             self,
-            settings=replace(self.settings, networks=networks),
+            settings=replace(self.settings, networks=networks, labels=labels),
             attachments=tuple(attachment._replace(addresses=()) for attachment in self.attachments),
             has_identity=False,
         )
@@ -196,7 +201,25 @@ class Container:
 
     @property
     def podman_name(self) -> str:
-        return names.podman_name(self.name)
+        return self.given_name or names.podman_name(self.name)
+
+    @property
+    def given_name(self) -> str:
+        """The name that the user has chosen for podman's container, if any."""
+        labels = (label for label in self.settings.labels if label.startswith(NAME_LABEL))
+        return next(labels, "").removeprefix(NAME_LABEL)
+
+    @property
+    def peers(self) -> set[str]:
+        """The containers that its unit names."""
+        return {*self.after, self.settings.network_owner.removeprefix(names.PREFIX)} - {""}
+
+    def podman_name_of(self, peer: str) -> str:
+        return dict(self.peer_names).get(peer) or names.podman_name(peer)
+
+    def is_server_directory(self, mount: Volume) -> bool:
+        """Return whether a mount is where the image's server keeps its own data."""
+        return mount.path in self.image_volumes or data_rules.is_database_directory(mount.path)
 
     @property
     def has_health_check(self) -> bool:

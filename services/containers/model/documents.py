@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from services.containers.api.errors import Invalid
 from services.containers.api.messages import known_fields
-from services.containers.model import environment, settings
+from services.containers.model import data_rules, environment, settings
 from services.containers.model.container import (
     DEFAULT_SLICE,
     UNLIMITED_SLICE,
@@ -90,12 +90,12 @@ class InstallRequest(NamedTuple):
     """The previous version to keep, when a change is undone. See `store.history`."""
     create_paths: tuple[str, ...] = ()
     """Directories of the host that are created if they are missing."""
-    allow_shared: bool = False
-    """Whether the container may start although something else writes to its data."""
+    overrides: frozenset[str] = frozenset()
+    """The flags of `data_rules.OVERRIDES` that the user has passed."""
     no_wait: bool = False
     """Whether the caller checks the container later, so that it may exit at first."""
-    allow_empty: bool = False
-    """Whether the container may start although one of its directories is lost."""
+    timeout: int = 0
+    """How long to wait for the container this time, if its own settings should not decide."""
 
 
 def install_request(name: str, document: object) -> InstallRequest:
@@ -145,23 +145,23 @@ def install_request(name: str, document: object) -> InstallRequest:
         after=tuple(check_name(str(other)) for other in fields.get("After", ())),
         data_places=_data_places(fields.get("DataPlaces", {})),
     )
-    pull, simple = fields.get("Pull", False), fields.get("Simple", False)
+    created = fields.get("CreatePaths", ())
+    if container.given_name:
+        check_name(container.given_name)
     return InstallRequest(
         container,
         variables,
-        "NetworkLinks" not in fields,
-        pull,
-        simple,
-        fields.get("SkipRelease", False),
-        fields.get("History"),
-        tuple(
-            volume.source
-            for volume in container.volumes
-            if volume.source in fields.get("CreatePaths", ())
+        keep_links="NetworkLinks" not in fields,
+        pull=fields.get("Pull", False),
+        simple=fields.get("Simple", False),
+        skip_release=fields.get("SkipRelease", False),
+        history=fields.get("History"),
+        create_paths=tuple(mount.source for mount in container.volumes if mount.source in created),
+        overrides=data_rules.given_flags(
+            allow_empty=fields.get("AllowEmpty", False),
+            allow_shared=fields.get("AllowShared", False),
         ),
-        fields.get("AllowShared", False),
-        fields.get("NoWait", False),
-        fields.get("AllowEmpty", False),
+        no_wait=fields.get("NoWait", False),
     )
 
 
@@ -264,6 +264,7 @@ def to_record(container: Container) -> dict[str, Any]:
         "SharedSources": container.shared_sources,
         "DataPlaces": dict(container.data_places),
         "RuntimeDirectories": container.runtime_directories,
+        "PeerNames": dict(container.peer_names),
         "LacksWorkingDirectory": container.lacks_working_directory,
     }
     installed |= {name: value for name, value in optional.items() if value}
@@ -294,6 +295,7 @@ def from_record(document: Mapping[str, Any]) -> Container:
         shared_sources=tuple(installed.get("SharedSources", ())),
         data_places=tuple(installed.get("DataPlaces", {}).items()),
         runtime_directories=tuple(installed.get("RuntimeDirectories", ())),
+        peer_names=tuple(installed.get("PeerNames", {}).items()),
         lacks_working_directory=installed.get("LacksWorkingDirectory", False),
     )
 

@@ -66,6 +66,14 @@ class Outcome(NamedTuple):
     """The containers that were stopped, and have been started again."""
 
 
+class _Data(NamedTuple):
+    entries: list[Entry]
+    shared: Collection[str] = ()
+    """The paths that are left out, because others write there."""
+    owners: Collection[str] = ()
+    """The target's containers, and the others that write to the entries."""
+
+
 def save(
     client: Client,
     target: Locator,
@@ -74,20 +82,21 @@ def save(
     *,
     live: bool,
     volumes_only: bool = False,
+    include_shared: bool = False,
 ) -> Outcome:
     """Write a backup. If that fails, an earlier file of that name stays as it was."""
-    entries = [
-        entry
-        for entry in _volumes(client, target, volumes_only, say, is_restore=False)
-        if _describe(client, target.host, entry)
-    ]
+    data = _data(client, target, say, volumes_only=volumes_only, include_shared=include_shared)
+    entries = [entry for entry in data.entries if _describe(client, target.host, entry)]
+    if data.shared and not entries:
+        raise _all_shared(target)
     if not entries:
         raise NotFound(f"{target} is neither a container with volumes, nor a volume")
     if file.exists() and not file.is_file():
         raise Invalid(f"{file} is not a regular file")
     _require_outside(file, target.host, entries)
     version = FORMAT if any(entry.is_directory for entry in entries) else 1
-    paused = _stopped(client, target.host, [entry.volume for entry in entries], say, temporary=True)
+    users = _users(client, target.host, entries, data.owners, is_restore=False)
+    paused = _stopped(client, target.host, users, say, temporary=True)
     with files.atomic_writer(file, mode=0o600) as output, zipfile.ZipFile(output, "w") as archive:
         listed = [{"Volume": entry.volume, "Path": entry.path} for entry in entries]
         archive.writestr(_MANIFEST, json.dumps({"Format": version, "Volumes": listed}, indent=2))
@@ -116,6 +125,7 @@ def load(
     *,
     replace: bool,
     volumes_only: bool = False,
+    include_shared: bool = False,
 ) -> Outcome:
     """Restore a backup. All checks come first."""
     with _opened(file) as (archive, saved):
@@ -123,9 +133,13 @@ def load(
         if not wanted:
             raise Invalid(f"{file} has only directories of the host", "leave out --volumes-only")
         has_directories = any(entry.is_directory for entry in wanted)
-        pairs = _matched(
-            wanted, _volumes(client, target, not has_directories, say, is_restore=True), target, say
+        data = _data(
+            client, target, say, volumes_only=not has_directories, include_shared=include_shared
         )
+        wanted = [entry for entry in wanted if entry.path not in data.shared]
+        if not wanted or (data.shared and not data.entries):
+            raise _all_shared(target)
+        pairs = _matched(wanted, data.entries, target, say)
         _require_outside(file, target.host, [new for _, new in pairs])
         say(f"Checking {file}")
         for old, new in pairs:
@@ -148,8 +162,9 @@ def load(
             sent.append(new.volume)  # From now on, the host may finish without this program.
 
         # A host replaces one volume in one step. Several may be left from different times.
-        volumes, is_atomic = [new.volume for _, new in pairs], len(pairs) == 1
-        with _stopped(client, target.host, volumes, say, temporary=is_atomic) as names:
+        is_atomic = len(pairs) == 1
+        users = _users(client, target.host, [new for _, new in pairs], data.owners, is_restore=True)
+        with _stopped(client, target.host, users, say, temporary=is_atomic) as names:
             for old, new in pairs:
                 say(f"Restoring {new.label}")
                 path = f"{new.route}/archive"
@@ -166,38 +181,55 @@ def load(
     return Outcome([new for _, new in pairs], names)
 
 
-def _volumes(
-    client: Client, target: Locator, volumes_only: bool, say: Progress, *, is_restore: bool
-) -> list[Entry]:
+def _data(
+    client: Client, target: Locator, say: Progress, *, volumes_only: bool, include_shared: bool
+) -> _Data:
     """Return the data of a container or of a project, or else the volume of that name."""
+    owners: set[str] = set()
 
     def mounts_of(name: str) -> Any:
-        return _container(client, target.host, name)["Mounts"]
+        found = _container(client, target.host, name)
+        owners.update((name, *found.get("Peers", ())))
+        return found["Mounts"]
 
     try:
         by_prefix = {"": mounts_of(target.name)}
     except (NotFound, Invalid):
         names = sorted(member.name for member in projects.members(client, target))
         if not names:
-            return [Entry(check_volume(target.name))]
+            return _Data([Entry(check_volume(target.name))])
         by_prefix = {f"{name.removeprefix(f'{target.name}-')}:": mounts_of(name) for name in names}
     found: dict[str, Entry] = {}
+    shared: dict[str, str] = {}
     for prefix, mounts in by_prefix.items():
         for mount in mounts:
             entry = Entry(mount["Place"], prefix + mount["Path"])
             if entry.is_directory and mount["ReadOnly"]:
                 continue
+            others = mount.get("SharedWith", ())
             if entry.is_directory and (volumes_only or not _is_data(client, target.host, entry)):
-                say(f"warning: {entry.volume} belongs to the host, and is left out")
+                say(f"Leaving out {entry.volume}, which belongs to the host")
+            elif others and not include_shared:
+                shared[entry.path] = (
+                    f"{entry.label} is left out, because {', '.join(others)} can write there too"
+                )
             else:
-                _require_in_place(mount, is_restore)
+                _require_in_place(mount)
                 found.setdefault(entry.volume, entry)
+                owners.update(others)
+    for reason in dict.fromkeys(shared.values()):
+        say(f"warning: {reason}; to include it, pass --include-shared")
     # A directory's archive has those below it.
-    return [
+    entries = [
         entry
         for entry in found.values()
         if not any(entry.volume.startswith(f"{other}/") for other in found)
     ]
+    return _Data(entries, shared, owners)
+
+
+def _all_shared(target: Locator) -> Conflict:
+    return Conflict(f"others write to all of this data of {target}", "pass --include-shared")
 
 
 def _container(client: Client, host: Host, name: str) -> Any:
@@ -211,15 +243,14 @@ def _container(client: Client, host: Host, name: str) -> Any:
     return {**found, "Mounts": mounts}
 
 
-def _require_in_place(mount: dict[str, Any], is_restore: bool) -> None:
+def _require_in_place(mount: dict[str, Any]) -> None:
     if mount.get("IsRelinked"):
         raise Conflict(
             f"the data is in {mount['Place']}, but {mount['Source']} leads elsewhere now",
             "change the symbolic link back, or deploy again",
         )
-    if mount.get("IsUnmounted" if is_restore else "Loss"):
-        hint = "mount its disk or bring the files back; or use `gear start --allow-empty`"
-        raise Conflict(mount["Loss"], hint)
+    if mount.get("IsUnmounted"):
+        raise Conflict(mount["Loss"], "mount it; or use `gear start --allow-empty`")
 
 
 def _is_data(client: Client, host: Host, directory: Entry) -> bool:
@@ -294,16 +325,16 @@ def _chunks(archive: zipfile.ZipFile, entry: Entry) -> Iterator[bytes]:
 
 @contextmanager
 def _stopped(
-    client: Client, host: Host, volumes: Collection[str], say: Progress, *, temporary: bool
+    client: Client, host: Host, users: Sequence[str], say: Progress, *, temporary: bool
 ) -> Iterator[list[str]]:
-    """Stop the containers that use volumes. Afterwards, start those that are still in the list.
+    """Stop containers. Afterwards, start those that are still in the list.
 
     Args:
         temporary: whether they start at the next boot, if this program cannot start them.
     """
     names: list[str] = []
     try:
-        for name in _users(client, host, volumes):
+        for name in users:
             say(f"Stopping {name}")
             names.insert(0, name)
             query = {"temporary": str(int(temporary))}
@@ -314,21 +345,33 @@ def _stopped(
             _start(client, host, names, say)
 
 
-def _users(client: Client, host: Host, sources: Collection[str]) -> list[str]:
-    """Return the started containers that use some data, each before those that it depends on."""
+def _users(
+    client: Client,
+    host: Host,
+    entries: Sequence[Entry],
+    owners: Collection[str],
+    *,
+    is_restore: bool,
+) -> list[str]:
+    """Return the started containers that must stop, each before those that it depends on."""
 
-    def is_affected(mount: dict[str, Any]) -> bool:
+    def is_affected(name: str, mount: dict[str, Any], entry: Entry) -> bool:
         own = Volume(mount["Path"], mount["Place"], mount["ReadOnly"])
-        return any(
-            f"{own.source}/".startswith(f"{source}/") or own.shares_writes(Volume("", source))
-            for source in sources
-        )
+        is_inside = f"{own.source}/".startswith(f"{entry.volume}/")
+        # A restore puts a new directory in place, and podman's volumes must be unused.
+        if is_inside and (is_restore or not entry.is_directory):
+            return True
+        return own.shares_writes(Volume("", entry.volume)) and (is_inside or name in owners)
 
     dependencies = {}
     for row in client.request(host, "GET", "/containers").data["Containers"]:
         if row["LoadState"] != "error":
             found = _container(client, host, row["Id"])
-            if found["Started"] and any(map(is_affected, found["Mounts"])):
+            if found["Started"] and any(
+                is_affected(row["Id"], mount, entry)
+                for mount in found["Mounts"]
+                for entry in entries
+            ):
                 dependencies[row["Id"]] = len(found.get("After", ()))
     return sorted(dependencies, key=lambda name: -dependencies[name])
 

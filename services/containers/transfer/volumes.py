@@ -19,7 +19,7 @@ from typing import Any
 from services.containers.api.errors import ApiError, Conflict, Invalid, NotFound
 from services.containers.api.messages import Request, Response
 from services.containers.api.programs import feed, output_of
-from services.containers.host import paths, sightings, storage, writers
+from services.containers.host import mounts, paths, storage, writers
 from services.containers.model.container import normal_path
 from services.containers.transfer import checksum
 from services.containers.transfer.lookup import check_volume, inspect
@@ -140,7 +140,6 @@ def receive_directory(request: Request) -> Response:
                 _exchange(incoming, path)
             else:
                 incoming.rename(path)
-            sightings.renew_below(path)
         files.sync_directory(path.parent)
     return Response()
 
@@ -158,7 +157,7 @@ def _has_files(path: Path) -> bool:
 
 def _has_mounts(path: Path) -> bool:
     """A mount point cannot be exchanged, and one below would be emptied with the old files."""
-    return any(point.is_relative_to(path) for point in writers.mount_points())
+    return any(point.is_relative_to(path) for point in mounts.mount_points())
 
 
 def _require_no_writer(path: Path, hint: str) -> None:

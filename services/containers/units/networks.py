@@ -11,6 +11,7 @@ from ipaddress import ip_address, ip_network
 
 from services.containers.host import network_support
 from services.containers.model.container import Attachment, Container
+from services.containers.model.names import PREFIX
 from services.containers.model.settings import Network, Subnet
 
 _TABLE = "inet gear_networks"
@@ -50,10 +51,13 @@ def gateway_of(subnet: Subnet) -> str:
 
 def run_options(container: Container) -> Iterator[str]:
     """Yield the options of `podman run` with which a container joins its networks."""
-    if container.settings.network_mode:
-        yield f"--network={container.settings.network_mode}"
-    if container.settings.network_owner and not container.hostname:
-        yield f"--uts={container.settings.network_mode}"
+    mode, owner = container.settings.network_mode, container.settings.network_owner
+    if owner.startswith(PREFIX):
+        mode = f"container:{container.podman_name_of(owner.removeprefix(PREFIX))}"
+    if mode:
+        yield f"--network={mode}"
+    if owner and not container.hostname:
+        yield f"--uts={mode}"
     for network in container.settings.networks:
         parts = [f"alias={alias}" for alias in network.aliases]
         attachment = container.attachment(network.name)

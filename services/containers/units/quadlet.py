@@ -204,7 +204,7 @@ def _health_waits(container: Container) -> Iterator[str]:
             "for name; do while podman healthcheck run $name 2>&1; [ $? = 1 ]; do sleep 1;"
             " done; done"
         )
-        words = ("sh", "-c", script, "sh", *map(podman_name, container.after))
+        words = ("sh", "-c", script, "sh", *map(container.podman_name_of, container.after))
         yield f"ExecStartPre=-timeout {_DEPENDENCY_WAIT_S} {_command(words)}"
 
 

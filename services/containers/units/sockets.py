@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from services.containers.host import paths
 from services.containers.model.container import Container, Port
+from services.containers.model.names import podman_name
 from services.containers.units import syntax
 
 _PROXY = "/usr/lib/systemd/systemd-socket-proxyd"
@@ -49,11 +50,11 @@ def _ports(container: Container) -> tuple[Port, ...]:
 
 def _socket_name(container: Container, port: Port) -> str:
     suffix = "" if port == container.ports[0] else f":{port.external}"
-    return f"{container.podman_name}{suffix}.socket"
+    return f"{podman_name(container.name)}{suffix}.socket"
 
 
 def _proxy_name(container: Container, port: Port) -> str:
-    return f"{container.podman_name}:{port.external}.service"
+    return f"{podman_name(container.name)}:{port.external}.service"
 
 
 def _socket(container: Container, port: Port) -> str:

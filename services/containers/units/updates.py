@@ -6,11 +6,12 @@ import shlex
 
 from services.containers.host import gear_command
 from services.containers.model.container import Container
+from services.containers.model.names import podman_name
 from services.containers.units import syntax
 
 
 def timer_names(container: Container) -> list[str]:
-    return [f"{container.podman_name}:update.timer"] if container.settings.auto_update else []
+    return [f"{podman_name(container.name)}:update.timer"] if container.settings.auto_update else []
 
 
 def texts(container: Container) -> dict[str, str]:
@@ -29,6 +30,6 @@ def texts(container: Container) -> dict[str, str]:
         "service": {"Unit": unit, "Service": service},
     }
     return {
-        f"{container.podman_name}:update.{kind}": syntax.unit(container.name, it)
+        f"{podman_name(container.name)}:update.{kind}": syntax.unit(container.name, it)
         for kind, it in sections.items()
     }

@@ -29,7 +29,13 @@ def backup(args: Namespace, client: Client) -> int:
     target = parse_locator(args.name)
     try:
         done = backups.save(
-            client, target, Path(args.file), _say, live=args.live, volumes_only=args.volumes_only
+            client,
+            target,
+            Path(args.file),
+            _say,
+            live=args.live,
+            volumes_only=args.volumes_only,
+            include_shared=args.include_shared,
         )
     except OSError as error:
         raise from_os_error(error) from None
@@ -56,6 +62,7 @@ def restore(args: Namespace, client: Client) -> int:
             _say,
             replace=args.replace,
             volumes_only=args.volumes_only,
+            include_shared=args.include_shared,
         )
     except OSError as error:
         raise from_os_error(error) from None
@@ -68,6 +75,9 @@ def _add_arguments(parser: ArgumentParser) -> None:
     )
     parser.add_argument(
         "--volumes-only", action="store_true", help="leave out the mounted directories of the host"
+    )
+    parser.add_argument(
+        "--include-shared", action="store_true", help="include data that other projects write to"
     )
     parser.add_argument("file", metavar="FILE")
 

@@ -7,7 +7,7 @@ from argparse import ArgumentParser, Namespace
 
 from services.containers.api.errors import Conflict
 from services.containers.client import Client
-from services.containers.lifecycle import directories, single_writer
+from services.containers.lifecycle import data
 from services.containers.model.container import Container, Volume
 from services.containers.units.quadlet import REFUSED_STATUS
 
@@ -23,7 +23,7 @@ def check_data_arguments(parser: ArgumentParser) -> None:
 
 
 def check_data(args: Namespace, client: Client) -> int:
-    """Exit with status 3 if a container's data is lost, or has a writer that is not gear's."""
+    """Exit with status 3 if a container's disk is not mounted, or a second server has its data."""
     parts = (text.split(":") for text in args.volume)
     volumes = tuple(Volume(path, source, "ro" in options) for source, path, *options in parts)
     declared = tuple(volume.path for volume in volumes if volume.path in args.declared)
@@ -37,10 +37,9 @@ def check_data(args: Namespace, client: Client) -> int:
         data_places=tuple((source, place) for source, _, place in places),
     )
     try:
-        directories.require(container, [container])
-        single_writer.require_no_foreign_writer(container)
+        data.require_startable(container)
     except Conflict as error:
         print(error.render(), file=sys.stderr)
         return REFUSED_STATUS
-    directories.accept(container)
+    data.prepare(container)
     return 0

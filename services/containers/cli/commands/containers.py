@@ -44,7 +44,7 @@ def start_arguments(parser: ArgumentParser) -> None:
     add_names(parser)
     add_allow_shared(parser)
     parser.add_argument(
-        "--allow-empty", action="store_true", help="start even if a directory has lost its data"
+        "--allow-empty", action="store_true", help="start even if a directory's disk is not mounted"
     )
 
 
@@ -54,7 +54,8 @@ restart_arguments = start_arguments
 def start(args: Namespace, client: Client) -> int:
     """Start containers, now and after every reboot.
 
-    A NAME can also be a Compose project, here and for stop, restart and status.
+    A NAME can also be a Compose project or one of its services, here and for stop, restart, update,
+    status and logs.
     """
     return show(
         _each(
@@ -109,11 +110,12 @@ def update_arguments(parser: ArgumentParser) -> None:
 def update(args: Namespace, client: Client) -> int:
     """Pull the tags of containers' images again, and switch to the new images.
 
-    All settings stay. If a new version is unhealthy, the old one comes back.
+    All settings stay. If a new version is unhealthy, the old one comes back, unless the new one is
+    only slow and can write data. A Compose project is updated as by `gear deploy --pull`.
     """
-    return show(
-        _each(args, client, "POST", "/update", query=_flags(scheduled=args.scheduled)), args
-    )
+    others = None if args.scheduled else _change_projects(args, client, remove=False)
+    query = _flags(scheduled=args.scheduled)
+    return show(_each(args, client, "POST", "/update", query=query, targets=others), args)
 
 
 def status(args: Namespace, client: Client) -> int:
@@ -129,8 +131,29 @@ def delete_arguments(parser: ArgumentParser) -> None:
 
 
 def delete(args: Namespace, client: Client) -> int:
-    """Stop and remove containers. Their images and volumes stay."""
-    return report_errors(_each(args, client, "DELETE", "", query=_flags(volumes=args.volumes)))
+    """Stop and remove containers or Compose projects. Their images and volumes stay."""
+    others = _change_projects(args, client, remove=True)
+    query = _flags(volumes=args.volumes)
+    return report_errors(_each(args, client, "DELETE", "", query=query, targets=others))
+
+
+def _change_projects(args: Namespace, client: Client, *, remove: bool) -> list[Locator]:
+    """Update or remove the projects among the names, and return the other names."""
+    targets = locators(args, stopping=remove)
+    hosts = dict.fromkeys(parse_locator(name).host for name in args.names)
+    # A host that cannot be reached fails again with its containers.
+    outcomes = client.each(hosts, lambda host: projects.records(client, host))
+    records = {outcome.item: outcome.value or {} for outcome in outcomes}
+    others = []
+    for target in targets:
+        document = records.get(target.host, {}).get(target.name)
+        if document and projects.is_project(document, or_removed=remove and args.volumes):
+            from services.containers.cli.commands import deploy  # It is slow to load.
+
+            deploy.change_project(args, client, target, document, remove=remove)
+        else:
+            others.append(target)
+    return others
 
 
 def purge_arguments(parser: ArgumentParser) -> None:
@@ -156,8 +179,33 @@ def list_units_arguments(parser: ArgumentParser) -> None:
 def list_units(args: Namespace, client: Client) -> int:
     """List the containers of hosts."""
     outcomes = _on_hosts(args, client, "GET", "/containers", _flags(all=args.all))
-    _warn(outcomes)
+    return _list(args, outcomes, _gathered(outcomes, "Containers"))
+
+
+def ps_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("name", nargs="?", metavar="[HOST/]PROJECT", help="default: all containers")
+    parser.add_argument("-a", "--all", action="store_true", help="include stopped containers")
+    parser.add_argument("-q", "--quiet", action="store_true", help="print only the names")
+
+
+def ps(args: Namespace, client: Client) -> int:
+    """List the containers of a Compose project or of a service, or all of this host."""
+    target = parse_locator(args.name) if args.name else None
+    args.hosts = [str(target.host)] if target and not target.host.is_local else []
+    outcomes = _on_hosts(args, client, "GET", "/containers", _flags(all=args.all))
     rows = _gathered(outcomes, "Containers")
+    if target:
+        members = projects.members(client, target, services=True)
+        if not members:  # This fails unless it is a container.
+            client.request(target.host, "GET", f"/container/{check_name(target.name)}")
+        rows = [row for row in rows if target._replace(name=row["Id"]) in (members or [target])]
+    return _list(args, outcomes, rows)
+
+
+def _list(
+    args: Namespace, outcomes: Sequence[Outcome[Host, Response]], rows: list[dict[str, Any]]
+) -> int:
+    _warn(outcomes)
     names = ["/".join(filter(None, (row.get("Server"), row["Id"]))) for row in rows]
     if args.json:
         print_json({"Containers": rows})
@@ -182,7 +230,7 @@ def logs_arguments(parser: ArgumentParser) -> None:
 
 
 def logs(args: Namespace, client: Client) -> None:
-    """Show a container's output, and when it was started and stopped."""
+    """Show the output of a container, a service or a project, with their starts and stops."""
     target = parse_locator(args.name)
     query = {"lines": args.lines, **_flags(follow=args.follow, json=args.json)}
     path = f"/container/{check_name(target.name)}/log"
@@ -293,12 +341,14 @@ def _each(
     suffix: str,
     body: object = None,
     query: Mapping[str, str] | None = None,
+    targets: Sequence[Locator] | None = None,
 ) -> list[Outcome[Locator, Response]]:
     def send(target: Locator) -> Response:
         path = f"/container/{target.name}{suffix}"
         return client.request(target.host, method, path, body, query=query)
 
-    targets = locators(args, stopping=suffix == "/stopped" or method == "DELETE")
+    if targets is None:
+        targets = locators(args, stopping=suffix == "/stopped")
     for target in targets:
         check_name(target.name)
     outcomes = []
@@ -315,16 +365,14 @@ def _project_members(client: Client, project: Locator, suffix: str) -> list[Loca
     def has_finished(member: Locator) -> bool:
         return "Finished" in client.request(member.host, "GET", f"/container/{member.name}").data
 
-    match suffix:
-        case "/status":
-            return projects.members(client, project)
-        case "/stopped":
-            return projects.members(client, project)[::-1]
-        case "/started" | "/restart":
-            return [
-                member for member in projects.members(client, project) if not has_finished(member)
-            ]
-    return []
+    members = projects.members(client, project, services=True) if suffix else []
+    if suffix == "/stopped":
+        return members[::-1]
+    if suffix == "/status" or len(members) == 1:
+        return members
+    if suffix == "/rollback":  # `gear deploy --rollback` knows which of them have changed.
+        return []
+    return [member for member in members if not has_finished(member)]
 
 
 def _on_environments(
@@ -380,5 +428,7 @@ def _add_hosts(parser: ArgumentParser) -> None:
 
 def _add_volumes(parser: ArgumentParser) -> None:
     parser.add_argument(
-        "--volumes", action="store_true", help="also remove the volumes that gear created"
+        "--volumes",
+        action="store_true",
+        help="also remove the volumes that gear has named, and a project's own",
     )

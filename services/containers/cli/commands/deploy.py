@@ -2,21 +2,35 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from argparse import ArgumentParser, Namespace
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Sequence
+from contextlib import redirect_stdout, suppress
+from dataclasses import replace
+from typing import Any
 
 from services.containers.api.errors import Invalid
 from services.containers.cli import output
 from services.containers.cli.names import add_allow_shared
 from services.containers.cli.parser import UsageError
-from services.containers.client import Client, Host, parse_host
-from services.containers.deploy import file_format, on_hosts, plan, project_results, result, source
+from services.containers.client import LOCAL, Client, Host, Locator, parse_host, projects
+from services.containers.deploy import (
+    file_format,
+    on_hosts,
+    plan,
+    project_results,
+    record,
+    result,
+    source,
+)
 from services.containers.deploy.description import Description
-from services.containers.deploy.request import DeployRequest, Report
+from services.containers.deploy.request import DEFAULT_TIMEOUT_S, DeployRequest, Report
+from services.containers.host import queries
+from services.containers.model import data_rules
 from services.containers.model.names import check_name
 from services.lib.cli.table import format_table
+from services.lib.text.redaction import shown_location
 
 
 def deploy_arguments(parser: ArgumentParser) -> None:
@@ -29,6 +43,7 @@ def deploy_arguments(parser: ArgumentParser) -> None:
     add("--abandon", action="append", metavar="HOST", help="go on without a host that is gone")
     add("--rollback", action="store_true", help="return to the deployment's previous version")
     add("--remove", action="store_true", help="delete all its containers; their volumes stay")
+    add("--volumes", action="store_true", help="with --remove, also remove its own volumes")
     add("--pull", action="store_true", help="pull the images even if the hosts have their tags")
     add(
         "--allow-empty",
@@ -44,7 +59,7 @@ def deploy_arguments(parser: ArgumentParser) -> None:
     add(
         "--use-outdated",
         action="store_true",
-        help="go on with an older copy of the data, such as one that a move has left behind",
+        help="go on with an outdated copy of the data that a move has left behind",
     )
     add(
         "--env-file",
@@ -58,9 +73,9 @@ def deploy_arguments(parser: ArgumentParser) -> None:
     add(
         "--timeout",
         type=int,
-        default=300,
         metavar="SECONDS",
-        help="how long to wait for the URL, and for each fleet unit (default: 300)",
+        help="how long to wait for each container (default: as its health check says), and for the"
+        " URL and each fleet unit (default: 300)",
     )
     add("-k", "--insecure", action="store_true", help="do not verify the URL's certificate")
 
@@ -68,21 +83,51 @@ def deploy_arguments(parser: ArgumentParser) -> None:
 def deploy(args: Namespace, client: Client) -> int:
     """Run the containers that a JSON file or a Compose file describes.
 
-    A later run changes only what differs. If a container does not become healthy, every change is
-    undone. Without a HOST, a deployment stays on the hosts that it has, and a new one runs here.
+    A later run changes only what differs. If a container exits, every change is undone. One that
+    is only slow and can write data keeps running. Without a HOST, a deployment stays on the hosts
+    that it has, and a new one runs here.
 
     The result of a JSON file is written to FILE.DATE-TIME in the working directory. You can deploy
     that file again, or pass it to other commands with --with.
 
     A Compose project runs on one host. To move it, name both hosts, and pass --move PROJECT=HOST.
     """
-    order, file = _order(args)
-    for warning in file.warnings:
-        _warn(warning)
+    order, file = _order(args, client)
+    _run(args, client, order, is_compose=file.is_compose)
+    return 0
 
+
+def change_project(
+    args: Namespace, client: Client, project: Locator, document: Any, *, remove: bool
+) -> None:
+    """Remove a project, or deploy its stored version with new images, without its file."""
+    stored = record.from_json(document)
+    hosts = [] if project.host.is_local else [project.host]
+    description = (
+        Description(name=stored.name) if remove else replace(stored.deployed, instances=())
+    )
+    words = ["gear", "deploy", "--rollback", "--name", stored.name, stored.origin, *map(str, hosts)]
+    order = DeployRequest(
+        description,
+        stored.name,
+        hosts,
+        remove=remove,
+        remove_volumes=remove and args.volumes,
+        pull=not remove,
+        origin=stored.origin,
+        rollback_command=shlex.join(words),
+    )
+    options = Namespace(json=False, fleet=False, source=stored.origin)
+    with redirect_stdout(sys.stderr if getattr(args, "json", False) else sys.stdout):
+        _run(options, client, order, is_compose=True)
+
+
+def _run(args: Namespace, client: Client, order: DeployRequest, *, is_compose: bool) -> None:
     said = set()
 
     def say(line: str) -> None:
+        if line.startswith("warning: ") and line in said:
+            return
         said.add(line)
         with suppress(OSError):  # A closed terminal must not stop a rollback.
             if line.startswith("warning: "):
@@ -96,7 +141,8 @@ def deploy(args: Namespace, client: Client) -> int:
 
         report = on_fleet.deploy(order, say)
     else:
-        report = on_hosts.deploy(client, order, say)
+        with queries.remembering():
+            report = on_hosts.deploy(client, order, say)
         for name, component in report.deployed.components.items():
             if component.fleet_options:
                 _warn(f"the field Fleet of {name} has no effect without --fleet")
@@ -106,7 +152,7 @@ def deploy(args: Namespace, client: Client) -> int:
     path = ""
     if not order.dry_run:
         try:
-            if file.is_compose:
+            if is_compose:
                 path = project_results.update(report, args.source)
             elif not order.remove:
                 path = str(result.write(report.deployed, args.source))
@@ -116,11 +162,10 @@ def deploy(args: Namespace, client: Client) -> int:
         document = file_format.to_json(report.deployed)
         output.print_json({**document, "Steps": report.steps, "ResultFile": path or None})
     else:
-        _print(order, report, "" if file.is_compose else path)
-    return 0
+        _print(order, report, "" if is_compose else path)
 
 
-def _order(args: Namespace) -> tuple[DeployRequest, source.Source]:
+def _order(args: Namespace, client: Client) -> tuple[DeployRequest, source.Source]:
     if args.rollback + args.remove + bool(args.move or args.isolate) > 1:
         raise UsageError("--rollback and --remove go neither together nor with --move or --isolate")
     if args.pull and (args.rollback or args.remove or args.fleet):
@@ -128,40 +173,57 @@ def _order(args: Namespace) -> tuple[DeployRequest, source.Source]:
     if args.fleet and (args.hosts or args.move or args.abandon or args.use_outdated):
         hint = "to choose the cluster, set FLEETCTL_ENDPOINT or FLEETCTL_TUNNEL"
         raise UsageError("with --fleet, fleet chooses the machines", hint)
-    if args.timeout < 1 or "" in args.hosts:
+    if args.volumes and (args.fleet or not args.remove):
+        raise UsageError("--volumes goes only with --remove, and not with --fleet")
+    if (args.timeout is not None and args.timeout < 1) or "" in args.hosts:
         raise UsageError("a host is empty" if "" in args.hosts else "--timeout must be at least 1")
     moves = _moves(args.move or ())
-    file = _read(args)
+    hosts = list(map(parse_host, args.hosts))
+    name = args.name and check_name(args.name, "deployment name")
+    file = _read(args, name)
+    if file.written_name and _is_deployed(client, hosts, file.written_name):
+        # An earlier release did not normalize the name, so the project's volumes have this one.
+        file = _read(args, file.written_name)
+    words = ["gear", "deploy", "--rollback", shown_location(args.source), *args.hosts]
+    if file.description.name:
+        words += ["--name", file.description.name]
     order = DeployRequest(
         file.description,
         source.default_name(args.source),
-        list(map(parse_host, args.hosts)),
-        moves,
-        list(map(parse_host, args.abandon or ())),
-        args.isolate,
-        args.rollback,
-        args.remove,
-        args.dry_run,
-        args.timeout,
-        file.origin,
-        file.has_derived_name,
-        args.pull,
-        args.allow_empty,
-        args.use_outdated,
-        args.allow_shared,
-        file.differences,
+        hosts,
+        moves=moves,
+        abandoned=list(map(parse_host, args.abandon or ())),
+        isolate=args.isolate,
+        rollback=args.rollback,
+        remove=args.remove,
+        remove_volumes=args.volumes,
+        dry_run=args.dry_run,
+        timeout=args.timeout or 0,
+        origin=file.origin,
+        has_derived_name=file.has_derived_name,
+        pull=args.pull,
+        overrides=data_rules.given_flags(
+            allow_empty=args.allow_empty,
+            allow_shared=args.allow_shared,
+            use_outdated=args.use_outdated,
+        ),
+        warnings=file.warnings,
+        rollback_command=shlex.join(words),
     )
     return order, file
 
 
-def _read(args: Namespace) -> source.Source:
+def _is_deployed(client: Client, hosts: Sequence[Host], name: str) -> bool:
+    return any(name in projects.records(client, host) for host in hosts or [LOCAL])
+
+
+def _read(args: Namespace, name: str) -> source.Source:
     """Read the file. A rollback and a removal need only its name, so `--name` can stand in."""
-    name = args.name and check_name(args.name, "deployment name")
     uses_record = args.rollback or args.remove
     try:
         file = source.read(
             args.source,
-            args.timeout,
+            args.timeout or DEFAULT_TIMEOUT_S,
             args.insecure,
             name=name,
             env_files=args.env_file,
@@ -199,7 +261,7 @@ def _print(order: DeployRequest, report: Report, path: str) -> None:
     changes = [step for step in report.steps if step["Action"] != plan.Action.KEEP.value]
     for step in changes if order.dry_run else ():
         print(f"==> would {plan.describe(step)}")
-    if not changes:
+    if not (changes or order.remove_volumes):
         print("==> Nothing to change")
     rows = [
         (

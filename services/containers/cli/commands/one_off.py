@@ -15,18 +15,12 @@ from dataclasses import replace
 
 from services.containers.api.errors import Conflict, Invalid
 from services.containers.cli.parser import Parser, UsageError
-from services.containers.client import Client, Locator, parse_locator
+from services.containers.client import Client, Locator, parse_locator, projects
 from services.containers.client.locator import TLS_PORT
 from services.containers.client.ssh import destination, remote_command
 from services.containers.host import gear_command, network, systemd
-from services.containers.lifecycle import (
-    directories,
-    guards,
-    inventory,
-    one_off,
-    single_writer,
-    store,
-)
+from services.containers.lifecycle import data, one_off, store
+from services.containers.model.container import Container
 from services.containers.model.names import check_name
 from services.lib import proc
 from services.lib.machine import podman
@@ -52,11 +46,8 @@ def run(args: Namespace, client: Client) -> int:
     target, command = _target(args)
     if argv := _elsewhere("run", args, target, command):
         return _wait(argv)
-    record = store.get(target.name)
-    container = record.container
-    guards.require_volumes(record, container, inventory.all_volumes())
-    directories.require(container, [container])
-    single_writer.require_no_foreign_writer(container)
+    container = _container(client, target)
+    data.require_startable(container)
     if args.user:
         container = replace(container, settings=replace(container.settings, user=args.user))
     variables = store.find_variables(container.environment_id) or {}
@@ -65,11 +56,14 @@ def run(args: Namespace, client: Client) -> int:
 
 
 def execute(args: Namespace, client: Client) -> int:
-    """Run a command in a running container. The exit status is the command's."""
+    """Run a command in a running container. The exit status is the command's.
+
+    NAME can also be a Compose service: SERVICE, PROJECT-SERVICE, or its container_name.
+    """
     target, command = _target(args)
     if argv := _elsewhere("exec", args, target, command):
         return _wait(argv)
-    container = store.get(target.name).container
+    container = _container(client, target)
     if container.started and container.socket_activated:
         systemd.start(container.service)
     if not network.process_of(container.name):
@@ -78,6 +72,15 @@ def execute(args: Namespace, client: Client) -> int:
     flags = [*_streams(args), *([f"--user={args.user}"] if args.user else [])]
     argv = ["podman", "exec", *flags, container.podman_name, *command]
     return _wait(argv, podman.system_environment())
+
+
+def _container(client: Client, target: Locator) -> Container:
+    """As in Compose, a service stands for its first container."""
+    members = [] if store.find(target.name) else projects.members(client, target, services=True)
+    if len({member.name.rpartition("-")[0] for member in members}) > 1:
+        names = ", ".join(member.name for member in members)
+        raise Invalid(f"{target.name} is a project with several services", f"name one of {names}")
+    return store.get((members or [target])[0].name).container
 
 
 def _target(args: Namespace) -> tuple[Locator, list[str]]:

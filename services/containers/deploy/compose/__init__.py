@@ -4,7 +4,6 @@ The parts, from top to bottom:
 
     project      reads the top level of a Compose file
     inputs       finds a project's further files and its variables
-    differences  says what gear does with a project that Docker Compose would not
     references   follows `include` and `extends`
     merge        joins two files
     service      turns a service into the fields of a deployment file's container

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import io
 import re
+import unicodedata
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from difflib import get_close_matches
-from typing import cast
+from typing import Any, cast
 
 import yaml
 
@@ -23,6 +24,7 @@ _MAX_CHARACTERS = 32 << 20
 """The same for the values' text, with variables replaced."""
 _MAX_ERRORS = 100
 _MAX_MERGES = 20
+_SPACE_HINT = "replace it with an ordinary space"
 _REWRITTEN = re.compile(
     r"""True|TRUE|False|FALSE|\d{4}-\d\d?-\d\d?([Tt\ ]\d\d?:.*)?|\+[\d.]+
     |[-+]?(0\d+(\.\d*)?|0[xob][0-9a-fA-F_]+|\d+_[\d_.]*|\d{20,}
@@ -92,23 +94,53 @@ class Document:
         if self.errors:
             raise Obstacles(list(self.errors.values()))
 
-    def parse(self, text: str, file: ComposeFile) -> Value:
+    def parse(self, text: str, file: ComposeFile) -> list[Value]:
+        """Return a file's YAML documents, which Compose merges. An empty file has a null value."""
         where = file.name
         stream = io.StringIO(text)
         # PyYAML puts a stream's name into each node's mark, so merged values keep their file.
         stream.name = cast(str, file)
         try:
             # Scalars stay text, so `no` is no Boolean and `22:22` no number in base 60.
-            root = yaml.compose(stream, yaml.BaseLoader)
+            roots = list(yaml.compose_all(stream, _LimitedLoader))
         except yaml.MarkedYAMLError as error:
             line = error.problem_mark.line + 1 if error.problem_mark else 1
             hint = "indent with spaces, not with tabs" if "'\\t'" in str(error.problem) else ""
+            # The parser often notices an invisible character only on the next line.
+            for number, content in list(enumerate(text.split("\n"), 1))[max(line - 2, 0) : line]:
+                if odd := _odd_space(content):
+                    raise Invalid(
+                        f"{where}:{number}: not valid YAML: the line has {odd}", _SPACE_HINT
+                    ) from None
             raise Invalid(f"{where}:{line}: not valid YAML: {error.problem}", hint) from None
         except (yaml.YAMLError, RecursionError):
             message = "not valid YAML: it has a control character, or is nested too deeply"
             raise Invalid(f"{where}: {message}") from None
         mark = yaml.Mark(stream.name, 0, 0, 0, None, 0)
-        return Value(self, root or yaml.ScalarNode("", "", mark), "", mark)
+        values = [Value(self, root, "", mark) for root in roots]
+        empty = Value(self, yaml.ScalarNode("", "", mark), "", mark)
+        return [value for value in values if not value.is_null] or [empty]
+
+
+class _LimitedLoader(yaml.BaseLoader):
+    """Refuses a file with too many values before all of it is parsed."""
+
+    _values = 0
+
+    def compose_node(self, parent: Any, index: Any) -> Any:
+        if index is not None or not isinstance(parent, yaml.MappingNode):  # It is not a key.
+            self._values += 1
+        if self._values > _MAX_VALUES:
+            name = cast(ComposeFile, self.name).name
+            raise TooLarge(f"{name}:{self.line + 1}: the file has more than {_MAX_VALUES} values")
+        return super().compose_node(parent, index)
+
+
+def _odd_space(text: str) -> str:
+    """Name a character that looks like a space or like nothing, but that YAML reads as text."""
+    if not (match := re.search("[\u00a0\u2000-\u200d\u202f\u205f\u2060\u3000\ufeff]", text)):
+        return ""
+    return f"the character U+{ord(match[0]):04X} ({unicodedata.name(match[0]).lower()})"
 
 
 def _without_service(message: str) -> str:
@@ -145,6 +177,9 @@ class Value:
         return isinstance(self.node, yaml.SequenceNode)
 
     def error(self, problem: str, hint: str = "") -> Misplaced:
+        text = self.node.value if self.is_plain else ""
+        if odd := _odd_space(self.path + text):
+            return Misplaced(self._placed(f"{problem}, and it has {odd}"), _SPACE_HINT)
         return Misplaced(self._placed(problem), hint)
 
     def warn(self, problem: str) -> None:

@@ -30,11 +30,11 @@ def load(
         _variable_files(Path(where).name, files, environment, env_files), environment
     )
     document.variables = found | dict(environment)
-    root = document.parse(text, ComposeFile(where, document.variables, files, files))
-    if root.is_null:
+    roots = document.parse(text, ComposeFile(where, document.variables, files, files))
+    if roots[0].is_null:
         raise Invalid(f"{where}: the file is empty")
     paths = _further_files(files.path(Path(where).name), files, document) if files.directory else []
-    return loader.joined([root, *(loader.read(path, root.file) for path in paths)])
+    return loader.joined([*roots, *loader.read(paths, roots[0].file)])
 
 
 def _variable_files(
@@ -80,10 +80,6 @@ def _further_files(main: Path, files: LocalFiles, document: Document) -> list[Pa
     present = [
         path for path in map(files.path, _OVERRIDES) if main.stem in _STEMS and path.exists()
     ]
-    for path in present[:1]:
-        document.warn(
-            f"gear merges {path.name}, as Compose does; set COMPOSE_FILE to choose the files"
-        )
     alike = main.parent.glob(f"{glob.escape(main.stem)}.override.y*ml")
     for path in sorted({*present, *alike}.difference(present[:1])):
         document.warn(

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from services.containers.deploy import file_format
-from services.containers.deploy.compose import differences, inputs, networking, service
+from services.containers.deploy.compose import inputs, networking, service
 from services.containers.deploy.compose.document import Value
 from services.containers.deploy.compose.storage import DeclaredVolume
 from services.containers.deploy.description import Component, Description
@@ -23,7 +23,7 @@ class Read(NamedTuple):
     description: Description
     warnings: Sequence[str]
     has_derived_name: bool
-    differences: Sequence[str]
+    written_name: str
 
 
 def read(
@@ -48,10 +48,11 @@ def read(
     top = root.fields(_TOP_LEVEL)
     sections = {key: top[key].entries() if key in top else {} for key in _TOP_LEVEL[2:]}
     name = name or document.variables.get("COMPOSE_PROJECT_NAME", "")
-    name = name or (top["name"].text() if "name" in top else "")
+    written = top["name"].text() if "name" in top and not name else ""
+    name = name or _normalized(written)
     has_derived_name = not name
     if has_derived_name and files.directory:
-        name = re.sub(r"[^a-z0-9_-]", "", files.directory.name.lower()).lstrip("_-")
+        name = _normalized(files.directory.name)
     if not name:
         raise root.error("the project has no name", "add one to the file, or pass --name")
     with top.get("name", root).located():
@@ -70,8 +71,12 @@ def read(
     place = top.get("services", root)
     active = _active(place, sections["services"])
     description = _description(place, sections["services"], active, project)
-    unlike = list(differences.of(description, active, sections["networks"]))
-    return Read(description, list(document.warnings.values()), has_derived_name, unlike)
+    warnings = list(document.warnings.values())
+    return Read(description, warnings, has_derived_name, written if written != name else "")
+
+
+def _normalized(name: str) -> str:
+    return re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-")
 
 
 def _description(
@@ -92,10 +97,17 @@ def _description(
         external_volumes=frozenset(
             volume.source for volume in project.volumes.values() if volume.is_external
         ),
+        own_volumes=frozenset(
+            volume.source for volume in project.volumes.values() if not volume.is_external
+        ),
         inactive=frozenset(services.keys() - active.keys()),
     )
     first_builds: dict[str, object] = {}
+    owners: dict[str, str] = {}
     for name, component in components.items():
+        given = component.template.given_name
+        if given and owners.setdefault(given, name) != name:
+            active[name]["container_name"].refuse(f"{owners[given]} has this name too")
         if (
             component.build
             and first_builds.setdefault(component.template.image, component.build)
@@ -130,10 +142,6 @@ def _active(place: Value, services: Mapping[str, Value]) -> dict[str, dict[str, 
             own = value.entries().get("profiles")
             if not own or not own.texts() or profiles & {"*", *own.texts()}:
                 active[name] = service.fields_of(value)
-            else:
-                own.warn(
-                    "the service is left alone, because COMPOSE_PROFILES has none of its profiles"
-                )
     if not (active or place.document.errors):
         place.refuse("the file has no services", "to remove a deployment, pass --remove")
     return active

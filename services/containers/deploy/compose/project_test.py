@@ -7,8 +7,8 @@ import pytest
 from services.containers.api.errors import Conflict, Invalid
 from services.containers.client import Host
 from services.containers.deploy import file_format, images, on_hosts, rollout, source
-from services.containers.deploy.compose import project
-from services.containers.deploy.local_files import LocalFiles
+from services.containers.deploy.compose import document, project
+from services.containers.deploy.local_files import LocalFiles, with_copies
 from services.containers.deploy.request import DeployRequest
 from services.containers.deploy.testkit import FakeHosts
 from services.containers.model.container import Volume
@@ -80,13 +80,19 @@ def test_a_project(read, text):
         1 << 30,
         0.5,
     )
-    assert [secret[:2] for secret in process.secrets] == [("/etc/site.conf", b"a")]
-    assert db.template.volumes == (Volume("/data", "myshop_rows"),)
+    assert [file.path for file in web.mounted_files] == ["/etc/site.conf"] and not process.secrets
+    assert [volume.path for volume in db.template.volumes] == ["/data", "/run/secrets/password"]
+    assert db.template.volumes[0] == Volume("/data", "myshop_rows")
     assert (db.template.health.timeout, db.template.settings.stop_timeout) == (240, 90)
 
 
 def test_secrets_are_in_the_record_but_in_nothing_that_is_printed(read):
     wanted = read(SHOP).description
+    copies = {
+        name: replace(with_copies(component, None, is_remote=True), mounted_files=())
+        for name, component in wanted.components.items()
+    }
+    wanted = replace(wanted, components=copies)
     shown = json.dumps(file_format.to_json(wanted))
     assert "hidden" not in shown and "aGlkZGVu" not in shown
     stored = file_format.from_json(json.loads(json.dumps(file_format.to_json(wanted, stored=True))))
@@ -161,9 +167,7 @@ def test_what_gear_passes_over_is_named(read):
     found = read(text, **{"compose.override.yaml": ""})
     assert list(found.description.components) == ["a"]
     expected = (
-        "merges compose.override.yaml",
         ":4: services.a.logging",
-        ":6: services.b.profiles",
         "ABSENT is not set",
     )
     assert all(part in warning for part, warning in zip(expected, found.warnings, strict=True))
@@ -238,7 +242,7 @@ def test_a_private_file_stays_private(read, tmp_path):
     (tmp_path / "key").write_text("hidden")
     (tmp_path / "key").chmod(0o600)
     found = read(service("volumes: [../key:/key:ro]")).description
-    (secret,) = found.components["a"].template.settings.secrets
+    (secret,) = with_copies(found.components["a"], None, is_remote=True).template.settings.secrets
     assert (secret.mode, secret.uid) == (0o600, os.getuid())
 
 
@@ -277,11 +281,31 @@ def test_a_service_joins_the_network_of_another(mode):
     assert (joiner.template.settings.network_owner, joiner.depends_on) == ("ctr-p-vpn-1", ("vpn",))
 
 
-def test_differences_name_the_services_that_they_concern(read):
-    found = "\n".join(read(SHOP).differences)
-    assert "web, db: unlike in Compose, the default for restart is always" in found
-    assert "web: unlike in Compose, port 53" in found
-    assert len(read(service("restart: always")).differences) == 1
+def test_a_typical_file_gets_no_warning(read):
+    lines = ("container_name: a", "volumes: [./a:/a:z, ./b:/b:Z]", "healthcheck: {test: ok $TAG}")
+    assert not read(service(*lines), **{"compose.override.yaml": ""}).warnings
+
+
+def test_a_name_is_normalized_as_in_compose(read):
+    found = read("name: My.Shop\n" + service())
+    assert (found.description.name, found.written_name) == ("myshop", "My.Shop")
+
+
+def test_the_documents_of_one_file_are_merged(read):
+    found = read(service() + "---\nservices: {a: {user: b}}\n---\n")
+    assert found.description.components["a"].template.settings.user == "b"
+
+
+@pytest.mark.parametrize("line", ["user:\u00a0a\n    init: true", "user\u00a0: a"])
+def test_a_no_break_space_is_named(read, line):
+    with pytest.raises(Invalid, match=r"compose.yaml:4: .*U\+00A0"):
+        read(service(line))
+
+
+def test_too_many_values_are_refused_before_the_rest_is_parsed(read, monkeypatch):
+    monkeypatch.setattr(document, "_MAX_VALUES", 100)
+    with pytest.raises(Invalid, match="more than 100 values"):
+        read("x-a: [" + "1," * 200 + "not closed")
 
 
 def test_a_command_without_a_restart_policy_may_finish(read):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import ChainMap
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import reduce
 from pathlib import Path
@@ -28,9 +28,11 @@ class ProjectLoader:
     _sizes: list[int] = field(default_factory=list)
     _extended: dict[tuple[ComposeFile, Path], Value] = field(default_factory=dict)
 
-    def read(self, path: Path, like: ComposeFile) -> Value:
-        """Parse a file that has the variables and the directory of another."""
-        return self.document.parse(self._text(path, _MAX_FILE_BYTES), replace(like, name=str(path)))
+    def read(self, paths: Iterable[Path], like: ComposeFile) -> Iterator[Value]:
+        """Yield the YAML documents of files that have the variables and directory of another."""
+        for path in paths:
+            text = self._text(path, _MAX_FILE_BYTES)
+            yield from self.document.parse(text, replace(like, name=str(path)))
 
     def read_variables(self, paths: Iterable[Path], known: Mapping[str, str]) -> dict[str, str]:
         found: dict[str, str] = {}
@@ -79,7 +81,7 @@ class ProjectLoader:
         files = LocalFiles(directory)
         # The project's name is added to the document's variables later.
         like = ComposeFile("", ChainMap(self.document.variables, own), files, files)
-        return self.joined((self.read(path, like) for path in paths["path"]), includers)
+        return self.joined(self.read(paths["path"], like), includers)
 
     def _with_bases(self, root: Value) -> Value:
         top = root.entries_and_resets()
@@ -114,7 +116,7 @@ class ProjectLoader:
         path = _local_path(reference)
         if (key := (reference.file, path)) not in self._extended:
             like = replace(reference.file, neighbours=LocalFiles(path.parent))
-            self._extended[key] = self.read(path, like)
+            self._extended[key] = reduce(merge.merged, self.read([path], like))
         section = self._extended[key].entries().get("services")
         return section.entries() if section else {}
 

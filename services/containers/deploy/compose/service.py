@@ -17,12 +17,13 @@ from services.containers.deploy.description import Build, Component, Description
 from services.containers.model import documents, settings
 from services.containers.model.container import (
     DEFAULT_HEALTH_TIMEOUT_S,
+    NAME_LABEL,
     UNLIMITED_SLICE,
 )
 from services.containers.model.names import check_name, podman_name
 
 _Fields = Mapping[str, Value]
-_SECRET_NAME = re.compile(r"PASS|PW|SECRET|TOKEN|KEY|AUTH|CREDENTIAL", re.IGNORECASE)
+_SECRET_NAME = re.compile(r"PASS|PW|SECRET|TOKEN|KEY|AUTH|CREDENTIAL|DSN", re.IGNORECASE)
 _LOWEST_PORT = "net.ipv4.ip_unprivileged_port_start"
 """Docker Engine lets every user of a container listen on any port, while podman does not."""
 COMPLETED = "service_completed_successfully"
@@ -243,6 +244,15 @@ def component(
     sysctls = found.get("Sysctls", [])
     if not (found.get("NetworkMode") or any(text.startswith(_LOWEST_PORT) for text in sysctls)):
         found["Sysctls"] = [*sysctls, f"{_LOWEST_PORT}=0"]
+    if (given_name := fields.get("container_name")) and given_name.text():
+        with given_name.collected():
+            label = NAME_LABEL + check_name(given_name.text())
+            if found.get("Count", 1) > 1:
+                given_name.warn(
+                    "several containers cannot have this name, except in their networks"
+                )
+            elif not given["Once"]:
+                found["Labels"] = [*found.get("Labels", ()), label]
     ports = _ports(fields, found.get("NetworkMode", ""))
     with fields.get("ports", value).collected():
         found["PublicPorts"] = documents.ports_to_json(ports.distinct())
@@ -267,6 +277,7 @@ def component(
         file_format.component_from_json({"Name": check_name(name, "service name"), **found}),
         build=build,
         create_paths=tuple(storage.create_paths),
+        mounted_files=tuple(storage.mounted_files),
         filled_paths=tuple(storage.filled_paths),
         port_ranges=ports.ranges,
     )
@@ -292,8 +303,6 @@ def _translated(key: str, value: Value) -> Iterator[tuple[dict[str, Any], Value]
             yield {"Pull": value.text() == "always"}, value
             if value.text() not in ("always", "missing", "if_not_present", "build"):
                 value.warn("gear pulls an image if no host has it, or with --pull")
-        case "container_name":
-            value.warn("the name works in the networks, but gear names the container")
         case "network_mode" if value.text() in ("host", "none"):
             yield {"NetworkMode": value.text()}, value
         case "network_mode" if value.text().startswith(("service:", "container:")):
@@ -306,9 +315,12 @@ def _translated(key: str, value: Value) -> Iterator[tuple[dict[str, Any], Value]
 
 
 def _warn_of_secrets(value: Value) -> None:
-    names = value.variables_used()
-    if value.path.endswith(".labels"):  # Labels for proxies usually have harmless variables.
-        names = list(filter(_SECRET_NAME.search, names))
+    def is_secret(name: str) -> bool:
+        return bool(
+            _SECRET_NAME.search(name) or re.search("://[^/]*:[^/]*@", value.file.variables[name])
+        )
+
+    names = list(filter(is_secret, value.variables_used()))
     if names:
         value.warn(
             f"the value of {', '.join(dict.fromkeys(names))} appears in gear's output, and"

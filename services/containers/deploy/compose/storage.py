@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import os
 import re
-import stat
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -13,6 +12,7 @@ from typing import Any, NamedTuple
 
 from services.containers.api.errors import Invalid
 from services.containers.deploy.compose.document import Value
+from services.containers.deploy.description import MountedFile
 from services.containers.deploy.local_files import LocalFiles
 from services.containers.model import settings
 from services.containers.model.container import normal_path, parse_volumes
@@ -58,6 +58,7 @@ class Storage:
     volumes: list[str] = field(default_factory=list)
     tmpfs: list[str] = field(default_factory=list)
     secrets: list[dict[str, Any]] = field(default_factory=list)
+    mounted_files: list[MountedFile] = field(default_factory=list)
     create_paths: list[str] = field(default_factory=list)
     filled_paths: list[str] = field(default_factory=list)
     mount_options: list[str] = field(default_factory=list)
@@ -88,8 +89,18 @@ class Storage:
         if (name := fields["source"].text() if "source" in fields else "") not in declared:
             raise value.error(f"{name!r} is not among the {kind} at the top of the file")
         target = fields["target"].text() if "target" in fields else name
+        path = settings.secret_path(target if kind == "secrets" else f"/{target.lstrip('/')}")
+        self._drop_file(path)
+        file = declared[name].entries().get("file")
+        if file and fields.keys().isdisjoint(("uid", "gid", "mode")):
+            source = file.file.neighbours.path(file.text())
+            if os.path.isfile(source):
+                declared[name].fields(("file",), ("name", "labels"))
+                self._add(str(source), path, read_only=True)
+                self.mounted_files.append(MountedFile(str(source), path, is_secret=True))
+                return
         secret: dict[str, Any] = {
-            "Name": target if kind == "secrets" else f"/{target.lstrip('/')}",
+            "Name": path,
             "Data": base64.b64encode(self._content(declared[name])).decode(),
             **{key.title(): fields[key].integer() for key in ("uid", "gid") if key in fields},
         }
@@ -100,11 +111,13 @@ class Storage:
             if not (is_decimal or re.fullmatch(r"(0o?)?[0-7]{1,4}", text)):
                 raise mode.error(f"{text!r} is not a file mode", "write one like 0440")
             secret["Mode"] = int(text, 10 if is_decimal else 8)
-        path = settings.secret_path(secret["Name"])
-        self.secrets = [
-            secret for secret in self.secrets if settings.secret_path(secret["Name"]) != path
-        ]
         self.secrets.append(secret)
+
+    def _drop_file(self, path: str) -> None:
+        """A later secret or config replaces another one at its path."""
+        self.secrets = [secret for secret in self.secrets if secret["Name"] != path]
+        self.volumes = [text for text in self.volumes if not text.endswith(f":{path}:ro")]
+        self.mounted_files = [file for file in self.mounted_files if file.path != path]
 
     def _add_options(
         self, value: Value, target: str, options: Collection[str], is_bind: bool
@@ -115,12 +128,9 @@ class Storage:
                     f"gear does not support the option {option!r}",
                     "use ro, z, Z, nocopy, or a propagation such as rslave",
                 )
-            elif option == "z" and is_bind:
-                value.warn("gear ignores the option z; your own data needs no SELinux label")
             elif option == "Z" and is_bind:
                 # The files may have the private label of a container that Compose has run. With a
                 # new private one, `gear run` would lock the service out.
-                value.warn("gear labels these files as shared among containers, not as private")
                 self.mount_options.append(f"{normal_path(target)}:z")
             elif option in (_PROPAGATION if is_bind else ("nocopy",)):
                 self.mount_options.append(f"{normal_path(target)}:{option}")
@@ -191,10 +201,7 @@ class Storage:
             is_own and os.path.isfile(path) and 0 < os.path.getsize(path) <= _MAX_CARRIED_BYTES
         )
         if read_only and is_small and re.fullmatch(r"/[\w./@+-]+", target):
-            # gear carries the file, so that it reaches other hosts, and a change takes effect.
-            data = base64.b64encode(files.secret(path)[1]).decode()
-            self.secrets.append({"Name": target, "Data": data, **_permissions(path)})
-            return
+            self.mounted_files.append(MountedFile(path, normal_path(target)))
         # An empty directory on another host must not take the place of the project's files.
         if create and not (is_own and os.path.exists(path)) and not path.endswith(".sock"):
             self.create_paths.append(os.path.normpath(path))
@@ -211,11 +218,3 @@ class Storage:
             raise Invalid(f"the volume {text!r} has a comma")
         parse_volumes([text])
         self.volumes.append(text)
-
-
-def _permissions(path: str) -> dict[str, int]:
-    """Return the mode and the owner with which the same users can read a file's copy."""
-    status = os.stat(path)
-    if status.st_mode & stat.S_IROTH:
-        return {"Mode": 0o555 if status.st_mode & stat.S_IXUSR else 0o444}
-    return {"Mode": status.st_mode & 0o777, "Uid": status.st_uid, "Gid": status.st_gid}

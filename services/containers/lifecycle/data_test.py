@@ -1,12 +1,12 @@
 """A project's directories, through the real commands."""
 
+import os
 import shutil
 from collections import Counter
 
 import pytest
 
 from services.containers.cli.__main__ import main
-from services.containers.host import sightings
 from services.containers.lifecycle.testkit_histories import HostHistory
 
 
@@ -23,8 +23,10 @@ def deploy(host):
 
 
 def write(host, directory, rows):
+    """Longer rows count as written later."""
     (host.root / directory).mkdir(parents=True, exist_ok=True)
     (host.root / directory / "rows").write_text(rows)
+    os.utime(host.root / directory / "rows", (len(rows), len(rows)))
 
 
 @pytest.mark.parametrize(("top", "mode"), [("usr/local", "rw"), ("run/media", "rw"), ("srv", "ro")])
@@ -34,26 +36,39 @@ def test_an_empty_directory_does_not_replace_a_full_one(host, deploy, top, mode)
     assert "is empty" in deploy(f"/{top}/b:/data:{mode}", status=1)
 
 
-def test_a_directory_that_is_gone_is_not_made_again(host, deploy):
+@pytest.mark.parametrize("command", ["deploy", "start", "reboot"])
+def test_a_deleted_directory_starts_afresh(host, deploy, command):
+    write(host, "a", "1")
+    deploy("/a:/data")
+    host.gear("stop shop" if command != "reboot" else "status shop")
+    shutil.rmtree(host.root / "a")
+    commands = {"deploy": lambda: deploy("/a:/data"), "start": lambda: host.gear("start shop")}
+    commands.get(command, host.reboot)()
+    assert "shop-db-1" in host.running and (host.root / "a").is_dir() and not host.stderr
+
+
+def test_moved_data_gets_neither_a_refusal_nor_a_warning(host, deploy):
+    write(host, "a", "1")
     deploy("/a:/data")
     host.gear("stop shop")
-    (host.root / "a").rmdir()
-    assert "/a is gone" in deploy("/a:/data", "--dry-run", status=1)
-    assert "/a is gone" in host.gear("start shop", status=1)
+    (host.root / "a").rename(host.root / "b")
+    deploy("/b:/data")
+    assert not host.stderr
 
 
-def test_a_changed_link_does_not_lead_to_a_checkouts_seed_file(host, deploy):
+def test_a_changed_link_does_not_lead_to_an_empty_checkout(host, deploy):
     write(host, "a", "1,2")
-    write(host, "b", "[]")
+    (host.root / "b").mkdir()
+    (host.root / "b/.gitkeep").touch()
     (link := host.root / "current").symlink_to("a")
     deploy("/current:/data")
     link.unlink()
     link.symlink_to("b")
-    assert "fewer files or bytes" in deploy("/current:/data", status=1)
-    assert "no current copy" in host.gear("restart shop", status=1)
+    assert "is empty" in deploy("/current:/data", status=1)
+    assert "is empty" in host.gear("restart shop", status=1)
     for tags in (host.registry, host.images):
         tags["web:1"] = tags["docker.io/library/web:1"] = host.images["web:2"]
-    assert "no current copy" in host.gear("update shop-db-1", status=1)
+    assert "is empty" in host.gear("update shop-db-1", status=1)
     write(host, "b", "1,2")
     assert "update shop-db-1" in deploy("/current:/data")
     assert "Nothing to change" in deploy("/current:/data")
@@ -63,45 +78,18 @@ def test_one_container_does_not_roll_back_to_older_data(host, deploy):
     for directory, rows in (("a", "1"), ("b", "1,2")):
         write(host, directory, rows)
         deploy(f"/{directory}:/data")
-    assert "no current copy" in host.gear("rollback shop-db-1", status=1)
+    assert "is an outdated copy" in host.gear("rollback shop-db-1", status=1)
+    assert "is an outdated copy" in deploy("/a:/data", status=1)
+    deploy("/a:/data", "--use-outdated")
 
 
-def test_a_running_container_does_not_roll_back_to_a_copy(host, deploy):
+def test_a_unit_does_not_follow_a_changed_link(host, deploy):
     write(host, "a", "1")
-    shutil.copytree(host.root / "a", host.root / "b")
-    deploy("/a:/data")
-    deploy("/b:/data")
-    assert "may still write" in host.gear("rollback shop-db-1", status=1)
-    host.gear("stop shop")
-    host.gear("rollback shop-db-1")
-
-
-def test_misplaced_data_is_noticed(host, deploy):
-    write(host, "a", "1")
-    deploy("/a:/data")
-    write(host, "b/a", "1")
-    assert "top-level names" in deploy("/b:/data", status=1)
-    shutil.rmtree(host.root / "a")
-    assert "/a is gone" in deploy("/typo:/data", status=1)
-    deploy("/a:/data", "--remove")
-    assert "/a is gone" in deploy("/a:/data", status=1)
-    deploy("/a:/data", "--allow-empty")
-
-
-def test_neither_an_undo_nor_a_unit_follows_a_link_to_an_outdated_copy(host, deploy, monkeypatch):
-    def flush(verb, *words):
-        if verb == "stop":
-            write(host, "a", "1,2")
-        return systemctl(verb, *words)
-
-    write(host, "a", "1")
-    write(host, "b", "1")
+    (host.root / "b").mkdir()
     (link := host.root / "current").symlink_to("a")
     deploy("/current:/data")
     link.unlink()
     link.symlink_to("b")
-    systemctl = host._systemctl
-    monkeypatch.setattr(host, "_systemctl", flush)
     deploy("/current:/data", status=1)
     host.reboot()
     assert "shop-db-1" in host.running
@@ -110,21 +98,16 @@ def test_neither_an_undo_nor_a_unit_follows_a_link_to_an_outdated_copy(host, dep
     assert "leads elsewhere" in host.gear(f"backup shop {host.root}/b.zip", status=1)
 
 
-@pytest.mark.parametrize("mode", ["rw", "ro"])
 @pytest.mark.parametrize("is_removed", [False, True])
-@pytest.mark.parametrize("is_link", [False, True])
-def test_a_path_that_has_become_empty_needs_consent(host, deploy, mode, is_removed, is_link):
+def test_a_path_that_leads_to_an_empty_directory_needs_consent(host, deploy, is_removed):
     write(host, "a", "1")
     (link := host.root / "current").symlink_to("a")
-    volume = f"/current:/data:{mode}"
+    volume = "/current:/data"
     deploy(volume)
     if is_removed:
         deploy(volume, "--remove")
-    if is_link:
-        link.unlink()
-        link.symlink_to("b")
-    else:
-        (host.root / "a").rename(host.root / "away")
+    link.unlink()
+    link.symlink_to("b")
     link.resolve().mkdir()
     assert "empty" in deploy(volume, "--dry-run", status=1)
     deploy(volume, "--allow-empty")
@@ -146,23 +129,9 @@ def test_old_files_below_a_mount_point_are_not_the_disk(host, deploy, mounted):
 
 
 @pytest.fixture
-def mounted(host, monkeypatch):
-    points = {host.root / "disk"}
-    monkeypatch.setattr("os.path.ismount", lambda path: path in points or str(path) == "/")
-    return points
-
-
-@pytest.mark.parametrize("seed", [".gitignore", "rows"])
-def test_a_fresh_checkout_at_the_same_path_is_not_the_data(host, deploy, seed):
-    deploy("/a:/data")
-    write(host, "a", "1,2,3,4")
-    host.gear("stop shop")
-    (host.root / "a").rename(host.root / "old")
-    (host.root / "a").mkdir()
-    (host.root / "a" / seed).write_text("[]")
-    assert "is now another" in deploy("/a:/data", status=1)
-    write(host, "a", "1,2,3,4")
-    deploy("/a:/data")
+def mounted(host):
+    host.mount_points.add(host.root / "disk")
+    return host.mount_points
 
 
 def test_a_missing_disk_does_not_make_an_old_copy_current(host, deploy, mounted):
@@ -174,16 +143,16 @@ def test_a_missing_disk_does_not_make_an_old_copy_current(host, deploy, mounted)
     assert "is not mounted" in deploy("/a:/data", "--rollback", status=1)
     assert "is not mounted" in host.gear("rollback shop-db-1", status=1)
     deploy("/elsewhere/a:/data")
+    assert "cannot check" in host.stderr
 
 
 @pytest.mark.usefixtures("_quick_clock")
-def test_an_undo_takes_the_consent_to_an_empty_start_back(host, deploy, mounted):
+def test_an_undo_does_not_start_the_old_version_without_its_disk(host, deploy, mounted):
     deploy("/disk/a:/data")
     mounted.clear()
     crash = "web: {image: crash, restart: always, depends_on: [db]}"
     assert "rolled back" in deploy("/disk/a:/data", "--allow-empty", more=crash, status=1)
     assert not host.running
-    assert "is not mounted" in host.gear("start shop", status=1)
 
 
 def test_the_record_learns_that_a_start_has_followed_a_link(host, deploy):
@@ -214,7 +183,7 @@ def test_a_backup_goes_by_the_places_of_nested_mounts(host, deploy):
     host.gear("install web:1 blog-web-1 --start -v /alias:/data:ro")
     file = host.root / "b.zip"
     host.gear(f"backup shop {file}")
-    assert "stop ctr-blog-web-1.service" in host.events
+    assert "stop ctr-blog-web-1.service" not in host.events
     assert b"photo" in file.read_bytes()
 
 
@@ -225,6 +194,26 @@ def test_a_backup_and_a_restore_need_a_disk_inside_another_mount(host, deploy, m
     mounted.clear()
     for verb in ("backup", "restore --replace"):
         assert "is not mounted" in host.gear(f"{verb} shop {host.root}/b.zip", status=1)
+
+
+@pytest.mark.parametrize("theirs", ["/media", "/media/films", "/"])
+def test_a_backup_and_a_restore_leave_shared_data_alone(host, deploy, theirs):
+    write(host, "srv/media/films", "film")
+    write(host, "config", "1")
+    deploy("/config:/config", more="web: {image: web:1, restart: always, volumes: [/srv/media:/m]}")
+    host.gear(f"backup shop {host.root}/old.zip")
+    host.gear(f"install web:2 downloader --start -v /srv{theirs}:/downloads")
+    host.gear(f"backup shop {host.root}/new.zip")
+    assert "/srv/media is left out, because downloader" in host.stderr
+    write(host, "srv/media/films", "new film")
+    for name in ("old", "new"):
+        write(host, "config", "2")
+        host.gear(f"restore --replace shop {host.root}/{name}.zip")
+        assert (host.root / "config/rows").read_text() == "1"
+    assert (host.root / "srv/media/films/rows").read_text() == "new film"
+    assert "stop ctr-downloader.service" not in host.events
+    host.gear(f"restore --replace --include-shared shop {host.root}/old.zip")
+    assert (host.root / "srv/media/films/rows").read_text() == "film"
 
 
 def test_a_directory_for_sockets_is_made_at_each_start(host, deploy):
@@ -238,14 +227,6 @@ def test_a_service_may_empty_its_own_directory(host, deploy):
     (host.root / "queue/rows").unlink()
     host.reboot()
     assert "shop-db-1" in host.running
-
-
-def test_a_directory_in_memory_is_made_again_at_boot(host, deploy, monkeypatch):
-    monkeypatch.setattr(sightings, "_is_cleared_at_boot", lambda path: True)
-    deploy("/cache:/data")
-    (host.root / "cache").rmdir()
-    host.reboot()
-    assert (host.root / "cache").is_dir()
 
 
 def test_a_link_to_a_file_is_followed_at_each_start(host, deploy):

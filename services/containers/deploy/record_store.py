@@ -12,7 +12,7 @@ from services.containers.deploy.survey import SurveyedHost, each
 
 
 @dataclass
-class Ledger:
+class RecordStore:
     client: Client
     machines: Mapping[str, SurveyedHost]
     record: Record
@@ -22,7 +22,7 @@ class Ledger:
         """Give each machine its copy. Those that are `leaving` lose theirs, if they can."""
         self.record = record = replace(record, serial=self.record.serial + 1)
         document, path = records.to_json(record), f"/deployment/{record.name}"
-        is_empty = not (record.current or record.claims or record.homes or record.copies)
+        is_empty = not (record.current or record.claims or record.current_hosts or record.copies)
 
         def save(machine: SurveyedHost) -> None:
             if is_empty or (machine.id in leaving and not record.is_needed_on(machine.id)):
@@ -35,5 +35,8 @@ class Ledger:
     def moved(self, volume: str, source: SurveyedHost, target: SurveyedHost) -> None:
         """Record that a volume's data is on another host, before anything there writes to it."""
         old, new = (source.id, volume), (target.id, volume)
-        homes, copies = self.record.homes - {old} | {new}, self.record.copies - {new} | {old}
-        self.save(replace(self.record, homes=homes, copies=copies))
+        current_hosts, copies = (
+            self.record.current_hosts - {old} | {new},
+            self.record.copies - {new} | {old},
+        )
+        self.save(replace(self.record, current_hosts=current_hosts, copies=copies))

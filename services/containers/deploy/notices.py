@@ -1,0 +1,84 @@
+"""What `gear deploy` says about a plan, apart from the verdicts about data."""
+
+from __future__ import annotations
+
+import os
+import re
+import zlib
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from services.containers.deploy import plan
+from services.containers.deploy.description import Description
+from services.containers.deploy.plan import Action, Step
+from services.containers.deploy.record import Record
+from services.containers.deploy.request import DeployRequest
+from services.containers.deploy.scope import Scope, readable_records
+from services.containers.lifecycle import guards
+
+
+def key_of(warning: str) -> str:
+    """Return what a record keeps of a warning. It stays the same when the file's lines move."""
+    text = re.sub(r"^.*?:[0-9]+: ", "", warning, count=1)
+    return f"{zlib.crc32(text.encode(errors='replace')):08x}"
+
+
+def about_project(wanted: Description, steps: Sequence[Step]) -> Iterator[str]:
+    """Yield the warnings that hold for as long as the file and its hosts stay as they are."""
+    for machine in dict.fromkeys(
+        step.machine for step in steps if step.action is not Action.DELETE
+    ):
+        yield from plan.ambiguous_names(steps, machine)
+        if wanted.one_host and machine.level < 3:
+            yield (
+                f"gear on {machine.host} is older: it does not look for other writers, keep"
+                " addresses and host names, or follow depends_on at a reboot"
+            )
+
+
+def about_changes(
+    order: DeployRequest, record: Record, wanted: Description, steps: Sequence[Step]
+) -> Iterator[str]:
+    """Yield the warnings about this run."""
+    yield from order.ignored_images(record)
+    deleted = {step.name for step in steps if step.action is Action.DELETE}
+    if wanted.one_host and not order.rollback:
+        for instance in record.deployed.instances:
+            if instance.id in deleted and instance.component not in wanted.components:
+                yield f"{instance.id} has left the file, so gear deletes it; its volumes stay"
+    if order.pull and any(component.build for component in wanted.components.values()):
+        yield "--pull leaves out the base images of builds; pull those on the host with podman"
+    if any("stable address" in step.reasons for step in steps):
+        yield (
+            "the containers' addresses change for the last time; afterwards, restart any"
+            " proxy that keeps the old ones"
+        )
+    yield from plan.lost_variables(steps, record)
+    for step in steps:
+        holder = step.source or step.machine
+        # A newer host warns when it makes the change, and knows the volumes of the new image.
+        is_silent = order.dry_run or step.source or holder.level < 2
+        if is_silent and step.action in (Action.UPDATE, Action.MOVE):
+            old = holder.containers[step.name].container
+            new = replace(step.container, image_volumes=old.image_volumes)
+            paths = {mount.path for mount in new.mounts}
+            unmounted = (mount.source for mount in old.mounts if mount.path not in paths)
+            directories = (source for source in unmounted if source.startswith("/"))
+            yield from guards.dropped_volumes(old, new, {*holder.volumes, *directories})
+    if order.rollback and any(
+        component.is_job or component.template.settings.release
+        for component in record.deployed.components.values()
+    ):
+        yield "a rollback does not undo what release steps have done to the data"
+
+
+def former_name(order: DeployRequest, scope: Scope) -> str:
+    """Return the project of which a new one seems to be the renamed directory, if any."""
+    if scope.stored.current or not order.has_derived_name:
+        return ""
+    for machine in scope.survey.machines.values():
+        for other in readable_records(machine):
+            is_alike = other.deployed.components.keys() == scope.wanted.components.keys()
+            if is_alike and other.origin.startswith("/") and not os.path.exists(other.origin):
+                return other.name
+    return ""

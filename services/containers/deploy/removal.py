@@ -1,0 +1,74 @@
+"""Remove the volumes of a deployment whose containers are gone."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from services.containers.api.errors import ApiError, Conflict
+from services.containers.api.messages import Progress
+from services.containers.deploy.record import Record
+from services.containers.deploy.record_store import RecordStore
+from services.containers.deploy.request import DeployRequest
+from services.containers.deploy.survey import SurveyedHost
+from services.containers.model.names import volume_owner
+
+_Volumes = list[tuple[SurveyedHost, str]]
+
+
+def choose_volumes(
+    order: DeployRequest, record: Record, machines: Mapping[str, SurveyedHost], say: Progress
+) -> _Volumes:
+    """Return the volumes that only this deployment has, and name both them and the others."""
+    declared = (
+        record.own_volumes | order.description.own_volumes
+    ) - order.description.external_volumes
+    chosen = []
+    for key, machine in machines.items():
+        users = {mount.container for mount in machine.mounts} - machine.containers.keys()
+        known = {volume for on, volume in record.current_hosts | record.copies if on == key}
+        known.update(mount.source for mount in machine.mounts if mount.container not in users)
+        for volume in sorted(machine.volumes & (known | declared)):
+            others = {mount.container for mount in machine.mounts if mount.source == volume} & users
+            label = f"the volume {volume} on {machine.host}"
+            if others:
+                say(f"keep {label}, which {min(others)} uses")
+            elif volume in declared or volume_owner(volume):
+                say(f"{'would' if order.dry_run else 'will'} remove {label}")
+                chosen.append((machine, volume))
+            else:
+                say(f"keep {label}, which is external, or not known to be the project's own")
+    return chosen
+
+
+def remove_volumes(store: RecordStore, volumes: _Volumes, say: Progress) -> None:
+    """Remove volumes, and take them out of the record. Raises StrakeError."""
+    removed = set()
+    try:
+        for machine, volume in volumes:
+            query = {"deployment": store.record.name}
+            try:
+                store.client.request(machine.host, "DELETE", f"/volume/{volume}", query=query)
+            except Conflict as error:
+                say(f"warning: {error.message}")
+                continue
+            except ApiError as error:
+                if error.http_status not in (404, 405):
+                    raise
+                message = f"gear on {machine.host} is too old to remove volumes"
+                raise Conflict(
+                    message, "do it there", command=f"sudo podman volume rm {volume}"
+                ) from None
+            removed.add((machine.id, volume))
+    finally:
+        record = store.record
+        mounts = (mount for mount in record.mounts if (mount.machine, mount.source) not in removed)
+        store.save(
+            replace(
+                record,
+                current_hosts=record.current_hosts - removed,
+                copies=record.copies - removed,
+                former_places=record.former_places - removed,
+                mounts=frozenset(mounts),
+            )
+        )

@@ -1,0 +1,62 @@
+"""Remember the mount point of each directory that a container has started with.
+
+Below the mount point of a disk that is not mounted, a directory looks new or empty.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from contextlib import suppress
+from pathlib import Path, PurePosixPath
+from typing import Any
+
+from services.containers.host import mounts, paths
+from services.lib import files
+
+
+def remember(place: str) -> None:
+    """Note where a path is now. A full disk must not keep a container from starting."""
+    path = _target(place)
+    if not path.exists():
+        return
+    document = {
+        "place": place,
+        "mount_point": str(mounts.mount_point_of(path)),
+        "is_directory": path.is_dir(),
+    }
+    if document != _read(place):
+        with suppress(OSError):
+            paths.make_directory(paths.DIRECTORIES)
+            files.write(_file(place), json.dumps(document).encode(), mode=0o600)
+
+
+def was_directory(place: str) -> bool:
+    document = _read(place)
+    # A release that did not note the kind counted bytes only where a container writes.
+    return bool(document.get("is_directory", document.get("size") or document.get("is_volatile")))
+
+
+def is_unmounted(place: str) -> bool:
+    """Return whether a path leads below the mount point of its disk, which is not mounted."""
+    if not (mount_point := _read(place).get("mount_point")):
+        return False
+    path, disk = _target(place), Path(mount_point)
+    return path.is_relative_to(disk) and mounts.mount_point_of(path) in disk.parents
+
+
+def _target(place: str) -> Path:
+    return Path(os.path.realpath(paths.real(PurePosixPath(place))))
+
+
+def _read(place: str) -> dict[str, Any]:
+    try:
+        return dict(json.loads(_file(place).read_bytes()))
+    except (FileNotFoundError, ValueError, TypeError):
+        return {}
+
+
+def _file(place: str) -> Path:
+    from hashlib import sha256  # It is slow to load, and many containers have no directory.
+
+    return paths.real(paths.DIRECTORIES / f"{sha256(os.fsencode(place)).hexdigest()}.json")

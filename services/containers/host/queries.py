@@ -1,0 +1,40 @@
+"""Ask podman about images and networks only once during a deployment.
+
+Starting podman takes longer than all else that gear does for a container. Outside of `remembering`,
+as in the API's server, nothing is remembered.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from services.lib import proc
+from services.lib.machine import podman
+
+_caches: list[dict[tuple[str, ...], proc.Completed]] = []
+
+
+@contextmanager
+def remembering() -> Iterator[None]:
+    _caches.append({})
+    try:
+        yield
+    finally:
+        _caches.pop()
+
+
+def ask(*words: str, check: bool = False) -> proc.Completed:
+    """Run a podman command that changes nothing. A failure is not remembered."""
+    cache = _caches[-1] if _caches else {}
+    done = cache.get(words) or podman.run(*words, check=check)
+    if not done.returncode:
+        cache[words] = done
+    return done
+
+
+def forget(*kinds: str) -> None:
+    """Drop the responses to the commands that start with these words, after a change."""
+    for cache in _caches:
+        for words in [words for words in cache if words[0] in kinds]:
+            cache.pop(words, None)

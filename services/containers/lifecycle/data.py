@@ -1,0 +1,220 @@
+"""Collect the facts about a container's data on this host, for `model.data_rules` to judge.
+
+A deployment's container mounts the place to which a path led when gear checked it. So a changed
+symbolic link has no effect until a command has compared both places.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
+from pathlib import PurePosixPath
+from typing import Any
+
+from services.containers.api.messages import Progress
+from services.containers.host import disks, paths, storage, writers
+from services.containers.host.writers import Writer
+from services.containers.lifecycle import deployments, store
+from services.containers.model import data_rules
+from services.containers.model.container import Container, Volume
+from services.containers.model.data_rules import Contents, Facts, Verdict
+from services.containers.model.names import PREFIX
+
+_TEMPORARY = ("gear-run-", "gear-release-")
+
+
+def require_disks(container: Container, flags: Collection[str] = (), *, command: str = "") -> None:
+    """Raise Conflict if the disk of one of a container's directories is not mounted."""
+    for facts in _disk_facts(container):
+        data_rules.enforce(facts, flags, command=command)
+
+
+def require_startable(container: Container) -> None:
+    """Raise Conflict if an installed container must wait. Its unit asks this at each start."""
+    for facts in _start_facts(container):
+        data_rules.enforce(facts, command=f"gear start {container.name}")
+
+
+def admit(new: Container, flags: Collection[str], peers: Collection[str] = ()) -> Container:
+    """Return a container with the second servers that the user allows. Raises Conflict.
+
+    Args:
+        peers: containers with which it may share data, besides those of its deployment.
+    """
+    installed = {container.podman_name: container for container, *_ in store.records()}
+    old = next((other for other in installed.values() if other.name == new.name), None)
+    new = replace(new, shared_sources=old.shared_sources if old else ())
+    in_use = old.mounts if old and old.started else ()
+    related = {new.name, *peers, *deployments.peers_of(new.name)}
+    allowed = set(new.shared_sources)
+    own = {name for name, other in installed.items() if other.name in related}
+    for mount, writer in _second_servers(new, with_stopped=True):
+        if writer.name in own:
+            continue
+        if other := installed.get(writer.name):
+            # Among gear's containers, replicas may share anything but a server's own directory.
+            is_accepted = f"{mount.source}:{new.podman_name}" in other.shared_sources
+            if is_accepted or mount in in_use or not new.is_server_directory(mount):
+                continue
+        name = other.name if other else writer.name
+        data_rules.enforce(_writer_facts(new, mount, writer, name), flags)
+        allowed.add(_allowance(mount, writer))
+    return replace(new, shared_sources=tuple(sorted(allowed)))
+
+
+def prepare(container: Container) -> bool:
+    """Make a container's deleted directories again, as Docker does, and remember their disks.
+
+    Returns whether a running container has other directories than these.
+    """
+    has_changed = False
+    for mount in storage.directories(container):
+        has_changed |= disks.is_unmounted(mount.source)
+        place = PurePosixPath(storage.real_path(mount.source))
+        if not paths.real(place).exists() and disks.was_directory(mount.source):
+            paths.make_directory(place)
+            has_changed = True
+        disks.remember(mount.source)
+    return has_changed
+
+
+def follow_links(
+    old: Container,
+    new: Container,
+    progress: Progress,
+    flags: Collection[str] = (),
+    *,
+    is_rollback: bool = False,
+) -> Container:
+    """Return `new` with the places to which its paths lead now. Raises Conflict."""
+    if not (new.volumes and deployments.peers_of(new.name)):
+        return replace(new, data_places=())
+    places = {source: storage.resolved(source) for source in storage.data_directories(new)}
+    new = replace(new, data_places=tuple(places.items()))
+    had = {mount.path: mount.source for mount in old.placed_mounts}
+    for path, place, read_only in new.placed_mounts:
+        if not read_only and had.get(path, place) != place:
+            facts = Facts(
+                container=new.name,
+                place=place,
+                contents=storage.contents(place),
+                earlier_place=had[path],
+                earlier_contents=storage.contents(had[path]),
+                is_left_behind=is_rollback or deployments.is_left_behind(place),
+            )
+            for warning in data_rules.enforce(facts, flags, command="gear deploy"):
+                progress(f"warning: {warning}")
+    return new
+
+
+def warnings(container: Container) -> Iterator[str]:
+    """Say what would keep a container from starting, also at boot."""
+    name = container.name
+    for verdict, reason in map(data_rules.judge, _start_facts(container)):
+        if verdict is not Verdict.FINE:
+            flag = data_rules.OVERRIDES[verdict]
+            yield f"{reason}; that also holds at boot, unless you use `gear start {name} {flag}`"
+    for source, place in storage.relinked(container).items():
+        yield f"{source} leads elsewhere now, but {name} uses {place} until it is deployed again"
+
+
+def describe(container: Container) -> dict[str, Any]:
+    """Return where each of a container's mounts leads, and who else writes there, by source."""
+    relinked = storage.relinked(container)
+    shared = _other_writers(container)
+    found: dict[str, Any] = {source: {"SharedWith": names} for source, names in shared.items()}
+    for mount, placed in zip(container.mounts, container.placed_mounts, strict=True):
+        if placed in storage.directories(container):
+            found.setdefault(mount.source, {}).update(
+                Place=storage.real_path(placed.source),
+                IsRelinked=mount.source in relinked,
+                IsUnmounted=disks.is_unmounted(placed.source),
+                Loss=storage.loss(placed.source),
+            )
+    return found
+
+
+def _other_writers(container: Container) -> dict[str, list[str]]:
+    """Return the containers outside a container's deployment that write to its data, by source."""
+    related = {container.name, *deployments.peers_of(container.name)}
+    installed = {other.podman_name: other for other, *_ in store.records()}
+    places = _places(container, container.mounts)
+    found = [
+        writer
+        for writer in writers.find(places, with_stopped=True)
+        if writer.is_container and not _is_gears(writer, installed)
+    ]
+    for other in installed.values():
+        if other.name not in related:
+            for source, mount in _places(other, other.mounts).items():
+                if not mount.read_only:
+                    found += writers.overlapping(places, source, Writer("", other.name))
+    shared: dict[str, set[str]] = {}
+    for writer in found:
+        mount = places[writer.directory]
+        # A tool that sees a whole tree does not make a database's directory its own.
+        is_private = not mount.is_host_path or container.is_server_directory(mount)
+        if not (writer.is_above and is_private):
+            shared.setdefault(mount.source, set()).add(writer.name)
+    return {source: sorted(names) for source, names in shared.items()}
+
+
+def _disk_facts(container: Container) -> Iterator[Facts]:
+    for mount in storage.directories(container):
+        contents = Contents(is_unmounted=disks.is_unmounted(mount.source))
+        yield Facts(container=container.name, place=mount.source, contents=contents)
+
+
+def _start_facts(container: Container) -> Iterator[Facts]:
+    """`admit` has judged gear's own containers, so only the others count."""
+    yield from _disk_facts(container)
+    for mount, writer in _second_servers(container, with_stopped=False):
+        if not _is_gears(writer, {other.podman_name for other, *_ in store.records()}):
+            yield _writer_facts(container, mount, writer, writer.name)
+
+
+def _is_gears(writer: Writer, installed: Collection[str]) -> bool:
+    """A container that is being installed has a unit, but no record yet."""
+    has_unit = paths.real(paths.QUADLETS / f"{writer.name}.container").exists()
+    is_new = writer.name.startswith(PREFIX) and has_unit
+    return is_new or writer.name in installed or writer.name.startswith(_TEMPORARY)
+
+
+def _second_servers(container: Container, *, with_stopped: bool) -> Iterator[tuple[Volume, Writer]]:
+    """Yield the copies of a container's server that write to its data, and are not allowed yet."""
+    places = _places(container, [mount for mount in container.mounts if not mount.read_only])
+    for writer in writers.find(places, with_stopped=with_stopped):
+        mount = places[writer.directory]
+        ours = data_rules.servers_of(container.image, mount.path)
+        theirs = data_rules.servers_of(writer.image or writer.program, writer.path)
+        is_same_data = writer.is_exact or container.is_server_directory(mount)
+        is_allowed = _allowance(mount, writer) in container.shared_sources
+        # Earlier releases allowed a writer with another image by that image.
+        is_allowed |= any(
+            f"{mount.source}:image {name}" in container.shared_sources for name in theirs
+        )
+        if (
+            ours & theirs
+            and is_same_data
+            and not (is_allowed or writer.name.startswith(_TEMPORARY))
+        ):
+            yield mount, writer
+
+
+def _places(container: Container, mounts: Collection[Volume]) -> Mapping[str, Volume]:
+    return {
+        str(path): mount
+        for mount in mounts
+        if (path := storage.locate(container.place_of(mount.source)))
+    }
+
+
+def _allowance(mount: Volume, writer: Writer) -> str:
+    """Return what is remembered of an allowed writer. A process gets a new ID at each run."""
+    return f"{mount.source}:{re.sub('^the process [0-9]+ ', '', writer.name)}"
+
+
+def _writer_facts(container: Container, mount: Volume, writer: Writer, name: str) -> Facts:
+    verb = "also writes" if writer.is_running else "starts at the next boot, and then writes"
+    return Facts(container=container.name, place=mount.source, second_server=f"{name} {verb}")

@@ -1,0 +1,95 @@
+"""What the users of Compose type, through the real commands."""
+
+from collections import Counter
+
+import pytest
+
+from services.containers.lifecycle.testkit_histories import HostHistory
+
+SHOP = """
+services:
+  db: {{image: "{}", container_name: rows, healthcheck: {{test: ok}}, volumes: ["rows:/data"]}}
+  web:
+    image: web:1
+    restart: always
+    depends_on: [db]
+    environment: [VERSION]
+    volumes: ["media:/media", "both:/both"]
+volumes: {{rows: , media: {{external: true, name: shop_media}}, both: }}
+"""
+
+
+@pytest.fixture
+def deploy(host):
+    def deploy(*flags, image="web:1", top="", directory="shop", status=0):
+        file = host.root / directory / "compose.yaml"
+        file.parent.mkdir(exist_ok=True)
+        file.write_text(top + SHOP.format(image))
+        return host.gear(f"deploy {file}", *flags, status=status)
+
+    host.volumes.add("shop_media")
+    with HostHistory(host, 0, Counter()).simulated():
+        yield deploy
+
+
+def test_commands_take_a_project_or_a_service(host, deploy):
+    deploy()
+    assert not host.stderr
+    host.gear("install web:1 other --start")
+    assert host.gear("ps -q shop").split() == ["shop-db-1", "shop-web-1"]
+    for name in ("db", "shop-db", "rows"):
+        assert host.gear(f"restart {name}") == "Container shop-db-1 is restarted\n"
+    assert "there is no container" in host.gear("ps nothing", status=1)
+    host.registry["web:1"] = host.images["web:1"] = host.images["web:2"]
+    host.gear("update shop")
+    assert (host.image_of("shop-web-1"), host.image_of("other")) == ("web:2", "web:1")
+
+
+def test_a_container_name_is_podmans_name_also_for_those_that_wait(host, deploy):
+    deploy()
+    assert "ContainerName=rows\n" in host.loaded["ctr-shop-db-1.service"]
+    assert " sh rows\n" in host.loaded["ctr-shop-web-1.service"]
+    assert "rows is taken by shop-db-1" in deploy("--name=second", status=1)
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_removal_takes_only_the_projects_own_volumes(host, deploy, is_removed):
+    deploy()
+    host.gear("install web:2 other --start -v shop_both:/both")
+    if is_removed:
+        host.gear("delete shop")
+    assert "would remove the volume shop_rows" in deploy("--remove", "--volumes", "--dry-run")
+    assert "will remove the volume shop_rows" in host.gear("delete --volumes shop")
+    assert (host.volumes, list(host.running)) == ({"shop_media", "shop_both"}, ["other"])
+
+
+@pytest.mark.usefixtures("_quick_clock")
+def test_a_slow_service_keeps_running_and_the_error_has_the_way_back(host, deploy):
+    deploy()
+    assert "keeps running: after 900 s" in deploy("--timeout=900", image="sick", status=1)
+    assert host.image_of("shop-db-1") == "sick"
+    host.gear(host.stderr.rpartition(": gear ")[2])
+    assert host.image_of("shop-db-1") == "web:1"
+
+
+@pytest.mark.usefixtures("_quick_clock")
+def test_an_image_whose_pull_was_undone_is_not_tried_again_unasked(host, deploy, monkeypatch):
+    deploy()
+    host.registry["web:1"] = host.images["web:1"] = host.images["crash"]
+    assert "rolled back" in deploy("--pull", status=1)
+    monkeypatch.setenv("VERSION", "2")
+    deploy()
+    assert host.running["shop-web-1"] == ("web:1", "VERSION=2\n")
+
+
+def test_a_project_that_has_a_name_with_capitals_keeps_its_volumes(host, deploy):
+    deploy("--name=MyShop")
+    assert "Nothing to change" in deploy(top="name: MyShop")
+    assert "myshop_rows" not in host.volumes
+
+
+def test_a_renamed_directory_leads_to_the_former_name(host, deploy):
+    deploy()
+    (host.root / "shop").rename(host.root / "store")
+    deploy(directory="store", status=1)
+    assert host.stderr.endswith("pass --name shop\n")
