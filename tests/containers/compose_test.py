@@ -186,7 +186,7 @@ volumes: {files: }
     )
 
     blog.run(rival.format("blog_files").replace("-d", "-d --restart unless-stopped"))
-    assert "keeps blog-db-1 from starting" in blog.run("gear status blog")
+    assert "cannot start blog-db-1" in blog.run("gear status blog")
     system.reboot()
     retry(system, "journalctl -u ctr-blog-db-1 | grep 'cannot start.*rival also writes'", 60)
     blog.refused("gear exec blog-db-1 ls", "is not running")
@@ -194,8 +194,6 @@ volumes: {files: }
     blog.get("/", 8081)
 
     blog.run("gear stop --with compose.yaml; ln -s data link")
-    file = "/var/lib/containers/storage/volumes/blog_files/_data/open"
-    blog.refused(f"exec 7>{file}; gear start blog 7>&-; true", r"the process \d+ .* also writes")
     blog.run(rival.format("/srv/blog/link"))
     blog.refused("gear start blog", "rival also writes to .*/blog/data")
     blog.run("gear start --allow-shared blog; gear restart blog")
@@ -213,11 +211,59 @@ services:
     late.get("/add/first", 8082)
     system.reboot()
     retry(system, "journalctl -u ctr-late-db-1 | grep 'would start without its data'", 60)
-    late.refused("gear deploy compose.yaml", "would start without its data")
+    late.refused("gear deploy compose.yaml", "is not mounted")
     late.run("ln -sfn other link; mount --bind disk point")
     assert late.get("/add/second", 8082).split() == ["first", "second"]
     late.run("gear deploy --remove compose.yaml")
     late.refused("gear deploy compose.yaml", "has its data in .*/point")
+
+
+def test_a_slow_migration_is_left_running(system):
+    services = """
+services:
+  app:
+    <<: *probe
+    entrypoint: [sh, -c, "sleep ${MIGRATION:-0}; exec python3 -S /log/probe.py app -"]
+    healthcheck: *check
+"""
+    slow = Project(system, "slow", services)
+    slow.run("gear deploy compose.yaml")
+    slow.refused(
+        "MIGRATION=15 gear deploy --timeout 2 compose.yaml", "(?s)keeps running.*--rollback"
+    )
+    assert "Nothing to change" in slow.run("MIGRATION=15 gear deploy compose.yaml")
+    assert "update slow-app-1" in slow.run("gear deploy --rollback compose.yaml")
+    slow.run("gear delete slow")
+
+
+def test_a_self_hosters_commands_meet_no_refusal_and_no_warning(system):
+    services = """
+services:
+  web:
+    <<: *probe
+    container_name: front
+    command: web -
+    volumes: ["./log:/log", "./web.conf:/web.conf:ro", "/srv/media:/media:z", "rows:/data"]
+volumes: {rows: }
+"""
+    home = Project(system, "home", services, {"web.conf": "one"})
+    assert "warning" not in home.run("gear deploy compose.yaml")
+    assert home.run("echo two >web.conf; docker exec front cat /web.conf") == "two"
+    home.run("gear exec web sh -c 'echo photo >/upload'")
+    assert "Not kept: /upload (" in home.run("gear status home")
+    assert "home-web-1" in home.run("gear ps home") and "Started" in home.run("gear logs home")
+
+    home.run("podman tag python fileserver")
+    server = "--name files --stop-signal KILL -v /srv/media:/data fileserver sleep 9999"
+    home.run(f"podman run -d --restart always {server}")
+    assert "/srv/media is left out" in home.run("gear backup home all.zip")
+    home.run("echo film >/srv/media/film; gear restore --replace home all.zip")
+    system.reboot()
+    assert retry(system, "gear exec front cat /media/film", 60).strip() == "film"
+    assert "remove the volume home_rows" in home.run(
+        "podman rm -f files; gear delete --volumes home"
+    )
+    home.refused("podman volume inspect home_rows", "no such volume")
 
 
 def test_services_may_wait_for_each_other_or_finish(system):

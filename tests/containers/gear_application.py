@@ -144,9 +144,10 @@ def update(app: Application) -> None:
 
 
 def bad_update(app: Application) -> None:
-    """A version that fails its health check is rolled back."""
+    """A version that fails its check can reach the database, so it runs until it is rolled back."""
     _release(app, 3, status=500)
-    app.refused(f"deploy shop.json {app.hosts}", "the deployment was rolled back")
+    app.refused(f"deploy shop.json {app.hosts}", "go back: gear deploy --rollback shop.json")
+    app.gear(f"deploy --rollback shop.json {app.hosts}")
     check(app)
 
 
@@ -191,14 +192,14 @@ def run(front: System, back: System, log: Callable[[str], object], *, short: boo
         log("the same file changes nothing when the other machine deploys it")
         update(app)
         log("a new commit has replaced the web container, and only that")
-        bad_update(app)
-        log("an unhealthy version was rolled back")
         front.reboot()
         check(app)
         log("the application and its link are back after a reboot")
         git_server.start(front.run)
         roll_back(app)
         log("the deployment is rolled back on request")
+        bad_update(app)
+        log("an unhealthy version was reported, and rolled back on request")
         isolated(app)
         log("an isolated container has its link, its volume and its variables")
     move_database(app)

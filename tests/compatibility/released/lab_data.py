@@ -107,12 +107,25 @@ def check_gear(archive: Path, system: System, work: Path) -> str:
     summary = recorded.expect_outputs(commands, output, _OF_RUNNING_CONTAINERS)
     if not (expected.parent / "files/db.zip").exists():  # The first samples have no backup.
         _update_deployment(system)
-        return f"{summary}, shop.json updated"
+        return f"{summary}, shop.json updated and rolled back"
     _restore_volume(system, expected)
-    if not (expected.parent / "files/shop.zip").exists():
-        return f"{summary}, db.zip restored and deployed"
-    _restore_project(system, expected)
-    return f"{summary}, db.zip and shop.zip restored and deployed"
+    _update_and_roll_back_project(system)
+    return f"{summary}, its backup restored, the project updated and rolled back"
+
+
+def _update_and_roll_back_project(system: System) -> None:
+    """Change a variable and go back. The mounted file is the one in the project's directory."""
+    show = "gear exec shop-web-1 sh -c 'echo edition $EDITION; cat /etc/web.conf'"
+    script = f"""
+        cd {_SAMPLE}/files
+        echo EDITION=3 >shop/shop.env
+        gear deploy shop/compose.yaml
+        echo edited >shop/web.conf
+        {show}
+    """
+    expect_in("edition 3\nedited", succeed(system, script))
+    back = f"cd {_SAMPLE}/files; gear deploy --rollback shop/compose.yaml; {show}"
+    expect_in("edition 2", succeed(system, back))
 
 
 def _update_deployment(system: System) -> None:
@@ -130,6 +143,14 @@ def _update_deployment(system: System) -> None:
     """
     expect_in("update db-1", succeed(system, f"{PODMAN_SETUP}\n{script}"))
     expect_in("new\nkept", succeed(system, "gear exec db-1 cat /version /data/row"))
+    script = f"""
+        cd {_SAMPLE}/files
+        sed -i s/dbpw/changed/ shop.json
+        gear deploy shop.json
+        gear deploy --rollback shop.json
+        gear exec db-1 sh -c 'echo $PASSWORD; cat /data/row'
+    """
+    expect_in("dbpw\nkept", succeed(system, script))
 
 
 def _restore_volume(system: System, expected: Path) -> None:
@@ -139,12 +160,16 @@ def _restore_volume(system: System, expected: Path) -> None:
         return system.run(f"cd {_SAMPLE}/files && {command}").text
 
     system.run(PODMAN_SETUP)
-    output("sh -e make-image.sh && gear restore shop-db-1 db.zip")
+    has_directories = (expected / "state.txt").exists()
+    backup = "--replace shop shop.zip" if has_directories else "shop-db-1 db.zip"
+    output(f"sh -e make-image.sh && gear restore {backup}")
     recorded.expect_output(expected / "volume.txt", output("sh list-volume.sh shop_rows"))
     output("gear deploy shop/compose.yaml")
     running = output("podman ps --format '{{.Names}}'")
     for name in ("shop-db-1", "shop-web-1"):
         expect_in(name, running)
+    if has_directories:
+        recorded.expect_output(expected / "state.txt", output("sh list-state.sh"))
     recorded.expect_output(expected / "volume.txt", output("sh list-volume.sh shop_rows"))
 
 
