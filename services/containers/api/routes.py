@@ -63,6 +63,7 @@ ROUTES: Sequence[Route] = (
     Route("POST", "/container/{id}/rollback", _CHANGES, "roll_back"),
     Route("POST", "/container/{id}/update", _CHANGES, "update"),
     Route("POST", "/container/{id}/run", _CHANGES, "run", max_bytes=MAX_DEPLOYMENT_BYTES),
+    Route("POST", "/containers/restart", _CHANGES, "restart_together"),
     Route("DELETE", "/containers", _CHANGES, "purge"),
     Route("PUT", "/environment/{id}", _CHANGES, "set_environment"),
     Route("PATCH", "/environment/{id}", _CHANGES, "set_environment"),

@@ -102,6 +102,9 @@ class _Deployment:
         for warning in warnings:
             self._say(f"warning: {warning}")
         warnings[:0] = self._said + self._warn_once(notices.about_project(self._wanted, steps))
+        for step in steps:
+            if step.keeps_image:
+                self._say(f"{step.name} keeps its image; to try the newer one again, pass --pull")
         doomed = []
         if self._order.remove_volumes:
             doomed = removal.choose_volumes(self._order, self._record, self._machines, self._say)
@@ -303,19 +306,21 @@ class _Deployment:
 
     def _kept_images(self, ids: dict[str, str]) -> dict[str, str]:
         """Return the present image of each instance whose tag still names a rejected one."""
-        kept, current = {}, self._record.current
+        current = self._record.current
+        if not current or self._order.pull or self._order.rollback:
+            return {}
+        placed = {(instance.id, instance.on) for instance in current.description.instances}
+        kept = {}
         for instance in self._wanted.instances:
-            component = self._wanted.components[instance.component]
-            is_asked_for = (
-                self._order.pull or self._order.rollback or component.pull or component.build
-            )
-            if current and ids[instance.id] in self._record.rejected_images and not is_asked_for:
+            if (
+                ids[instance.id] in self._record.rejected_images
+                and (instance.id, instance.on) in placed
+            ):
+                component = self._wanted.components[instance.component]
                 old = current.description.components.get(instance.component)
-                has_run_here = any(
-                    (other.id, other.on) == (instance.id, instance.on)
-                    for other in current.description.instances
-                )
-                if old and has_run_here and old.template.image == component.template.image:
+                image = self._machines[instance.on].images.get(component.template.image)
+                is_asked_for = component.pull or component.build or (image and image.built)
+                if old and old.template.image == component.template.image and not is_asked_for:
                     kept[instance.id] = current.image_ids[instance.id]
         return kept
 
@@ -409,8 +414,12 @@ class _Deployment:
             way_back = self._order.rollback_command
             if not after.previous:
                 way_back = way_back.replace("--rollback", "--remove")
-            hint = "when it is healthy, deploy again to finish, perhaps with --timeout; or go back"
-            raise Slow(error.message, hint, command=way_back) from None
+            if all(step.action in (Action.KEEP, Action.START) for step in steps):
+                way_back = ""
+            hint = "when it is healthy, deploy again to finish, perhaps with --timeout"
+            raise Slow(
+                error.message, f"{hint}; or go back" if way_back else hint, command=way_back
+            ) from None
         except BaseException as error:
             with uninterrupted():
                 store.record = replace(

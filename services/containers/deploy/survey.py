@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Interface
 from typing import Any, NamedTuple, TypeVar
 
-from services.containers.api.errors import ApiError, Conflict
+from services.containers.api.errors import ApiError, Conflict, Slow
 from services.containers.client import Client, Host
 from services.containers.deploy import record as records
 from services.containers.deploy.record import Record
@@ -197,9 +197,13 @@ def _is_unmounted(loss: str) -> bool:
 
 
 def each(client: Client, items: Iterable[Item], function: Callable[[Item], Value]) -> list[Value]:
-    """Call a function as `Client.each` does. When all calls have ended, raise the first error."""
+    """Call a function as `Client.each` does. When all calls have ended, raise the first error.
+
+    `Slow` comes before the others, which would undo the deployment.
+    """
     values: list[Any] = []
-    for outcome in client.each(items, function):
+    outcomes = client.each(items, function)
+    for outcome in sorted(outcomes, key=lambda outcome: not isinstance(outcome.error, Slow)):
         if outcome.error:
             raise outcome.error
         values.append(outcome.value)

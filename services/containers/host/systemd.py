@@ -34,8 +34,8 @@ def start(*units: str) -> None:
     systemctl.run("start", *units, timeout=_TIMEOUT_S)
 
 
-def restart(unit: str) -> None:
-    systemctl.run("restart", unit, timeout=_TIMEOUT_S)
+def restart(*units: str) -> None:
+    systemctl.run("restart", *units, timeout=_TIMEOUT_S)
 
 
 def stop(units: Iterable[str], *, wait: bool = True) -> None:

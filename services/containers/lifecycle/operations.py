@@ -201,8 +201,10 @@ def start(
                 progress(f"warning: {warning}")
         if not old.started and not local_images.find_image(new.image_id):
             raise NotFound(f"the image of {name}, {new.image}, is gone", f"install {name} again")
-        if overrides or not is_running:  # A running container's unit checks for itself.
+        if overrides or not is_running:
             new = data.admit(new, overrides)
+        elif restart:  # Its unit would refuse only after it has stopped.
+            data.require_startable(new)
         if launches and not (is_running and old.has_identity):
             new = addressing.attached(new, old, _others(name))
         variables = store.find_variables(new.environment_id) or {}

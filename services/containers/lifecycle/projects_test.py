@@ -39,6 +39,8 @@ def test_commands_take_a_project_or_a_service(host, deploy):
     assert host.gear("ps -q shop").split() == ["shop-db-1", "shop-web-1"]
     for name in ("db", "shop-db", "rows"):
         assert host.gear(f"restart {name}") == "Container shop-db-1 is restarted\n"
+    assert host.gear("restart shop").count("is restarted") == 2
+    assert host.events[-2:] == ["start shop-db-1", "start shop-web-1"]
     assert "there is no container" in host.gear("ps nothing", status=1)
     host.registry["web:1"] = host.images["web:1"] = host.images["web:2"]
     host.gear("update shop")

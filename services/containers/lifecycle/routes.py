@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from services.containers.api.messages import Request, Response, known_fields
 from services.containers.host import paths
-from services.containers.lifecycle import environments, holds, inventory, operations, store
+from services.containers.lifecycle import (
+    environments,
+    group_restart,
+    holds,
+    inventory,
+    operations,
+    store,
+)
 from services.containers.lifecycle.change import has_newer_variables
 from services.containers.lifecycle.operations import Result
 from services.containers.model import data_rules, documents
@@ -49,6 +56,14 @@ def restart(request: Request) -> Response:
         overrides=_overrides(request),
     )
     return _changed(result, "is restarted")
+
+
+def restart_together(request: Request) -> Response:
+    """Restart running containers at once, and return the result of each that runs again."""
+    names = known_fields(request.json(), "the request", Containers=list).get("Containers", ())
+    restarted = group_restart.restart(list(map(str, names)), request.progress) if names else []
+    results = (_changed(Result(container, True, True), "is restarted") for container in restarted)
+    return Response({result.data["Id"]: [result.data, result.text] for result in results})
 
 
 def roll_back(request: Request) -> Response:

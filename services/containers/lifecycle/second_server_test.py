@@ -33,7 +33,7 @@ def test_a_second_server_is_refused_until_it_is_allowed(host, mount):
     (host.root / "proc/7").rename(host.root / "proc/8")
     host.gear("restart db")
     (host.root / "proc/8/comm").write_text("postmaster\n")
-    assert "(postmaster) also writes" in host.gear("restart db --allow-empty", status=1)
+    assert "(postmaster) also writes" in host.gear("restart db", status=1)
 
 
 @pytest.mark.parametrize(

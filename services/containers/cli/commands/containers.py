@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from services.containers.api.errors import NotFound
+from services.containers.api.errors import Conflict, NotFound
 from services.containers.api.messages import Response
 from services.containers.cli.names import add_allow_shared, add_names, locators
 from services.containers.cli.output import print_json, print_stream, report_errors
@@ -355,8 +355,27 @@ def _each(
     for outcome in client.each(targets, send):
         is_unknown = isinstance(outcome.error, NotFound)
         members = _project_members(client, outcome.item, suffix) if is_unknown else []
-        outcomes += client.each(members, send) if members else [outcome]
+        is_plain_restart = suffix == "/restart" and "1" not in (query or {}).values()
+        done = _restart_together(client, members) if is_plain_restart and len(members) > 1 else []
+        rest = [member for member in members if member not in (result.item for result in done)]
+        outcomes += [*done, *client.each(rest, send)] if members else [outcome]
     return outcomes
+
+
+def _restart_together(
+    client: Client, members: Sequence[Locator]
+) -> list[Outcome[Locator, Response]]:
+    """Return the members that the host has restarted. Each of the others needs its own request."""
+    body = {"Containers": [member.name for member in members]}
+    try:
+        results = client.request(members[0].host, "POST", "/containers/restart", body).data
+    except (NotFound, Conflict):  # The host is older, or one of the members has to wait.
+        return []
+    return [
+        Outcome(member, Response(*results[member.name]))
+        for member in members
+        if member.name in results
+    ]
 
 
 def _project_members(client: Client, project: Locator, suffix: str) -> list[Locator]:
