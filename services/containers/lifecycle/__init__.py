@@ -14,7 +14,8 @@ The parts, from top to bottom:
                   the API's routes for changes, for links and for reports
     clean         finds what an interrupted change or a manual edit has left, and puts it right
     operations    what can be done to the containers of this host
-    group_restart restarts the containers of a project together
+    group_restart
+                  restarts the containers of a project together
     environments  reads and changes the named sets of variables that containers share
     status        reports the state of containers
     change        takes a container from one definition to another, or leaves it as it was
