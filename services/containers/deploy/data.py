@@ -209,20 +209,11 @@ class Data:
         """Return the record with the hosts of the data that the survey has found."""
         current_hosts = set(self.record.current_hosts)
         names = {name for instance in self.wanted.instances for name in self.volumes_of(instance)}
-        for key, machine in self.machines.items():
-            mounts = [
-                mount
-                for installed in machine.containers.values()
-                for mount in installed.container.mounts
-            ]
-            names |= {
-                mount.source for mount in mounts if not (mount.read_only or mount.is_host_path)
-            }
-            current_hosts |= {
-                (key, mount.source)
-                for mount in mounts
-                if mount.is_host_path and not mount.read_only
-            }
+        for key, mount in self._written_mounts():
+            if mount.is_host_path:
+                current_hosts.add((key, mount.source))
+            else:
+                names.add(mount.source)
         only_read = {
             mount.source
             for instance in self.wanted.instances
@@ -248,6 +239,14 @@ class Data:
         return replace(
             self.record, current_hosts=frozenset(current_hosts), copies=frozenset(copies)
         )
+
+    def _written_mounts(self) -> Iterator[tuple[str, Volume]]:
+        """Yield the writable mounts of the deployment's containers, each with its machine."""
+        for key, machine in self.machines.items():
+            for installed in machine.containers.values():
+                yield from (
+                    (key, mount) for mount in installed.container.mounts if not mount.read_only
+                )
 
     def _may_have(self, key: str, volume: str) -> bool:
         return key not in self.machines or volume in self.machines[key].volumes
@@ -304,13 +303,7 @@ class Data:
         }
         known = {instance.id for instance in self.record.deployed.instances}
         written = {*self.record.current_hosts}
-        for key, machine in self.machines.items():
-            mounts = (
-                mount
-                for installed in machine.containers.values()
-                for mount in installed.container.mounts
-            )
-            written |= {(key, mount.source) for mount in mounts if not mount.read_only}
+        written |= {(key, mount.source) for key, mount in self._written_mounts()}
         for instance in members:
             for mount in self._mounts(instance) if instance.id not in known else ():
                 left = sorted(

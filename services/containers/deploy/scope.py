@@ -53,14 +53,7 @@ def find_scope(client: Client, order: DeployRequest) -> Scope:
     stored, lost = _follow_record(survey, name, order)
     if order.has_derived_name and name in alive:
         records.check_same(order.description, stored, order.origin)
-    sites = [machine.id for machine in named]
-    revision = stored.rollback_target() if order.rollback and stored.current else stored.current
-    if order.remove:
-        sites = []
-    elif revision and (order.rollback or not (order.hosts or listed)):
-        sites = [key for key in revision.machines if key not in lost]
-        if not sites:
-            raise Conflict(f"all hosts of {name} are abandoned", "name other hosts")
+    sites = _sites(order, stored, named, lost, has_hosts=bool(order.hosts or listed))
     wanted = order.target(
         stored, {name for machine in survey.machines.values() for name in machine.names}
     )
@@ -74,6 +67,32 @@ def find_scope(client: Client, order: DeployRequest) -> Scope:
             f"{survey.machines[outside[0]].host} is not among the hosts", "add it to them"
         )
     record = replace(stored, claims=stored.claims | _taken_over(survey, name, on))
+    warnings = _abandoned(stored, lost)
+    sites = list(dict.fromkeys([*sites, *moves.values()]))
+    return Scope(survey, stored, record, wanted, sites, moves, warnings, lost)
+
+
+def _sites(
+    order: DeployRequest,
+    stored: Record,
+    named: Sequence[SurveyedHost],
+    lost: Collection[str],
+    *,
+    has_hosts: bool,
+) -> list[str]:
+    """Return the machines on which instances may run. `has_hosts` says if the user named any."""
+    revision = stored.rollback_target() if order.rollback and stored.current else stored.current
+    if order.remove:
+        return []
+    if not revision or (has_hosts and not order.rollback):
+        return [machine.id for machine in named]
+    if not (sites := [key for key in revision.machines if key not in lost]):
+        raise Conflict(f"all hosts of {stored.name} are abandoned", "name other hosts")
+    return sites
+
+
+def _abandoned(stored: Record, lost: Collection[str]) -> list[str]:
+    """Return a warning for all that stays on the abandoned machines."""
     warnings = [
         f"{instance.id} is abandoned on {stored.contacts[instance.on].locator}, with its volumes"
         for instance in stored.deployed.instances
@@ -85,8 +104,7 @@ def find_scope(client: Client, order: DeployRequest) -> Scope:
         for key, volume in sorted(stored.current_hosts)
         if key in lost and key not in hosts
     )
-    sites = list(dict.fromkeys([*sites, *moves.values()]))
-    return Scope(survey, stored, record, wanted, sites, moves, warnings, lost)
+    return warnings
 
 
 def _all_records(survey: Survey) -> tuple[list[Record], set[str]]:
