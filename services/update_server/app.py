@@ -36,7 +36,7 @@ from services.update_server.options import Options
 from services.update_server.repository import files
 from services.update_server.repository.location import Location
 from services.update_server.repository.mirror import Mirror
-from services.update_server.store import lineage, machines
+from services.update_server.store import machines, restore_history
 
 OMAHA_PATHS = (omaha.UPDATE_PATH, f"{omaha.UPDATE_PATH}/")
 _TICK = 1.0
@@ -53,7 +53,7 @@ class App:
         self._credentials = MachineCredentials(server.db)
         self._admission = Admission(options.new_machines_per_minute, options.max_machines)
         self._ticker = Ticker(server)
-        self._batches = Batches(server, self._admission, self._ticker.steady_since)
+        self._batches = Batches(server, self._admission)
         self._omaha = OmahaEndpoint(
             server, self._batches, self._credentials.identify, options.api.public_url
         )
@@ -141,7 +141,7 @@ class App:
         async with self._server.db.read() as conn:
             self._admission.machines = await machines.total(conn)
             # A move refuses while it sees a server, but a connection pooler can hide one.
-            self._database_moved = bool((await lineage.load(conn)).moved_to)
+            self._database_moved = bool((await restore_history.load(conn)).moved_to)
 
     def _outdated(self, path: str) -> str:
         """Return why a request must not be answered from a former database or repository, or ""."""

@@ -14,14 +14,14 @@ from pathlib import Path
 from services.lib import files
 from services.lib.runtime import locks
 from services.update_server.errors import ConflictError
-from services.update_server.store import lineage
+from services.update_server.store import restore_history
 from services.update_server.store.copy import is_used
 from services.update_server.store.database import FILE_NAME, Database
 
 TRUST = "trust"
 _MARKER = "last-database"
 _LOADED_AT = "last-load"
-"""Has `Lineage.loaded_at` of that database. Unlike a URL, it tells two copies apart."""
+"""Has `RestoreHistory.loaded_at` of that database. Unlike a URL, it tells two copies apart."""
 
 
 @contextlib.contextmanager
@@ -60,7 +60,7 @@ def moved_to(directory: Path) -> str | None:
 async def require_own_database(directory: Path, db: Database, *, start_empty: bool) -> None:
     """Raise ConflictError if a database is not the one that has the directory's data."""
     async with db.read() as conn:
-        loaded_at = (await lineage.require_current(conn, db.name)).loaded_at
+        loaded_at = (await restore_history.require_current(conn, db.name)).loaded_at
         used = await is_used(conn)
     on_sqlite, last = db.engine.dialect.name == "sqlite", _remembered(directory)
     if used and on_sqlite and (other := moved_to(directory)):

@@ -18,8 +18,10 @@ from services.update_server.api.access import Access, AppId, Authenticated, one,
 from services.update_server.api.routing import Input, Items, Name, Text, items
 from services.update_server.api.statistics import PRESENT
 from services.update_server.auth.roles import Role
+from services.update_server.policy import stages
 from services.update_server.store import catalog, machines, rows, schema, strays
 from services.update_server.store.groups import lock
+from services.update_server.store.rollouts import latest_of
 from services.update_server.store.schema import groups, tallies
 
 router = routing.router("groups")
@@ -50,6 +52,16 @@ class NewGroup(GroupChanges):
     paused: bool = Field(default=False, description="Give no updates until it is unpaused.")
 
 
+class Proof(BaseModel):
+    """What an earlier rollout has shown about its version."""
+
+    cleared: tuple[str, ...] = Field(description="The variants on which it has worked.")
+    failed: tuple[str, ...] = Field(description="The variants with only failures.")
+    pilots: dict[str, str] = Field(default={}, description="It is always empty.")
+    soak: float = Field(description="The longest soak of its stages.")
+    barriers: tuple[model.BarrierTrial, ...]
+
+
 class Group(BaseModel):
     """A group. Its figures leave out the machines that are gone."""
 
@@ -64,9 +76,10 @@ class Group(BaseModel):
     paused_at: float | None
     halts: dict[str, model.Halt] = Field(description="The versions that were stopped or cancelled.")
     last_plan: model.Plan = Field(description="The plan of the last rollout that was no downgrade.")
-    proven: dict[str, model.Proof] = Field(
+    earlier: tuple[str, ...] = Field(
         description="The earlier versions for machines that cannot have the rollout's."
     )
+    proven: dict[str, Proof] = Field(description="Those of them that have reached 100 %.")
     machines: int
     versions: dict[str, int]
     states: dict[str, int]
@@ -186,6 +199,22 @@ async def _require_channel(conn: AsyncConnection, app_id: str, name: str) -> Non
     await one(conn, schema.channels.select().filter_by(app_id=app_id, name=name), f"channel {name}")
 
 
+async def _proven(conn: AsyncConnection, group: model.Group) -> dict[str, Proof]:
+    found, proven = await latest_of(conn, group, group.earlier), {}
+    for version in group.earlier:
+        if (rollout := found.get(version)) and rollout.percent >= 100:
+            tallies = sorted(rollout.variants.items())
+            proven[version] = Proof(
+                cleared=tuple(name for name, tally in tallies if tally.succeeded),
+                failed=tuple(
+                    name for name, tally in tallies if tally.failed and not tally.succeeded
+                ),
+                soak=stages.longest_soak(rollout),
+                barriers=rollout.barriers,
+            )
+    return proven
+
+
 async def describe(
     access: Access, conn: AsyncConnection, app_id: str | None = None, group_id: str | None = None
 ) -> list[Group]:
@@ -203,6 +232,7 @@ async def describe(
     return [
         Group(
             **{field.name: getattr(group, field.name) for field in dataclasses.fields(group)},
+            proven=await _proven(conn, group),
             channel_version=catalogs[group.app_id].head(group.channel),
             paused=group.paused_at is not None,
             machines=states[group.app_id, group.id].total(),

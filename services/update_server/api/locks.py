@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 
+from pydantic import Field
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update_server.api import routing
@@ -23,6 +24,11 @@ router = routing.router("locks")
 
 class Slots(Input):
     slots: int
+    expire_after: float | None = Field(
+        default=None,
+        description="The seconds after its holder's last request at which a slot is free again."
+        " With null, it never is. Without this field, the setting stays.",
+    )
 
 
 @router.get("/locks")
@@ -38,7 +44,9 @@ async def set_lock_slots(access: Authenticated, name: str, new: Slots) -> LockGr
     access.caller.require(Role.OPERATOR)
     async with access.db.write() as conn:
         await semaphore.set_slots(conn, name, new.slots)
-        await access.record(conn, "lock.updated", name, slots=new.slots)
+        if "expire_after" in new.model_fields_set:
+            await semaphore.set_expiry(conn, name, new.expire_after)
+        await access.record(conn, "lock.updated", name, **new.model_dump(exclude_unset=True))
         return next(group for group in await visible(access, conn) if group.name == name)
 
 

@@ -42,6 +42,9 @@ _GAUGES = {
     "rollout_percent": "The share of the group that the rollout has reached.",
     "rollout_updates": "The rollout's updates by result.",
     "rollout_seconds_left": "The estimated time until the rollout finishes.",
+    "rollout_stalled": "Whether the rollout is on hold, or has not moved for too long.",
+    "rollout_last_progress_timestamp_seconds": "When a rollout that has work left last moved.",
+    "rollout_stalled_machine": "Some machines that a stalled rollout waits for, with their state.",
     "lock_slots": "The slots of a reboot lock.",
     "lock_holders": "The clients that hold a slot.",
     "lock_oldest_holder_seconds": "The time for which the oldest holder has had its slot.",
@@ -97,6 +100,13 @@ def _of_group(group: groups.Group) -> Iterator[_Reading]:
             yield "rollout_updates", labels | {"result": result}, getattr(rollout, result)
         if rollout.progress.seconds_left is not None:
             yield "rollout_seconds_left", labels, rollout.progress.seconds_left
+        yield "rollout_stalled", labels, rollout.stalled_at is not None
+        if rollout.moved_at is not None:
+            yield "rollout_last_progress_timestamp_seconds", labels, rollout.moved_at
+        if rollout.stalled_at is not None:
+            for machine in rollout.progress.machines:
+                named = {"machine": machine.id, "alias": machine.alias, "state": machine.state}
+                yield "rollout_stalled_machine", labels | named, 1
 
 
 async def _of_waiting(access: Access, conn: AsyncConnection) -> list[_Reading]:

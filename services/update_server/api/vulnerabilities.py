@@ -24,7 +24,7 @@ from services.update_server.policy import exposure
 from services.update_server.policy.catalog import above
 from services.update_server.policy.exposure import Build, Exposure, Question, UpdateStatus
 from services.update_server.policy.waits import moment
-from services.update_server.store import catalog, lineage, schema, strays
+from services.update_server.store import catalog, restore_history, schema, strays
 from services.update_server.store.schema import groups, machines
 
 router = routing.router("vulnerabilities")
@@ -201,7 +201,7 @@ async def _fleet(
         registered.where(await access.scoped(conn, machines, None, query.group_id)),
         unregistered.where(access.visible(schema.strays, None, query.group_id)),
     ).subquery()
-    restored = both.c.last_seen <= (await lineage.load(conn)).heard_until
+    restored = both.c.last_seen <= (await restore_history.load(conn)).heard_until
     chosen = sa.select(both, restored.label("restored")).where(both.c.app_id == model.OS_APP_ID)
     return (chosen.where(both.c.id == machine_id) if machine_id else chosen).subquery()
 
@@ -368,7 +368,7 @@ async def _forgotten(
             "machines that may be exposed, but were deleted with their group or after"
             f" --forget-after, and are not counted: {count}{more}"
         )
-    restored_at = (await lineage.load(conn)).restored_at
+    restored_at = (await restore_history.load(conn)).restored_at
     if access.now - restored_at < _RESTORE_NOTED_FOR:
         notes.append(
             f"a backup was restored at {moment(restored_at)}; machines that are newer than it are"

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from services.update_server.checks.admission import Admission
 from services.update_server.checks.transaction import (
@@ -33,10 +33,7 @@ _Waiting = tuple[Submission, "asyncio.Future[Answer | Refusal]"]
 class Batches:
     """The queue of reports, and the one task of this process that stores them."""
 
-    def __init__(
-        self, server: Server, admission: Admission, steady_since: Callable[[], float] = lambda: 0.0
-    ) -> None:
-        self._steady_since = steady_since
+    def __init__(self, server: Server, admission: Admission) -> None:
         self._server, self._admission = server, admission
         self._catalogs = Catalogs()
         self._waiting: list[_Waiting] = []
@@ -88,14 +85,7 @@ class Batches:
         while True:
             try:
                 async with server.db.write() as conn:
-                    batch = Batch(
-                        conn,
-                        self._catalogs,
-                        self._admission,
-                        server.clock,
-                        server.files,
-                        self._steady_since(),
-                    )
+                    batch = Batch(conn, self._catalogs, self._admission, server.clock, server.files)
                     return await batch.run(submissions, more_groups)
             except MoreGroupsError as error:
                 # Each round adds a group. Locking it out of order could deadlock.

@@ -14,8 +14,16 @@ from services.update_server.checks.transaction import (
 )
 from services.update_server.model import BUSY, State
 from services.update_server.model.settings import MAX_PERIOD
-from services.update_server.policy import lifecycle, pilots
-from services.update_server.store import audit, machines, participants, samples, schema, strays
+from services.update_server.policy import lifecycle
+from services.update_server.store import (
+    audit,
+    evidence,
+    machines,
+    participants,
+    samples,
+    schema,
+    strays,
+)
 from services.update_server.store.catalog import Catalogs
 from services.update_server.store.database import Database
 from services.update_server.store.schema import events, grants, groups, tallies
@@ -96,7 +104,7 @@ async def _drop_empty_tallies(db: Database) -> None:
 async def _mark_updating_gone(
     db: Database, group: tuple[str, str], now: float, since: float
 ) -> bool:
-    """These machines count as failures, which needs the group's lock."""
+    """These machines may count as silent, which needs the group's lock."""
     async with db.write() as conn:
         locked = await lock_group(conn, Catalogs(), group, lambda: now)
         found = await machines.lock_unseen(conn, group, BUSY, since, _CHUNK)
@@ -143,15 +151,16 @@ async def _delete_audit(db: Database, retention: Retention, now: float) -> bool:
 
 
 async def _forget(db: Database, group: tuple[str, str], now: float, since: float) -> bool:
-    """Delete gone machines, unless a rollout waits for one or an operator has ordered it back."""
+    """Delete gone machines, except those that a rollout needs or an operator has ordered back."""
     machine = schema.machines.c
     async with db.write() as conn:
         locked = await lock_group(conn, Catalogs(), group, lambda: now)
         kept = machine.left_version != ""
         if locked and (rollout := locked.rollout):
-            kept |= machine.id.in_(pilots.awaited(locked.group, rollout))
+            kept |= machine.id.in_([trial.pilot for trial in rollout.barriers if not trial.passed])
+            kept |= evidence.is_canary(rollout)
             if rollout.percent < 100:
-                kept |= (machine.version == rollout.version) & (machine.target == rollout.version)
+                kept |= (machine.version == rollout.version) & machine.updated_at.is_not(None)
         found = await machines.lock_unseen(conn, group, [State.GONE], since, _CHUNK, ~kept)
         if found:
             await strays.note_forgotten(conn, group[0], found)

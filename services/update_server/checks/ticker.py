@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import time
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import sqlalchemy as sa
 
@@ -21,19 +21,21 @@ from services.update_server.checks.transaction import (
 )
 from services.update_server.context import Server
 from services.update_server.errors import UnavailableError
-from services.update_server.model import Group, Rollout, RolloutState
-from services.update_server.policy import clock, lifecycle, widening
+from services.update_server.model import Group, Rollout, RolloutState, State
+from services.update_server.policy import clock, evidence, lifecycle, stalls, widening
 from services.update_server.policy import rollouts as rules
-from services.update_server.policy.census import Census
-from services.update_server.policy.decision import GroupState
+from services.update_server.policy.decision import GroupState, fallbacks
+from services.update_server.policy.evidence import Count, GroupCount, Snapshot
 from services.update_server.store import groups, machines, rollouts, rows, samples
 from services.update_server.store.catalog import Catalogs
-from services.update_server.store.census import of_share
+from services.update_server.store.evidence import snapshot
 
 _COUNTED = (RolloutState.PENDING, RolloutState.RUNNING, RolloutState.PAUSED, RolloutState.STOPPED)
-_CENSUS_SHARE = 0.03
+_COUNTING_SHARE = 0.03
 """The share of its time that the database may spend on counting one stage's machines."""
 _SMALL_GROUP = 20_000
+_EARLIER_INTERVAL = 10
+"""The seconds between two counts of a replaced rollout. A group can have many of them."""
 _SMALL_TABLE = 150
 _MAX_SILENT = 500
 _SILENCE_INTERVAL = 10
@@ -44,9 +46,8 @@ _log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class _RecentCensus:
-    rollout: Rollout
-    census: Census
+class _Recent:
+    snapshot: Snapshot
     due: float
 
 
@@ -57,7 +58,8 @@ class Ticker:
         self._db, self._clock = server.db, server.clock
         self._files = server.files
         self._catalogs = Catalogs()
-        self._censuses: dict[int, _RecentCensus] = {}
+        self._recent: dict[int, _Recent] = {}
+        self._counted: set[int] = set()
         self._silence_checked: dict[tuple[str, str], float] = {}
         self._sampled = 0.0
         self._analyzed = 0
@@ -82,7 +84,7 @@ class Ticker:
         self._awake_since = self.listening_since
         if (back := self._ticked - self._clock()) > clock.TOLERANCE:
             _log.warning("the clock has gone back by %d s", back)
-            self._rewound, self._silence_checked = False, {}
+            self._rewound, self._silence_checked, self._recent = False, {}, {}
         self._ticked = self._clock()
         # A tick that changes nothing is not stored. Its time must not count for the next one.
         since = max(self._awake_since, min(self._last_round, self._ticked))
@@ -96,8 +98,8 @@ class Ticker:
             for row in found:
                 await self._tick_group(rows.load(Group, row), row.revision, since)
             await self._analyze()
-            current = {row.rollout_id for row in found}
-            self._censuses = {key: each for key, each in self._censuses.items() if key in current}
+            self._recent = {key: kept for key, kept in self._recent.items() if key in self._counted}
+            self._counted = set()
             await self._sample()
         except UnavailableError:
             self._awake_since = self._clock()
@@ -112,14 +114,18 @@ class Ticker:
             catalog = await self._catalogs.get(conn, group.app_id, revision)
             rollout = await rollouts.current(conn, group)
             counts = await machines.counts(conn, *key)
-        census = None
-        seen = GroupState(catalog, group, rollout, files=self._files)
-        if rollout and rollout.state in _COUNTED:
-            size = sum(count.machines for count in counts)
-            census = await self._census(seen, rollout, size)
+            seen = GroupState(catalog, group, rollout, files=self._files)
+            seen.earlier = await rollouts.latest_of(conn, group, _wanted_earlier(seen, counts))
+        counted = []
+        for each in filter(None, (*seen.earlier.values(), rollout)):
+            whole = evidence.of_group(each, counts)
+            if each.state in _COUNTED or evidence.is_wanted(each, whole):
+                counted.append((whole, await self._snapshot(seen, each, whole)))
         busy = any(count.state in lifecycle.MAY_FALL_SILENT for count in counts)
         silent_since = self._silent_since(group) if busy else None
-        moves = rollout and census and self._moves(seen, rollout, census)
+        before = seen.rollout, dict(seen.earlier)
+        self._advance(seen, counted, counts, self._clock(), since)
+        moves = (seen.rollout, seen.earlier) != before
         if not (moves or silent_since or rules.version_to_follow(catalog, group)):
             return
         async with self._db.write() as conn:
@@ -138,33 +144,42 @@ class Ticker:
                 await save_timelines(conn, changes)
                 if len(silent) == _MAX_SILENT:
                     del self._silence_checked[key]
-            latest = state.rollout
-            if rollout and census and latest and _same_share(latest, rollout):
-                state.files = self._files
-                state.rollout = widening.tick(state, latest, census, now, since)
+            await load_participants(conn, [locked], (), seen.earlier)
+            state.files = self._files
+            self._advance(state, counted, counts, now, since)
             await save_group(conn, locked, now)
+            if locked.rollout:
+                await rollouts.announce_stall(conn, state, locked.rollout, now)
 
-    async def _census(self, state: GroupState, rollout: Rollout, size: int) -> Census:
-        known, started = self._censuses.get(rollout.id), time.monotonic()
-        if known and started < known.due and _same_share(known.rollout, rollout):
-            return known.census
-        async with self._db.read() as conn:
-            census = await of_share(conn, state, rollout, self._clock())
-        cost = time.monotonic() - started
-        # The count of a small group is cheap, however long a busy host takes over it.
-        small = size < _SMALL_GROUP
-        due = started if small or rollout.percent >= 100 else started + cost / _CENSUS_SHARE
-        self._censuses[rollout.id] = _RecentCensus(rollout, census, due)
-        return census
+    def _advance(
+        self,
+        state: GroupState,
+        counted: list[tuple[GroupCount, Snapshot]],
+        counts: list[Count],
+        now: float,
+        since: float,
+    ) -> None:
+        state.steady_since = self.steady_since()
+        for whole, found in counted:
+            rollout = state.rollout_of(found.rollout.version)
+            if rollout and widening.can_use(found, rollout):
+                state.put(widening.tick(state, rollout, whole, found, now, since))
+        if current := state.rollout:
+            state.rollout = stalls.watch(state, current, evidence.of_group(current, counts), now)
 
-    def _moves(self, state: GroupState, rollout: Rollout, census: Census) -> bool:
-        """Return whether a tick has to be stored."""
-        now, first = self._clock(), rollout.ticked_at <= rollout.stage_started_at
-        # Ask what a second would do, because the time since an outage counts for nothing.
-        probe = replace(rollout, ticked_at=max(now - 1, rollout.stage_started_at + 0.001))
-        later = probe.ticked_at + 1
-        moved = widening.tick(state, probe, census, later) != replace(rollout, ticked_at=later)
-        return first or moved
+    async def _snapshot(self, state: GroupState, rollout: Rollout, whole: GroupCount) -> Snapshot:
+        known, now, started = self._recent.get(rollout.id), self._clock(), time.monotonic()
+        if not (known and now < known.due and widening.can_use(known.snapshot, rollout)):
+            async with self._db.read() as conn:
+                found = await snapshot(conn, state, rollout, now)
+            # The count of a small group is cheap, however long a busy host takes over it.
+            is_small = whole.versions.total() < _SMALL_GROUP
+            pause = 0 if is_small else (time.monotonic() - started) / _COUNTING_SHARE
+            if rollout is not state.rollout:
+                pause = max(pause * len(state.earlier), _EARLIER_INTERVAL)
+            known = self._recent[rollout.id] = _Recent(found, now + pause)
+        self._counted.add(rollout.id)
+        return known.snapshot
 
     def _silent_since(self, group: Group) -> float | None:
         """Return the time since which an unseen machine is silent, if it is time to look."""
@@ -195,9 +210,9 @@ class Ticker:
             self._sampled = now
 
 
-def _same_share(one: Rollout, other: Rollout) -> bool:
-    """Return whether the census of one state of a rollout can decide about another."""
-    # A ramp's share grows all the time, and the earlier machines remain its evidence.
-    climbs = one.plan.ramp is not None and max(one.percent, other.percent) < 100
-    same = (one.id, one.pilots, one.soaked_at) == (other.id, other.pilots, other.soaked_at)
-    return same and (climbs or one.percent == other.percent)
+def _wanted_earlier(state: GroupState, counts: list[Count]) -> set[str]:
+    """Return the versions of the earlier rollouts that some machine could still get."""
+    present = [count for count in counts if count.state != State.GONE]
+    running = {count.version for count in present if count.reason not in evidence.EXEMPT}
+    wanted = {version for each in running for version in fallbacks(state, each)}
+    return wanted & set(state.group.earlier)

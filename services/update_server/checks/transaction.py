@@ -166,10 +166,8 @@ class Batch:
         admission: Admission,
         clock: Callable[[], float],
         files: ServedFiles,
-        steady_since: float,
     ) -> None:
         self._files = files
-        self._steady_since = steady_since
         self._conn, self._catalogs, self._admission, self._clock = conn, catalogs, admission, clock
         self._groups: dict[tuple[str, str], LockedGroup | Refusal] = {}
         self._stored: dict[tuple[str, str], MachineRecord] = {}
@@ -208,7 +206,6 @@ class Batch:
             locked = await lock_group(self._conn, self._catalogs, key, self._clock)
             if locked:
                 locked.state.files = self._files
-                locked.state.steady_since = self._steady_since
             elif applications is None:
                 applications = set(await self._conn.scalars(sa.select(schema.applications.c.id)))
             known = key[0] in (applications or ())
@@ -245,6 +242,10 @@ class Batch:
         running.update(known.version for known, _ in requests if known)
         for group in locked:
             versions.update(*(fallbacks(group.state, version) for version in running))
+            # A machine's own version matters while it may be a proof, and when it leaves it.
+            for known, report in requests:
+                if known and known.version in group.group.earlier:
+                    versions.update((known.version, report.version))
         app_id, packages = locked[0].group.app_id, locked[0].state.catalog.packages
         if missing := {(app_id, name) for name in names} - self._groups.keys():
             raise MoreGroupsError(missing)

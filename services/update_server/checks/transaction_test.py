@@ -222,18 +222,22 @@ async def test_stages_advance_once_although_every_replica_ticks(site):
 
 
 @on_both
-async def test_silence_stops_a_rollout_but_an_outage_of_the_server_does_not(site):
+async def test_silence_holds_a_rollout_but_an_outage_of_the_server_does_not(site):
     await site.create(silence_timeout=100, plan=Plan(stop_after_failures=1))
     assert await site.send("a") == await site.send("b") == NEW
     await site.wait(1000, step=1000)
     await site.wait(80)
     assert await site.send("b") == NEW
     await site.wait(40)
-    assert await site.send("b") == "stopped"
+    assert await site.send("b") == "unproven"
     assert (await site.rollout()).silent == 1
-    assert {"machine.silent", "rollout.stopped"} < set(await site.column(schema.audit, "action"))
-    await site.do(rollouts.reset, (await site.rollout()).id, site.now)
+    assert {"machine.silent", "rollout.stalled"} < set(await site.column(schema.audit, "action"))
+    stalled = [each for each in await site.column(schema.audit, "details") if "machines" in each]
+    assert [[machine["id"] for machine in each["machines"]] for each in stalled] == [["a"]]
+    await site.send("a", NEW)
+    await site.wait(20)
     assert await site.send("b", replica=1) == NEW
+    assert "rollout.recovered" in await site.column(schema.audit, "action")
 
 
 @on_both
@@ -382,11 +386,11 @@ async def status(site):
 
 
 @on_both
-async def test_canaries_that_die_stay_failed_members_of_their_stage(site):
+async def test_machines_that_die_of_their_update_hold_their_stage_after_they_are_forgotten(site):
     await site.create(plan=STAGED, silence_timeout=5000)
     started, answers = site.now, await site.all(IDS[:10])
     canaries = [each for each, answer in answers.items() if answer == NEW]
-    assert 0 < len(canaries) < 3
+    assert len(canaries) == 2
     site.now += 200
     await site.all([each for each in answers if each not in canaries])
     await sweep(site.db, Retention(100, 100), site.now, started)
@@ -396,7 +400,7 @@ async def test_canaries_that_die_stay_failed_members_of_their_stage(site):
     await site.wait(80)
     rollout = await site.rollout()
     assert (rollout.stage, rollout.members, rollout.failed) == (0, len(canaries), len(canaries))
-    assert "stage 1 cannot succeed" in (await status(site)).status
+    assert "took the update and fell silent" in (await status(site)).status
     assert (await site.do(rollouts.advance, rollout.id, site.now)).skipped == (0,)
 
 
@@ -589,28 +593,44 @@ async def test_a_proven_release_counts_for_its_own_rollout(site):
 
 
 @on_both
-async def test_replicas_choose_one_pilot_for_an_empty_stage(site):
+async def test_replicas_choose_one_substitute_for_an_empty_stage(site):
     await site.create(plan=Plan((Stage(0.001), Stage(100))))
-    for pilots in (0, 1, 1):
-        assert Counter((await site.all(IDS[:20])).values())[NEW] == pilots
+    for substitutes in (0, 1, 1):
+        assert Counter((await site.all(IDS[:20])).values())[NEW] == substitutes
         await site.wait(20)
-    await site.do(orders.forget, site.app, (await site.rollout()).pilots["default"])
-    assert not (await site.rollout()).pilots
 
 
 @on_both
-async def test_retention_keeps_a_pilot_and_a_machine_that_was_ordered_back(site):
+async def test_a_replaced_rollout_goes_on_until_it_is_cancelled(site):
+    await site.create(plan=Plan((Stage(0, soak=40), Stage(100)), canaries=("c",)))
+    for machine, version in (("c", OLD), ("c", NEW), ("a", OLD)):
+        await site.send(machine, version)
+    first = await site.rollout()
+    await set_channel(site, "3.0.0", ("3.0.0", Offer()))
+    assert [await site.send("c", NEW), await site.send("a")] == ["stage", "stage"]
+    await site.wait(80)
+    assert await site.send("c", NEW) == "3.0.0"
+    await site.send("c", "3.0.0")
+    await site.wait(20)
+    assert await site.send("a") == NEW
+    assert [each.id for each in (await status(site)).earlier] == [first.id]
+    await site.do(rollouts.cancel, first.id, site.now)
+    assert await site.send("a") == "stage"
+
+
+@on_both
+async def test_retention_keeps_a_canary_and_a_machine_that_was_ordered_back(site):
     await site.create(plan=Plan((Stage(0), Stage(100)), canaries=("c",)))
     started = site.now
     for machine, version in (("c", OLD), ("c", NEW), ("back", NEW)):
         await site.send(machine, version)
     await site.do(rollouts.advance, (await site.rollout()).id, site.now)
-    assert await site.send("pilot", board="arm64-usr") == NEW
+    assert await site.send("other") == NEW
     await site.do(orders.order, site.app, "back", OLD, site.now, "op")
     assert [await site.send("back", version) for version in (NEW, OLD)] == [OLD, "pinned"]
     site.now += 200
     await sweep(site.db, Retention(100, 100), site.now, started)
-    assert sorted(await site.column(schema.machines, "id")) == ["back", "pilot"]
+    assert sorted(await site.column(schema.machines, "id")) == ["back", "c"]
 
 
 def test_a_database_that_was_read_only_is_used_again_and_is_unhealthy_meanwhile(cluster):

@@ -21,7 +21,7 @@ from services.update_server.ctl.call import (
     when,
 )
 from services.update_server.ctl.client import path
-from services.update_server.ctl.flags import Command, UsageError, duration
+from services.update_server.ctl.flags import Command, UsageError, duration, or_none
 
 _TOKEN_COLUMNS: Columns = {
     "Id": "id",
@@ -48,6 +48,7 @@ _LOCK_COLUMNS: Columns = {
     "Alias": lambda row: row.get("alias"),
     "Address": lambda row: row.get("address"),
     "Age": lambda row: span(time.time() - row["since"]) if "since" in row else "",
+    "Expiry": lambda row: span(row["expire_after"]) if row.get("expire_after") else "",
 }
 _AUDIT_COLUMNS: Columns = {
     "Time": when("time"),
@@ -68,6 +69,11 @@ _AUDIT_FILTER = (
     Flag("action", "Only this action, or a pattern such as 'rollout.*'"),
 )
 _LOCK = Flag("lock", "The lock group", default="default")
+_EXPIRY = Flag(
+    "expire-after",
+    "Free a slot this long after its holder's last request, or none (default: as it was)",
+    or_none(duration),
+)
 
 
 def _whoami(call: Call) -> None:
@@ -148,8 +154,13 @@ def _set_slots(call: Call) -> None:
         slots = integer(call.arguments[0])
     except ValueError as error:
         raise UsageError(f"invalid number of slots {call.arguments[0]!r}: {error}") from None
-    lock = call.client.send("PUT", path("locks", call["lock"]), {"slots": slots})
-    call.report(lock, f"slots of {lock['name']} set to {lock['slots']}")
+    lock = call.client.send(
+        "PUT", path("locks", call["lock"]), {"slots": slots, **call.given((_EXPIRY,))}
+    )
+    line = f"slots of {lock['name']} set to {lock['slots']}"
+    if lock.get("expire_after"):
+        line += f"; a slot expires after {span(lock['expire_after'])}"
+    call.report(lock, line)
 
 
 def _delete_lock(call: Call) -> None:
@@ -169,7 +180,9 @@ COMMANDS = (
     Command("lock", "Show and release the slots of FleetLock's reboot locks."),
     Command("lock list", "List the lock groups and their holders.", _list_locks),
     Command("lock release", "Take a slot from its holder.", _release_lock, (_LOCK,), ("HOLDER",)),
-    Command("lock set-slots", "Set the number of slots.", _set_slots, (_LOCK,), ("NUMBER",)),
+    Command(
+        "lock set-slots", "Set the number of slots.", _set_slots, (_LOCK, _EXPIRY), ("NUMBER",)
+    ),
     Command("lock delete", "Delete a lock group that has no holders.", _delete_lock, (_LOCK,)),
     Command("audit", "Read the audit log."),
     Command(

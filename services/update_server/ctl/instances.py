@@ -117,6 +117,10 @@ def _list(call: Call) -> None:
     call.table(_COLUMNS, call.pages("machines", call["limit"], **call.given(_FILTER)))
     if call["json"]:
         return
+    if not call["state"]:
+        gone = call.client.get("machines", **call.given(_FILTER), state="gone", limit=1)["total"]
+        if gone:
+            note(f"machines that are gone, and not listed: {gone}; add `--state gone`")
     with contextlib.suppress(ApiError):  # An older server has no such list.
         if total := call.client.get("machine-problems", **call.given(SCOPE), limit=1)["total"]:
             note(f"machines with an unknown group or a shared ID: {total}; see `instance problems`")
@@ -138,14 +142,18 @@ def _find(call: Call) -> Record:
     except ApiError as error:
         if error.http_status != 404:
             raise
-        similar = call.pages("machines", None, app_id=call["app-id"], search=name)
-        named = [machine for machine in similar if machine["alias"] == name]
+        named = _with_alias(call, name) or _with_alias(call, name, state="gone")
         if len(named) > 1:
             raise StrakeError(f"{len(named)} machines have the alias {name}", "use an ID") from None
         if not named:
             raise
         return named[0]
     return machine
+
+
+def _with_alias(call: Call, alias: str, **scope: str) -> list[Record]:
+    similar = call.pages("machines", None, app_id=call["app-id"], search=alias, **scope)
+    return [machine for machine in similar if machine["alias"] == alias]
 
 
 def _show(call: Call) -> None:

@@ -230,3 +230,31 @@ def test_every_command_has_help(ctl):
     for name, command in COMMANDS.items():
         if not command.summary.startswith("Not supported"):
             assert f"updateservicectl {name}" in ctl(f"help {name}")
+
+
+def test_a_stall_names_its_machine_in_the_output_the_metrics_and_the_webhook(ctl, admin):
+    app = admin.new_app("g")
+    group = f"--app-id {app} --group-id g"
+    with receiver() as hook:
+        name = ctl(f"webhook create --url {hook.url} --actions rollout.stalled --json")["id"]
+        ctl(f"rollout start {group} --version 2.0.0 --stop-after-failures 1")
+        assert admin.offer(app, "g", "full") == "2.0.0"
+        admin.fail(app, "g", "full", 1001, "no space")
+        assert "no space" in str(eventually(lambda: hook.posts))
+        admin("DELETE", f"webhooks/{name}")
+    shown = ctl(f"rollout show {group}")
+    assert "on hold: 1 of 1 update failed" in shown
+    assert "its update failed: no space" in shown
+    assert "Time left" not in shown
+    metrics = admin.http.get("/metrics", headers={"Authorization": f"Bearer {admin.token}"}).text
+    labels = f'app="{app}",group="g",version="2.0.0"'
+    assert f"_rollout_stalled{{{labels}}} 1\n" in metrics
+    assert f'_rollout_stalled_machine{{{labels},machine="full"' in metrics
+
+
+def test_the_expiry_of_a_lock_stays_until_it_is_removed(ctl):
+    command = "lock set-slots --lock expiring --json"
+    assert ctl(f"{command} 1 --expire-after 2h")["expire_after"] == 7200
+    assert ctl(f"{command} 2")["expire_after"] == 7200
+    assert ctl(f"{command} 2 --expire-after none")["expire_after"] is None
+    ctl("lock delete --lock expiring")

@@ -57,6 +57,10 @@ _FIELDS: Columns = {
         **row
     ),
     "Time left": lambda row: (left := row["progress"]["seconds_left"]) and span(left) or "",
+    "Also running": lambda row: [
+        "{version} at {percent:g}% (rollout {id})".format(**earlier)
+        for earlier in row["progress"].get("earlier", ())[-3:]
+    ],
     "Created": lambda row: f"{when('created_at')(row)} by {row['created_by']}",
     "Approved by": "approved_by",
 }
@@ -69,8 +73,12 @@ _VERSION = Flag("version", "The version to roll out (default: the channel's)")
 
 
 def summary(rollout: Record) -> list[str]:
-    warnings = rollout["progress"].get("warnings", ())
-    return [*fields(_FIELDS, rollout), *(f"Warning: {text(warning)}" for warning in warnings)]
+    progress = rollout["progress"]
+    lines = list(fields(_FIELDS, rollout))
+    if progress["seconds_left"] is None or rollout.get("stalled_at"):
+        for machine in progress.get("machines", ()):
+            lines.append(text(f"Waits for {machine['alias'] or machine['id']}: {machine['text']}"))
+    return lines + [f"Warning: {text(warning)}" for warning in progress.get("warnings", ())]
 
 
 def _find(call: Call) -> Record:
@@ -148,7 +156,7 @@ COMMANDS = (
     _steering("advance", "Start the next stage now."),
     _steering(
         "reset",
-        "Continue after an automatic stop.",
+        "Continue after an automatic stop or hold.",
         Flag("retry", "Let the machines that failed try again", boolean),
     ),
     _steering("cancel", "End a rollout. Machines keep the version that they run."),

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
+import sqlalchemy as sa
 import uvicorn
 from starlette.applications import Starlette
 
@@ -21,6 +22,7 @@ from services.update_server.errors import ConflictError, InvalidError, NotFoundE
 from services.update_server.locks import semaphore
 from services.update_server.store import schema
 from services.update_server.store.database import Database
+from services.update_server.store.testkit import on_sqlite
 from tests.harness.postgres import postgres
 
 HEADER = {"fleet-lock-protocol": "true", "accept": "*/*"}
@@ -213,3 +215,21 @@ def test_bad_requests(server, operation):
         assert post(server, operation, body)[1]["kind"] == "invalid_body"
     assert post(server, operation, b" " * 65537)[0] == 413
     assert post(server, operation, b"{}", {})[1]["kind"] == "missing_header"
+
+
+@on_sqlite
+async def test_a_slot_expires_only_in_a_group_that_says_so(db):
+    now = 0.0
+    locks = semaphore.Locks(db, lambda: now)
+    await locks.acquire("g", "removed", "")
+    now = 86400
+    with pytest.raises(semaphore.FullError):
+        await locks.acquire("g", "next", "")
+    async with db.write() as conn:
+        await semaphore.set_expiry(conn, "g", 3600)
+    await locks.acquire("g", "next", "")
+    now += 3599
+    with pytest.raises(semaphore.FullError):
+        await locks.acquire("g", "third", "")
+    async with db.read() as conn:
+        assert list(await conn.scalars(sa.select(schema.audit.c.action))) == ["lock.expired"]

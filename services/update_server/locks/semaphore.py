@@ -1,6 +1,7 @@
 """Counting semaphores whose slots have owners.
 
-A slot never expires. If it did, a release that breaks machines would break one after the other.
+A slot expires only if an operator has set that for its group, because a release that breaks
+machines then breaks one after the other.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update_server.errors import ConflictError, InvalidError, NotFoundError
 from services.update_server.model.settings import require_range
+from services.update_server.store import audit
 from services.update_server.store.database import Database, insert
 from services.update_server.store.schema import lock_clients, lock_groups, machines
 
@@ -56,12 +58,17 @@ class Client:
 
 @dataclass(frozen=True, slots=True)
 class LockGroup:
-    """A group and its clients, oldest first."""
+    """A group and its clients, oldest first.
+
+    Attributes:
+        expire_after: how long after its holder's last request a slot is free again, or None.
+    """
 
     name: str
     slots: int
     holders: tuple[Client, ...]
     waiting: tuple[Client, ...]
+    expire_after: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +91,7 @@ class Locks:
             in_group = _clients.group_name == group
             gave_up = ~_clients.holding & (_clients.seen < now - WAITING_S)
             await conn.execute(lock_clients.delete().where(in_group, gave_up))
+            await _expire(conn, group, client, now)
             rows = (await conn.execute(lock_clients.select().where(in_group))).all()
             held = [row.since for row in rows if row.holding]
             own = next((row for row in rows if row.id == client), None)
@@ -128,7 +136,11 @@ async def groups(conn: AsyncConnection, now: float) -> list[LockGroup]:
 
     return [
         LockGroup(
-            row.name, row.slots, clients(row.name, holding=True), clients(row.name, holding=False)
+            row.name,
+            row.slots,
+            clients(row.name, holding=True),
+            clients(row.name, holding=False),
+            row.expire_after,
         )
         for row in await conn.execute(lock_groups.select().order_by(lock_groups.c.name))
     ]
@@ -146,6 +158,12 @@ async def set_slots(conn: AsyncConnection, group: str, slots: int) -> None:
     require_range("slots", slots, 0, 1_000_000)
     create = insert(conn, lock_groups).values(name=group, slots=slots)
     await conn.execute(create.on_conflict_do_update(index_elements=["name"], set_={"slots": slots}))
+
+
+async def set_expiry(conn: AsyncConnection, group: str, seconds: float | None) -> None:
+    """Let the slots of an existing group expire, or with None, never. Raises InvalidError."""
+    require_range("expire_after", seconds, 60, 366 * 86400)
+    await conn.execute(lock_groups.update().filter_by(name=group).values(expire_after=seconds))
 
 
 async def remove(conn: AsyncConnection, group: str) -> None:
@@ -173,6 +191,24 @@ async def _lock(conn: AsyncConnection, group: str) -> int:
         upsert = create.on_conflict_do_update(index_elements=["name"], set_={"slots": column})
         slots = (await conn.execute(upsert.returning(column))).scalar_one()
     return int(slots)
+
+
+async def _expire(conn: AsyncConnection, group: str, asking: str, now: float) -> None:
+    """Free the slots of a locked group whose holders have not asked for too long."""
+    seconds = await conn.scalar(sa.select(lock_groups.c.expire_after).filter_by(name=group))
+    if seconds is None:
+        return
+    expired = lock_clients.delete().where(
+        _clients.group_name == group,
+        _clients.holding,
+        _clients.id != asking,
+        _clients.seen <= now - seconds,
+    )
+    holders: list[str] = list(await conn.scalars(expired.returning(_clients.id)))
+    for holder in holders:
+        await audit.record(
+            conn, audit.SERVER, "lock.expired", target=group, details={"holder": holder}
+        )
 
 
 def _delete(group: str, client: str) -> sa.Delete:

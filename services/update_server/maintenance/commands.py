@@ -21,7 +21,7 @@ from services.lib import files
 from services.update_server import data_dir
 from services.update_server.errors import ConflictError, DamagedError, InvalidError, ServerError
 from services.update_server.maintenance import backup_file, safeguards
-from services.update_server.store import lineage, postgresql
+from services.update_server.store import postgresql, restore_history
 from services.update_server.store.copy import copy, is_used
 from services.update_server.store.database import FILE_NAME, Database
 from services.update_server.store.migrations import revision_of, upgrade
@@ -114,7 +114,7 @@ async def _retiring(source: Place, successor: str) -> AsyncIterator[None]:
     async with _opened(source, None) as db, db.write() as conn:
         await conn.execute(_NO_IDLE_TIMEOUT)
         await conn.run_sync(upgrade)
-        await lineage.change(conn, moved_to=successor)
+        await restore_history.change(conn, moved_to=successor)
         yield
 
 
@@ -129,7 +129,7 @@ async def _read_replaced(target: Place, work: Path, say: Say) -> safeguards.Repl
         async with _opened(target, None) as db:
             await _require_no_server(db)
             async with db.read() as conn:
-                await lineage.require_current(conn, db.name)
+                await restore_history.require_current(conn, db.name)
     try:
         if isinstance(target, Path):
             backup_file.unpack(target / FILE_NAME, Path(location))
@@ -186,7 +186,7 @@ async def _snapshot(source: Place, work: Path, say: Say) -> Path:
     async with _opened(_require_file(source) if isinstance(source, Path) else source, None) as db:
         revision = await _revision(db)
         async with db.read() as conn:
-            await lineage.require_current(conn, db.name)
+            await restore_history.require_current(conn, db.name)
         if isinstance(source, Path):
             await asyncio.to_thread(_copy_file, source / FILE_NAME, file)
         else:
@@ -212,8 +212,8 @@ def _copy_file(source: Path, target: Path) -> None:
 async def _load(snapshot: Path, target: Place, say: Say, *, replace: bool) -> None:
     # It is migrated, and its log is merged, before anything is replaced.
     async with _opened(snapshot) as db, db.write() as conn:
-        loaded_at = max(time.time(), (await lineage.load(conn)).loaded_at + 0.001)
-        await lineage.change(conn, loaded_at=loaded_at)
+        loaded_at = max(time.time(), (await restore_history.load(conn)).loaded_at + 0.001)
+        await restore_history.change(conn, loaded_at=loaded_at)
     if isinstance(target, Path):
         _set_aside(target, say, replace=replace)
         if os.geteuid() == 0:  # The server runs as the directory's owner.

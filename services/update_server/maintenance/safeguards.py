@@ -1,7 +1,15 @@
 """What a restore must not undo, and what an operator has to check after it.
 
-If the database that a backup replaces can be read, its revocations, halts, pauses and reboot locks
-are carried over. Whatever remains uncertain is listed.
+The *replaced* database is the one that the backup overwrites. If it can be read:
+
+1. Its revoked tokens and deleted webhooks stay so.
+2. Its halted versions and its pauses stay in force.
+3. Its other changes by operators are undone, and listed.
+4. Its reboot locks are kept. They replace the backup's if it is known to continue the backup.
+
+Unless it does, the operator is told what nobody can know. For example, the backup is from Monday,
+402.0.0 stopped on Tuesday, and the backup is restored on Wednesday. Over the old database, 402.0.0
+stays halted. On a new disk, nothing shows the stop, so the output asks the operator to repeat it.
 """
 
 from __future__ import annotations
@@ -16,11 +24,11 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update_server.auth.roles import Role
 from services.update_server.auth.tokens import revoke, unexpired
-from services.update_server.model import OS_APP_ID, Group
+from services.update_server.model import OS_APP_ID, Group, Rollout
+from services.update_server.policy import replacement
 from services.update_server.policy import rollouts as rules
-from services.update_server.policy import succession
 from services.update_server.policy.waits import moment
-from services.update_server.store import audit, groups, lineage, rollouts, rows, schema
+from services.update_server.store import audit, groups, restore_history, rollouts, rows, schema
 from services.update_server.store.database import insert
 
 _MAX_CHANGES = 200
@@ -40,7 +48,7 @@ class Replaced:
         locks: the rows of `_LOCK_TABLES`.
         changes: the newest audit entries about operators' changes that a restore would undo.
         last_activity: the time of the newest audit entry or request.
-        lost_at: as in `Lineage`.
+        lost_at: as in `RestoreHistory`.
     """
 
     tokens: set[str]
@@ -73,7 +81,7 @@ async def read(conn: AsyncConnection) -> Replaced:
         [[row._asdict() for row in table] for table in locks],
         (await conn.execute(changes.order_by(log.id.desc()).limit(_MAX_CHANGES))).all(),
         max(await _last_entry(conn), await _last_request(conn)),
-        (await lineage.load(conn)).lost_at,
+        (await restore_history.load(conn)).lost_at,
         await conn.scalar(sa.select(sa.func.max(log.id))) or 0,
     )
 
@@ -82,54 +90,59 @@ async def apply(
     conn: AsyncConnection, replaced: Replaced | None, now: float, *, pause: bool
 ) -> list[str]:
     """Make a backup safe to serve, and return the lines that its operator has to read."""
-    backed_up = await _last_entry(conn)
-    own_tokens: set[str] = set(await conn.scalars(sa.select(schema.tokens.c.id)))
+    backed_up_at = await _last_entry(conn)
+    is_continued = replaced is not None and await _continues_backup(conn, replaced)
     # No server has written an entry for each millisecond, so no lost entry has such an ID.
     first_id = max(int(now * 1000), replaced.last_audit_id + 1 if replaced else 0)
-    heard_until = await _last_request(conn)
-    await lineage.change(
+    await restore_history.change(
         conn,
         first_audit_id=first_id,
         pause_new_groups=pause,
         restored_at=now,
-        heard_until=heard_until,
+        heard_until=await _last_request(conn),
     )
     await conn.execute(schema.tokens.delete().filter_by(kind="session"))
     lines = []
     if replaced:
         lines += await _keep_revocations(conn, replaced)
         lines += await _keep_halts(conn, replaced, now)
-        current = {group.rollout_id for group in await _groups(conn)}
-        later = [entry for entry in replaced.changes if entry.time > backed_up]
-        lines += _undone([entry for entry in later if not _pauses(entry, current)])
-    # A new database, an older copy, and one with a later gap do not know what followed the backup.
-    if (
-        replaced
-        and own_tokens & (replaced.tokens | replaced.revoked)
-        and replaced.last_activity >= max(backed_up, heard_until)
-        and replaced.lost_at == (await lineage.load(conn)).lost_at
-    ):
-        await conn.execute(schema.lock_groups.delete())
+        lines += await _undone_changes(conn, replaced, backed_up_at)
+        if is_continued:
+            await conn.execute(schema.lock_groups.delete())
         lines += await _keep_locks(conn, replaced)
+    if replaced and is_continued:
         lines += await _doubtful_tokens(conn, replaced.tokens, now)
     else:
-        await lineage.change(conn, lost_at=now)
-        if replaced:
-            lines += await _keep_locks(conn, replaced)
-        lines.append(
-            "no database shows what happened after the backup: repeat any later stop, pause,"
-            " downgrade, change of a plan or policy, and deletion of a webhook"
-        )
-        lines += _listed(
-            "older machines can get these proven versions; withdraw any that has turned out bad",
-            (f"{', '.join(g.proven)} in {_name(g)}" for g in await _groups(conn) if g.proven),
-        )
-        lines += await _doubtful_locks(conn)
-        lines += await _doubtful_tokens(conn, set(), now)
+        await restore_history.change(conn, lost_at=now)
+        lines += await _unknown_since_backup(conn, now)
     lines += await _orders(conn)
     if pause:
         lines += await _pause_groups(conn, now)
     return lines
+
+
+async def _continues_backup(conn: AsyncConnection, replaced: Replaced) -> bool:
+    """Return whether the replaced database knows everything that followed the backup."""
+    own_tokens: set[str] = set(await conn.scalars(sa.select(schema.tokens.c.id)))
+    last_activity = max(await _last_entry(conn), await _last_request(conn))
+    is_same_server = bool(own_tokens & (replaced.tokens | replaced.revoked))
+    is_newer = replaced.last_activity >= last_activity
+    has_no_gap = replaced.lost_at == (await restore_history.load(conn)).lost_at
+    return is_same_server and is_newer and has_no_gap
+
+
+async def _unknown_since_backup(conn: AsyncConnection, now: float) -> list[str]:
+    serving = [group for group in await _groups(conn) if group.earlier]
+    return [
+        "no database shows what happened after the backup: repeat any later stop, pause,"
+        " downgrade, change of a plan or policy, and deletion of a webhook",
+        *_listed(
+            "older machines can get these earlier versions; withdraw any that has turned out bad",
+            (f"{', '.join(group.earlier)} in {_name(group)}" for group in serving),
+        ),
+        *await _doubtful_locks(conn),
+        *await _doubtful_tokens(conn, set(), now),
+    ]
 
 
 async def _keep_revocations(conn: AsyncConnection, replaced: Replaced) -> list[str]:
@@ -159,22 +172,14 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
         is_held = later.halts or later.paused_at or is_paused
         of_new_channel = key == (OS_APP_ID, later.channel) and later.id not in channels
         if old := known.get(key):
-            rollout = await rollouts.current(conn, old)
-            group, rollout = succession.restored(old, rollout, later, now)
-            if rollout and is_paused and rollout.state in rules.SERVING:
-                rollout = rules.pause(rollout, now)
-            elif is_paused and not (rollout and rules.is_paused(rollout)):
-                group = replace(group, paused_at=now)
-            await groups.save(conn, old, group)
-            if rollout:
-                await rollouts.write(conn, rollout)
-                if rules.is_paused(rollout):
-                    paused.append(f"{rollout.version} in {_name(group)}")
+            rollout = await _keep_in_group(conn, old, later, now, is_paused=is_paused)
+            if rollout and rules.is_paused(rollout):
+                paused.append(f"{rollout.version} in {_name(old)}")
         elif later.app_id in apps and (is_held or of_new_channel):
             # Whoever creates this group again, it would not have its rules.
             added.append(_name(later))
             paused_at = now if is_paused else later.paused_at
-            group = replace(later, rollout_id=None, followed=None, proven={}, paused_at=paused_at)
+            group = replace(later, rollout_id=None, followed=None, earlier=(), paused_at=paused_at)
             await conn.execute(schema.groups.insert().values(rows.dump(group)))
         else:
             if is_held:
@@ -190,17 +195,33 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
     ]
 
 
-def _pauses(entry: sa.Row[Any], rollout_ids: set[int | None]) -> bool:
-    return entry.action == "rollout.paused" and entry.details.get("rollout") in rollout_ids
+async def _keep_in_group(
+    conn: AsyncConnection, old: Group, later: Group, now: float, *, is_paused: bool
+) -> Rollout | None:
+    """Give a backup's group the halts and pauses of its `later` state, and return its rollout."""
+    group, rollout = replacement.restored(old, await rollouts.current(conn, old), later, now)
+    if is_paused:
+        if rollout and rollout.state in rules.SERVING:
+            rollout = rules.pause(rollout, now)
+        elif rollout is None or not rules.is_paused(rollout):
+            # There is no rollout that could carry the pause.
+            group = replace(group, paused_at=now)
+    await groups.save(conn, old, group)
+    if rollout:
+        await rollouts.write(conn, rollout)
+    return rollout
 
 
-def _undone(changes: Sequence[sa.Row[Any]]) -> list[str]:
+async def _undone_changes(conn: AsyncConnection, replaced: Replaced, since: float) -> list[str]:
+    current = {group.rollout_id for group in await _groups(conn)}
     lines = []
-    for entry in reversed(changes):
-        place = f" in {entry.group_id}" if entry.group_id else ""
-        what = f"{entry.action} {entry.target!r}{place} by {entry.actor}"
-        lines.append(f"{moment(entry.time)}: {what} {json.dumps(entry.details)}")
-    which = f"these {_MAX_CHANGES} and earlier" if len(changes) == _MAX_CHANGES else "these"
+    for entry in reversed(replaced.changes):
+        is_kept_pause = entry.action == "rollout.paused" and entry.details.get("rollout") in current
+        if entry.time > since and not is_kept_pause:
+            place = f" in {entry.group_id}" if entry.group_id else ""
+            what = f"{entry.action} {entry.target!r}{place} by {entry.actor}"
+            lines.append(f"{moment(entry.time)}: {what} {json.dumps(entry.details)}")
+    which = f"these {_MAX_CHANGES} and earlier" if len(lines) == _MAX_CHANGES else "these"
     return _listed(f"the restore undoes {which} changes; repeat those that you still want", lines)
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from services.update_server.model.rollout import BarrierTrial
 from services.update_server.model.settings import Plan, Policy
 
 
@@ -124,27 +123,6 @@ class Halt:
 
 
 @dataclass(frozen=True, slots=True)
-class Proof:
-    """The variants for which an earlier rollout has proven its version.
-
-    Attributes:
-        cleared: the variants on which it has worked, and `failed` those with only failures.
-        pilots: for other variants, the machine that has to run it for `soak` seconds first.
-    """
-
-    cleared: tuple[str, ...] = ()
-    failed: tuple[str, ...] = ()
-    pilots: dict[str, str] = field(default_factory=dict)
-    soak: float = 0.0
-    barriers: tuple[BarrierTrial, ...] = ()
-
-    def allows(self, variant: str, machine_id: str) -> bool:
-        """Return whether a machine may have the version, perhaps as its variant's pilot."""
-        is_pilot = self.pilots.get(variant, machine_id) == machine_id
-        return variant in self.cleared or (is_pilot and variant not in self.failed)
-
-
-@dataclass(frozen=True, slots=True)
 class Group:
     """Machines that share a channel and a policy. They send `id` as their track.
 
@@ -154,7 +132,8 @@ class Group:
         followed: the channel's version when that rollout was created.
         halts: the versions that no machine gets until an operator says so.
         last_plan: the plan of the latest rollout that was no downgrade.
-        proven: the versions that earlier rollouts have opened to all machines.
+        earlier: the versions, oldest first, whose rollouts go on although they were replaced.
+            They serve the machines that the latest rollout has not reached.
     """
 
     app_id: str
@@ -168,7 +147,7 @@ class Group:
     followed: str | None = None
     halts: dict[str, Halt] = field(default_factory=dict)
     last_plan: Plan = Plan()
-    proven: dict[str, Proof] = field(default_factory=dict)
+    earlier: tuple[str, ...] = ()
 
     @property
     def next_plan(self) -> Plan:

@@ -22,7 +22,7 @@ class State(enum.StrEnum):
     DEFERRED = "deferred"
     """The update is installed, and the machine itself puts off the reboot."""
     HELD = "held"
-    """The update is installed, and the server has told the machine not to reboot."""
+    """The update is installed, and the machine must not reboot without asking the server again."""
     COMPLETE = "complete"
     FAILED = "failed"
     ROLLED_BACK = "rolled-back"
@@ -35,6 +35,9 @@ BUSY = frozenset(
     {State.GRANTED, State.DOWNLOADING, State.DOWNLOADED, State.INSTALLED, State.DEFERRED}
 )
 """The states that count as updating, for the limits."""
+
+UNDER_WAY = BUSY | {State.HELD}
+"""The states between a grant and its outcome."""
 
 FAILURES = frozenset({State.FAILED, State.ROLLED_BACK, State.SILENT})
 
@@ -62,7 +65,7 @@ class Reason(enum.StrEnum):
     CANCELLED = "cancelled"
     STAGE = "stage"
     UNPROVEN = "unproven"
-    """The version has not been shown to work on the machine's variant."""
+    """The machine's variant is behind the others or on hold, or its update barrier is untested."""
     PERCENT = "percent"
     FAILED = "failed"
     ROLLED_BACK = "rolled-back"
@@ -151,6 +154,7 @@ class MachineRecord:
         logged: the entries that its timeline has gained since `logged_since`.
         variant: its flavor on x86-64, which is empty if it reports none, or else its architecture.
         left_version: the version from which an operator ordered it back, or empty.
+        updated_at: when it changed to `version`. None if it registered with that version.
     """
 
     app_id: str
@@ -189,6 +193,7 @@ class MachineRecord:
     logged_since: float = 0.0
     variant: str = ""
     left_version: str = ""
+    updated_at: float | None = None
 
     def values(self) -> tuple[Any, ...]:
         """Return the fields in their order. `MachineRecord(*values)` is the quickest copy."""

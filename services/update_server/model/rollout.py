@@ -16,7 +16,7 @@ class RolloutState(enum.StrEnum):
     RUNNING = "running"
     PAUSED = "paused"
     STOPPED = "stopped"
-    """Too many updates failed."""
+    """Machines have rolled the version back."""
     FINISHED = "finished"
     CANCELLED = "cancelled"
     SUPERSEDED = "superseded"
@@ -27,13 +27,15 @@ class Evidence:
     """What the machines of one variant have shown in a rollout's current share.
 
     Attributes:
-        members: the machines that took the update or still have to.
-        updated: those that took it, and run it. Of them, `confirmed` were heard from again after
-            the soak, and are not `overdue`, which have missed a check.
+        members: the places of the stage.
+        updated: the machines that have updated and are not missing. Of them, `proofs` were heard
+            from after their soak, and `overdue` have missed a check.
+        needed: the proofs that the stage needs.
+        confirmed: the proofs, once the stage has soaked.
         queued: the members that wait for one of the group's limits.
         deferred: the members that have installed the update, and put off the reboot themselves.
-        stuck: the members that time will not update, most of them for `stuck_reason`. Of them,
-            `lost` have left or are gone.
+        lost: the machines that are missing: they may have booted the version, and are silent.
+        stuck: the machines that are missing or have rolled back, if the stage cannot spare them.
     """
 
     members: int = 0
@@ -45,30 +47,55 @@ class Evidence:
     lost: int = 0
     stuck: int = 0
     stuck_reason: str = ""
+    needed: int = 0
+    proofs: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class VariantStage:
+    """How far a rollout has come for one variant. `Rollout` explains the fields that it also has.
+
+    Attributes:
+        since: when the stage began to wait for its machines. None while it cannot go on.
+        places: how many further machines of the share may update. None means all of them.
+        substitutes: how many machines outside the share may update.
+        retries: how many machines may try again.
+        grants: how many places were ever taken, which shows whether a count is out of date.
+        hold: why no further machine gets the version at present, or empty.
+        holds_reboots: whether the hold also applies to the updates that are under way.
+    """
+
+    stage: int = 0
+    percent: float = 0.0
+    elapsed: float = 0.0
+    since: float | None = None
+    places: int | None = None
+    substitutes: int = 0
+    retries: int = 0
+    grants: int = 0
+    hold: str = ""
+    holds_reboots: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class VariantTally:
-    """A rollout's updates on one variant. `failed` counts since the last reset."""
+    """A rollout's updates on one variant. `failed` and `rolled_back` count since the last reset."""
 
     granted: int = 0
     succeeded: int = 0
     failed: int = 0
-
-    @property
-    def has_only_failed(self) -> bool:
-        """Whether an update has failed, and none has succeeded."""
-        return self.failed > 0 and not self.succeeded
+    rolled_back: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class BarrierTrial:
-    """The pilot of an update barrier on one variant, and whether it has reached the goal."""
+    """The machine that tests an update barrier for one variant. `pilot` is its ID."""
 
     version: str
     variant: str
     pilot: str
     passed: bool = False
+    missing: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,14 +105,14 @@ class Rollout:
     Attributes:
         note: why it stopped, or why a paused one cannot continue, or empty.
         halted_at: when it was last paused, stopped or cancelled.
-        stage: the index of the current stage.
+        stage: the index of the current stage. Like the next two, it is that of the variant that
+            has come furthest. `by_variant` has each variant's own.
         percent: the share of machines that it has reached.
         elapsed: the running time of a ramp, or the time for which the stage has soaked.
         ticked_at: when `elapsed` was last brought up to date.
         members: the machines in that share at the last count, and `updated` those with the version.
             Below 100 %, a machine that has the version without having updated is neither.
-        stuck: the members that time will not update, most of them for `stuck_reason`. It is 0
-            while the stage can succeed without them.
+        stuck: the sum of the variants' `Evidence.stuck`.
         had_members: whether the share has ever had a machine.
         skipped: the stages that an operator ended before they were done.
         granted: the machines that were granted the version or one of its barriers. Some have
@@ -98,13 +125,16 @@ class Rollout:
         resets: how often an operator has reset it.
         failed_barriers: the update barriers that have failed on machines since the last reset.
         creator_subject: the OpenID Connect subject of `created_by`, or empty.
-        evidence: the last count of a running rollout below 100 %, by variant.
-        soaked_at: when the stage's soak ended. Its machines must be heard from after that.
+        evidence: the last count of each variant that is below 100 %.
         unmatched: the entries of the plan's canaries that match no machine.
-        vacancies: the variants that need the version, and have no machine in the share.
-        pilots: for some variants, the ID of the machine that tries the version first.
-        cleared: the variants on whose evidence it has widened. None is no restriction: it has not
-            widened yet, or an operator has waived the evidence.
+        vacancies: the variants whose stage takes a substitute.
+        cleared: the variants that have left their first stage. None means that a variant which is
+            not in `by_variant` is as far as the rollout: that has not widened yet, or an operator
+            has waived the evidence.
+        moved_at: when a machine last updated, a stage soaked or a share grew, or when the wait for
+            that began. None while there is nothing to do.
+        stalled_at: when it was reported as stalled, or None if it is not.
+        soaked_at: like `pilots`, what a server before schema 0004 has left. No rule reads it.
         cohort: the version that determines the order of machines. Empty means its own.
     """
 
@@ -153,6 +183,9 @@ class Rollout:
     cleared: tuple[str, ...] | None = None
     barriers: tuple[BarrierTrial, ...] = ()
     cohort: str = ""
+    by_variant: dict[str, VariantStage] = field(default_factory=dict)
+    moved_at: float | None = None
+    stalled_at: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,7 +195,8 @@ class Participant:
     The record makes each machine count once. It stays when the machine leaves, or is forgotten.
 
     Attributes:
-        member: whether the rollout's share included the machine when it was granted the update.
+        member: whether a stage may wait for the machine. That ends when an operator deletes it.
+        ran_for: how long it had run the version when it changed to a newer one, or None.
         failure: its worst failure, as the name of a state, or empty. `error_code` and `detail`
             describe it.
         strike: its worst failure since the rollout's reset with the number `resets`.
@@ -181,6 +215,27 @@ class Participant:
     strike: str = ""
     resets: int = 0
     variant: str = ""
+    ran_for: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class AwaitedMachine:
+    """A machine that a rollout waits for. `text` says what it is doing."""
+
+    id: str
+    alias: str
+    state: str
+    last_seen: float
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class EarlierRollout:
+    """A replaced rollout that is still on its way to some machines."""
+
+    id: int
+    version: str
+    percent: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,9 +246,11 @@ class Progress:
         total: the group's machines that have or need the version, and `done` those that have it.
         needed: how many of the rollout's `members` must have it for the stage to succeed.
         status: a sentence that says what the rollout does or waits for.
-        seconds_left: an estimate, or None while only an operator can move the rollout on.
+        seconds_left: an estimate, or None if none can be known.
         hint: how an operator can go on, or empty.
         warnings: sentences about machines that the rollout leaves out.
+        machines: some of the machines that it waits for.
+        earlier: the replaced rollouts that go on meanwhile.
     """
 
     total: int
@@ -203,3 +260,5 @@ class Progress:
     seconds_left: float | None
     hint: str = ""
     warnings: tuple[str, ...] = ()
+    machines: tuple[AwaitedMachine, ...] = ()
+    earlier: tuple[EarlierRollout, ...] = ()

@@ -39,8 +39,8 @@ class Stage:
     Attributes:
         percent: the share of the group's machines in this stage and the earlier ones together.
             A first stage of 0 has only the plan's canaries.
-        success_percent: the share of those machines that must run the version.
-        soak: how long the rollout waits after that, before the next stage.
+        success_percent: the share of that number of machines that must run the version.
+        soak: how long they must run it, before the next stage.
         confirm: whether the next stage also waits for an operator.
     """
 
@@ -71,8 +71,9 @@ class Ramp:
 class Plan:
     """How a rollout proceeds: in stages, as a ramp or, with neither, to all machines at once.
 
-    Errors, rollbacks and silent machines are failures. If neither threshold is set, the rollout
-    stops at the first rollback, or once at least three and more than 5 % of the updates failed.
+    If neither threshold is set, the first rollback stops the rollout, and it is on hold while at
+    least three and more than 5 % of a variant's updates have an error or have ended in silence.
+    Rollbacks that reach a threshold stop the rollout. Other failures only put it on hold.
 
     Attributes:
         stop_after_failures: the rollout stops when this many updates have failed.
@@ -152,7 +153,7 @@ class Policy:
         download_early: whether machines download outside the windows, and reboot within them.
         hold_reboots: whether machines download, and reboot only once this is turned off.
         oem_blacklist: the OEMs whose machines get no updates.
-        silence_timeout: how long a machine may be silent during an update before that is a failure.
+        silence_timeout: how long a machine may be silent before it counts as not heard from.
         retry_after: how long a machine waits after an error. None means until a reset.
         interval: the time between a machine's checks. None leaves it to the machine.
     """

@@ -4,14 +4,15 @@ The parts, from top to bottom:
 
     lifecycle     what a request, or silence, does to a machine and its rollout
     progress      what a rollout waits for, how to go on, and how long it will take
-    widening      what time and a new census do to a rollout
-    census        counting a rollout's machines, and their evidence
+    stalls        when a rollout has stalled, and what the machines that it waits for are doing
+    widening      what time and a new count do to a rollout
+    evidence      what a group's machines show about a release: proofs, missing machines, holds
     obstacles     what keeps machines from a running rollout's version
     decision      the answer to one update check, with the reason for every wait
     exposure      which machines have a vulnerability, and what keeps the fix from them
-    succession    what outlasts a rollout: its plan, its halts, its way back and what it proved
-    pilots        the machines that try a release for a variant without other evidence
+    replacement   what outlasts a rollout: its plan, its halts, its way back, and itself
     rollouts      what operators and failures do to a rollout
+    stages        which machines a stage lets in
     architecture  gives a machine only the releases of its architecture, and only the files of its
                   variant
     catalog       which versions a channel can give, and which one it stands for

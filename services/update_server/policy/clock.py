@@ -29,7 +29,12 @@ def rewind_rollout(rollout: Rollout, now: float) -> Rollout:
         ended_at=rollout.ended_at and min(rollout.ended_at, now),
         stage_started_at=min(rollout.stage_started_at, now),
         ticked_at=min(rollout.ticked_at, now),
-        soaked_at=rollout.soaked_at if rollout.ticked_at <= now + TOLERANCE else None,
+        moved_at=rollout.moved_at and min(rollout.moved_at, now),
+        stalled_at=rollout.stalled_at and min(rollout.stalled_at, now),
+        by_variant={
+            variant: replace(own, since=own.since and min(own.since, now))
+            for variant, own in rollout.by_variant.items()
+        },
         retry_before=_before(rollout.retry_before, now),
     )
 
@@ -40,6 +45,7 @@ def rewind_machine(machine: MachineRecord, now: float) -> MachineRecord:
         machine,
         last_seen=min(machine.last_seen, now),
         changed_at=min(machine.changed_at, now),
+        updated_at=machine.updated_at and min(machine.updated_at, now),
         failed_at=min(machine.failed_at, now),
         ordered_at=machine.ordered_at and _before(machine.ordered_at, now),
     )

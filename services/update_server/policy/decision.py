@@ -2,7 +2,7 @@
 
 `decide` asks three questions in turn: which version is meant for the machine, whether the machine
 may have that version at all, and whether it may have it now. The first "no" is the reason.
-A machine that cannot have the rollout's version is then tried with the group's proven versions.
+A machine that cannot have the rollout's version is then tried with the group's earlier rollouts.
 It changes nothing, so it also answers why a machine would wait.
 """
 
@@ -26,7 +26,7 @@ from services.update_server.model import (
     version_key,
 )
 from services.update_server.model.files import ServedFiles
-from services.update_server.policy import architecture, halts, limits, pilots, rollouts, shares
+from services.update_server.policy import architecture, halts, limits, rollouts, shares, stages
 from services.update_server.policy.catalog import Catalog, above
 from services.update_server.policy.limits import Usage
 from services.update_server.policy.waits import Wait, moment
@@ -45,6 +45,8 @@ QUEUED = frozenset(
 )
 _PACED = QUEUED | {Reason.WINDOW}
 """The reasons of a machine that may have a version, but not yet."""
+_SLOTS = QUEUED - {Reason.MAX_PER_PERIOD, Reason.REBOOT_HELD}
+_SLOT_KEPT_FOR = 12 * 3600
 _STAGED = frozenset({State.INSTALLED, State.DEFERRED, State.HELD})
 
 
@@ -55,7 +57,7 @@ class GroupState:
     Attributes:
         earlier: the latest rollouts of other versions, as far as the machines at hand need them.
         participants: those machines' records, by the rollout's version and the machine's ID.
-        steady_since: the last jump of the server's clock. No time before it is a pilot's soak.
+        steady_since: the last jump of the server's clock. No time before it is a barrier's soak.
     """
 
     catalog: Catalog
@@ -71,6 +73,25 @@ class GroupState:
         """Return the group's latest rollout of a version."""
         is_current = self.rollout is not None and self.rollout.version == version
         return self.rollout if is_current else self.earlier.get(version)
+
+    def put(self, rollout: Rollout) -> None:
+        """Replace the group's latest rollout of a version with its new state."""
+        if self.rollout is not None and self.rollout.version == rollout.version:
+            self.rollout = rollout
+        else:
+            self.earlier[rollout.version] = rollout
+
+    def may_widen(self, rollout: Rollout) -> bool:
+        """Return whether a rollout goes through its stages. A pause also holds the earlier ones."""
+        if self.rollout is None or rollout.version == self.rollout.version:
+            return rollout.state in rollouts.SERVING
+        is_paused = rollout.was_paused or rollouts.is_paused(self.rollout)
+        return rollout.version in self.group.earlier and not is_paused
+
+    def is_proven(self, version: str, machine: MachineRecord) -> bool:
+        """Return whether an earlier rollout has reached all machines of a machine's variant."""
+        rollout = self.earlier.get(version) if version in self.group.earlier else None
+        return rollout is not None and stages.of_machine(rollout, machine).percent >= 100
 
 
 class Decision(NamedTuple):
@@ -104,8 +125,7 @@ def decide(state: GroupState, machine: MachineRecord, report: Report, now: float
         if will_retry or _may_have(state, machine, wanted, newest):
             return newest
     for version in fallbacks(state, machine.version):
-        proof = state.group.proven.get(version) if above(version, machine.version) else None
-        if proof and not proof.allows(architecture.counted_as(machine.variant), machine.id):
+        if above(version, machine.version) and not _goes_on(state, machine, version):
             continue
         decision = _decide_version(state, machine, report, version, now)
         if _may_have(state, machine, version, decision):
@@ -113,13 +133,24 @@ def decide(state: GroupState, machine: MachineRecord, report: Report, now: float
     return newest
 
 
+def _goes_on(state: GroupState, machine: MachineRecord, version: str) -> bool:
+    """Return whether an earlier rollout is still there for a machine."""
+    if state.is_proven(version, machine):
+        return True
+    rollout = state.earlier.get(version)
+    if rollout is None or not state.may_widen(rollout):
+        return False
+    # No further machine should be the first to try a release that is out of date.
+    is_tried = rollout.succeeded > 0 or rollout.cleared is not None
+    return is_tried or (version, machine.id) in state.participants
+
+
 def fallbacks(state: GroupState, running: str) -> list[str]:
     """Return the versions for a machine that cannot have the rollout's, the best one first."""
     group, rollout = state.group, state.rollout
     if rollout is None:
         return []
-    found = [v for v in group.proven if above(v, running) and above(rollout.version, v)]
-    found.sort(key=version_key, reverse=True)
+    found = [v for v in group.earlier[::-1] if above(v, running) and above(rollout.version, v)]
     if (halt := group.halts.get(running)) and halt.recalled:
         found.append(halt.back_to)
     return found
@@ -182,6 +213,9 @@ def _decide_version(
 
     retry_before = rollout.retry_before if rollout else 0.0
     record = state.participants.get((wanted, machine.id))
+    staging = rollout
+    if not rollout and not report.pin and above(wanted, machine.version):
+        staging = state.earlier.get(wanted)
     refusal = (
         _oem_wait(state.group, machine)
         or (None if report.pin else _ordered_back(machine, wanted))
@@ -192,20 +226,32 @@ def _decide_version(
         or (
             None
             if report.pin and not rollout
-            else _share_wait(state, machine, source, wanted, version)
+            else _share_wait(state, staging, machine, source, wanted, version)
         )
-        or (pilots.wait(rollout, machine) if rollout and record is None else None)
-        or (
-            version != wanted
-            and pilots.barrier_wait(state.group, rollout, machine, wanted, version)
-        )
+        or (staging and _evidence_wait(state, staging, machine, version, now))
         or _files_wait(state, machine, source, version, staged=staged)
     )
     if refusal:
         return Decision(wait=refusal, staged=staged)
     go_on, wait = _pace(state, machine, version, now, staged=staged)
+    if staged and wait and yields_slot(state.group, machine, report, now):
+        wait = wait if wait.reason not in _SLOTS else None
     order = f"retry-{retry_before}" if version in report.failed else ""
     return Decision(package if go_on else None, wait, staged, order, wanted)
+
+
+def yields_slot(group: Group, machine: MachineRecord, report: Report, now: float) -> bool:
+    """Return whether a machine has put off its reboot for so long that others get its slot.
+
+    That needs a client which names its channel, because only that asks again before it reboots.
+    """
+    policy = group.policy
+    has_slots = policy.max_concurrent or policy.max_per_zone or policy.max_zones
+    if not (has_slots and report.channel and report.wait_reason):
+        return False
+    if machine.state is State.HELD:
+        return machine.reason == Reason.MACHINE
+    return machine.state is State.DEFERRED and now - machine.changed_at >= _SLOT_KEPT_FOR
 
 
 def poll_interval(group: Group, machine: MachineRecord, decision: Decision, now: float) -> int:
@@ -272,11 +318,32 @@ def _rollout_version(state: GroupState, machine: MachineRecord, now: float) -> s
 
 def _end_of_soak(rollout: Rollout | None, machine: MachineRecord, now: float) -> float | None:
     """Return when an updated machine should check again, so that its stage need not wait for it."""
-    if rollout is None or rollout.state is not RolloutState.RUNNING or rollout.soaked_at:
+    if rollout is None or rollout.state not in rollouts.SERVING:
         return None
-    if machine.target != rollout.version or rollouts.is_last_stage(rollout):
-        return None
-    return now + max(rollouts.current_stage(rollout).soak - rollout.elapsed, _QUEUED_INTERVAL)
+    end = stages.end_of_soak(rollout, machine)
+    return max(end, now + _QUEUED_INTERVAL) if end and end > now else None
+
+
+def _evidence_wait(
+    state: GroupState, rollout: Rollout, machine: MachineRecord, step: str, now: float
+) -> Wait | None:
+    """Return what a machine with a place in its stage still waits for, or None."""
+    if wait := stages.hold_wait(
+        rollout, machine, state.participants.get((rollout.version, machine.id))
+    ):
+        return wait
+    if step != rollout.version and not state.is_proven(step, machine):
+        return stages.barrier_wait(rollout, machine, step)
+    # If releases come faster than a stage soaks, none of them would ever get a proof.
+    tested = state.earlier.get(machine.version)
+    if tested and state.may_widen(tested) and stages.of_machine(rollout, machine).percent < 100:
+        source = state.catalog.source(state.group.channel)
+        end = stages.end_of_soak(tested, machine)
+        if end and now < end and not _unusable(state, source, tested.version):
+            return Wait(
+                Reason.STAGE, f"the machine tests {tested.version} until {moment(end)}", end
+            )
+    return None
 
 
 def _unusable(state: GroupState, source: str, version: str) -> Wait | None:
@@ -376,16 +443,23 @@ def _halt(group: Group, rollout: Rollout | None, since: float | None = None) -> 
 
 
 def _share_wait(
-    state: GroupState, machine: MachineRecord, source: str, version: str, step: str
+    state: GroupState,
+    rollout: Rollout | None,
+    machine: MachineRecord,
+    source: str,
+    version: str,
+    step: str,
 ) -> Wait | None:
-    rollout, group_percent = state.rollout, state.group.policy.percent
+    group_percent = state.group.policy.percent
     excluding = []
-    if (
-        rollout
-        and rollout.version == version
-        and not (shares.reaches(rollout, machine) or pilots.fills_vacancy(rollout, machine))
+    if rollout and not stages.admits(
+        rollout, machine, state.participants.get((version, machine.id))
     ):
-        excluding.append((rollout.percent, Reason.STAGE, f"the rollout of {version} has reached"))
+        percent = stages.of_machine(rollout, machine).percent
+        if percent < rollout.percent and rollouts.is_last_stage(rollout):
+            variant = architecture.counted_as(machine.variant)
+            return Wait(Reason.UNPROVEN, f"other {variant} machines try {version} first")
+        excluding.append((percent, Reason.STAGE, f"the rollout of {version} has reached"))
     if not shares.includes(group_percent, machine.id, state.catalog.cohort(source, version)):
         excluding.append((group_percent, Reason.PERCENT, f"the group limits {version} to"))
     for each in (version,) if step == version else (version, step):

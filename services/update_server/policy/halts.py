@@ -19,9 +19,9 @@ def add(group: Group, rollout: Rollout, note: str, now: float) -> Group:
 
 
 def extend(group: Group, new: dict[str, Halt]) -> Group:
-    """Add halts. A halted version is no longer a proven one."""
-    proven = {version: proof for version, proof in group.proven.items() if version not in new}
-    return replace(group, halts=group.halts | new, proven=proven)
+    """Add halts. The earlier rollout of a halted version ends."""
+    earlier = tuple(version for version in group.earlier if version not in new)
+    return replace(group, halts=group.halts | new, earlier=earlier)
 
 
 def recall(group: Group, back_to: str) -> Group:

@@ -5,23 +5,32 @@ from dataclasses import replace
 
 import pytest
 
-from services.update_server.policy import decision, obstacles, pilots, rollouts, succession
+from services.update_server.policy import (
+    decision,
+    evidence,
+    obstacles,
+    replacement,
+    rollouts,
+    stages,
+    stalls,
+)
+from services.update_server.policy.testkit_fleet import live_through
 from services.update_server.policy.testkit_history import RULES, History, search
 
 
 def test_the_rules_hold_in_random_histories():
-    assert search(0, 80).keys() >= RULES.keys()
+    assert search(0, 80, fleets=30).keys() >= RULES.keys()
 
 
 @pytest.mark.parametrize(
     ("rule", "module", "name", "fault"),
     [
-        ("evidence", rollouts, "confirms", lambda *_: True),
-        ("variant", pilots, "wait", lambda *_: None),
+        ("evidence", evidence, "part_of", lambda *_, **__: evidence.Part.PROOF),
+        ("variant", stages, "take_place", lambda rollout, *_: rollout),
         ("canaries", rollouts, "lacks_canaries", lambda _: False),
         ("idle time", obstacles, "restriction", lambda *_: None),
         ("proven", decision, "fallbacks", lambda *_: []),
-        ("way back", succession, "choose", lambda _, group, *__: replace(group, halts={})),
+        ("way back", replacement, "choose", lambda _, group, *__: replace(group, halts={})),
     ],
 )
 def test_the_search_finds_a_fault_that_is_put_back(monkeypatch, rule, module, name, fault):
@@ -34,3 +43,25 @@ def test_the_search_finds_a_fault_that_is_put_back(monkeypatch, rule, module, na
 
     monkeypatch.setattr(module, name, fault)
     assert any(map(breaks_the_rule, range(1000)))
+
+
+@pytest.mark.parametrize(
+    ("rule", "module", "name", "fault"),
+    [
+        ("arrives", replacement, "_still_useful", lambda *_: ()),
+        ("arrives", evidence, "_part_before_update", lambda *_: evidence.Part.EXPECTED),
+        ("no stop", rollouts, "excess", lambda rollout: "failed" if rollout.failed else ""),
+        ("says so", stalls, "watch", lambda _, rollout, *__: rollout),
+    ],
+    ids=["each release starts again", "fixed members", "errors stop", "no alarm"],
+)
+def test_the_fleets_find_a_fault_that_is_put_back(monkeypatch, rule, module, name, fault):
+    def breaks_the_rule(seed):
+        try:
+            live_through(seed, Counter())
+        except AssertionError as error:
+            return RULES[rule] in str(error)
+        return False
+
+    monkeypatch.setattr(module, name, fault)
+    assert any(map(breaks_the_rule, range(200)))

@@ -10,6 +10,7 @@ from services.lib.omaha import ErrorCode, error_name
 from services.update_server.model import (
     BUSY,
     FAILURES,
+    UNDER_WAY,
     Event,
     EventKind,
     MachineRecord,
@@ -20,9 +21,16 @@ from services.update_server.model import (
     is_version,
     version_key,
 )
-from services.update_server.policy import architecture, clones, pilots, rollouts, shares, tally
+from services.update_server.policy import architecture, clones, rollouts, stages, tally
 from services.update_server.policy.catalog import above
-from services.update_server.policy.decision import Decision, GroupState, decide, futile_order, needs
+from services.update_server.policy.decision import (
+    Decision,
+    GroupState,
+    decide,
+    futile_order,
+    needs,
+    yields_slot,
+)
 from services.update_server.policy.waits import Wait
 
 MAY_FALL_SILENT = BUSY - {State.DEFERRED}
@@ -34,7 +42,9 @@ MAX_LOGGED = 100
 _HOUR = 3600
 _IDLE_TALK = (EventKind.OTHER, EventKind.REBOOTED)
 """Some clients send these in every check. They may use only half of the entries."""
-_UNDER_WAY = BUSY | {State.HELD}
+_RETURN_IS_ROLLBACK = 12 * _HOUR
+"""A later return to an older version is a reinstallation, unless the client reports a rollback."""
+_BEFORE_REBOOT = (State.DOWNLOADING, State.DEFERRED)
 _STEPS = {
     EventKind.DOWNLOAD_STARTED: State.DOWNLOADING,
     EventKind.DOWNLOAD_FINISHED: State.DOWNLOADED,
@@ -115,23 +125,17 @@ def handle(
     for event in report.events:
         _apply_event(state, change, event)
     if report.version and report.version != machine.version:
-        _apply_version(state, change, report.version)
+        _apply_version(state, change, report, known.last_seen if known else now)
     if known and known.installed_in is not None and _booted_old_version(change, known, report):
         _infer_rollback(state, change, machine.target, "the machine booted its old version again")
     if report.failed and (missed := _missed_rollback(state, machine, report)):
         _infer_rollback(state, change, missed, "the machine says that it rolled the version back")
     if machine.ordered_version and (why := futile_order(state, machine, report)):
         _end_order(change, why)
-    if state.rollout and state.catalog.runs(machine.version, state.rollout.version):
-        record = state.participants.get((state.rollout.version, machine.id))
-        if record:
-            state.rollout = pilots.heard_from(state.rollout, machine, record, state.steady_since)
-    state.group = pilots.follow_proven(state.group, machine, state.steady_since)
     if report.check:
         change.decision = decide(state, machine, report, now)
         if not report.dry_run:
             _apply_decision(state, change, change.decision, report)
-            state.group = pilots.follow_proven(state.group, machine, state.steady_since)
     if machine.state in BUSY:
         state.usage.busy[machine.zone] += 1
     if change.events:
@@ -149,7 +153,7 @@ def may_have_outcome(known: MachineRecord, report: Report) -> bool:
 
 
 def fall_silent(state: GroupState, known: MachineRecord, now: float, silence: float = 0) -> Change:
-    """Count a machine that was not heard from during its update as a failure."""
+    """Free the slot of a silent machine. If it may have rebooted, it counts until it is back."""
     change = Change(MachineRecord(*known.values()), now, origin=state)
     length = format_age(silence or state.group.policy.silence_timeout, prose=True)
     text = f"no contact for {length} in the state {known.state}"
@@ -157,7 +161,8 @@ def fall_silent(state: GroupState, known: MachineRecord, now: float, silence: fl
     event = change.log(Event(EventKind.SILENT, target=known.target, detail=text))
     change.enter(State.SILENT)
     change.explain(None)
-    _count_failure(state, change, known.granted_for or known.target, event)
+    if known.state not in _BEFORE_REBOOT:
+        _count_failure(state, change, known.granted_for or known.target, event)
     return change
 
 
@@ -218,7 +223,7 @@ def _apply_event(state: GroupState, change: Change, event: Event) -> None:
     machine, kind = change.machine, event.kind
     same = not event.target or state.catalog.runs(event.target, machine.target)
     version = machine.target if same else event.target
-    under_way = same and machine.state in _UNDER_WAY
+    under_way = same and machine.state in UNDER_WAY
     if kind in (EventKind.FAILED, EventKind.ROLLED_BACK) and not event.detail:
         event = replace(event, detail=error_name(event.error_code or 0))
     event = change.log(replace(event, target=version))
@@ -260,7 +265,10 @@ def _awaits_outcome(change: Change) -> bool:
     if origin is None or record is None or origin.catalog.runs(machine.version, machine.target):
         return False
     # A machine that its own group told to wait has given up the update.
-    interrupted = machine.group_id != machine.granted_by or record.failure == State.SILENT
+    interrupted = machine.group_id != machine.granted_by or State.SILENT in (
+        machine.state,
+        record.failure,
+    )
     return interrupted and not record.succeeded and machine.failed_version != machine.target
 
 
@@ -334,9 +342,16 @@ def _fail(state: GroupState, change: Change, event: Event, outcome: State) -> No
         _count_failure(group, change, goal, event)
 
 
-def _apply_version(state: GroupState, change: Change, version: str) -> None:
-    machine, catalog = change.machine, state.catalog
+def _apply_version(state: GroupState, change: Change, report: Report, last_seen: float) -> None:
+    machine, catalog, version = change.machine, state.catalog, report.version
     previous, machine.version = machine.version, version
+    updated_at = machine.updated_at
+    if not catalog.runs(previous, version) and not catalog.runs(version, previous):
+        machine.updated_at = change.now
+    record = state.participants.get((previous, machine.id))
+    if record and updated_at is not None and above(version, previous):
+        ran_for = max(last_seen - updated_at, 0)
+        state.participants[previous, machine.id] = replace(record, ran_for=ran_for)
     if not above(machine.left_version, version):
         machine.left_version = ""
     if ordered := machine.ordered_version:
@@ -354,6 +369,10 @@ def _apply_version(state: GroupState, change: Change, version: str) -> None:
         return
     change.log(Event(EventKind.VERSION_CHANGED, detail=f"from {previous} to {version}"))
     left = _abandoned(state, machine, previous)
+    is_soon = updated_at is not None and change.now - updated_at < _RETURN_IS_ROLLBACK
+    # A client that names its channel also lists its rollbacks.
+    if left not in report.failed and (report.channel or not is_soon):
+        left = None
     if left and not _has_rolled_back(machine, left) and machine.shared_at is None:
         _infer_rollback(state, change, left, f"the machine returned from {previous} to {version}")
     elif machine.state not in FAILURES:
@@ -404,6 +423,11 @@ def _end_order(change: Change, why: str) -> None:
 def _apply_decision(state: GroupState, change: Change, decision: Decision, report: Report) -> None:
     machine, wait = change.machine, decision.wait
     if decision.package:
+        yields = decision.staged and yields_slot(state.group, machine, report, change.now)
+        if yields and not wait:
+            change.enter(State.HELD)
+            change.explain(Wait(Reason.MACHINE, report.wait_reason))
+            return
         _grant(state, change, decision, decision.package.version)
         if decision.staged and not wait:
             own_wait = report.wait_reason or (
@@ -422,15 +446,15 @@ def _apply_decision(state: GroupState, change: Change, decision: Decision, repor
 def _grant(state: GroupState, change: Change, decision: Decision, version: str) -> None:
     machine = change.machine
     goes_on = machine.target == version and (machine.state in BUSY or decision.staged)
-    if state.rollout and state.rollout.version == decision.goal:
-        state.rollout = pilots.enlist(state.rollout, machine)
-        state.rollout = pilots.enlist_for_barrier(state.group, state.rollout, machine, version)
-    rollout = state.rollout_of(decision.goal)
-    member = rollout is not None and shares.reaches(rollout, machine)
+    if rollout := state.rollout_of(decision.goal):
+        record = state.participants.get((decision.goal, machine.id))
+        rollout = stages.take_place(rollout, machine, record)
+        if version != decision.goal and not state.is_proven(version, machine):
+            rollout = stages.try_barrier(rollout, machine, version)
+        state.put(rollout)
 
     def take_part(record: Participant) -> Participant:
-        record = tally.heard_from(record) if goes_on else record
-        return replace(record, member=record.member or member)
+        return replace(tally.heard_from(record), member=True)
 
     _count(state, change, decision.goal, take_part)
     machine.granted_by, machine.granted_for = state.group.id, decision.goal
@@ -467,7 +491,11 @@ def _waiting_state(state: GroupState, machine: MachineRecord, wait: Wait, *, sta
 def _count_failure(state: GroupState, change: Change, goal: str, event: Event) -> None:
     known = state.participants.get((goal, change.machine.id))
     before = tally.in_this_round(known, state.rollout_of(goal)).strike if known else ""
-    _count(state, change, goal, lambda record: tally.failed(record, event), event.target)
+    was_retry = event.kind is EventKind.FAILED and known and known.failure == State.FAILED
+    if was_retry and (rollout := state.rollout_of(goal)):
+        state.put(stages.end_retry(rollout, change.machine))
+    rolled_back = event.target if event.kind is EventKind.ROLLED_BACK else ""
+    _count(state, change, goal, lambda record: tally.failed(record, event), rolled_back)
     if state.participants[goal, change.machine.id].strike != before and event not in change.alarms:
         change.alarms.append(event)
 
@@ -477,7 +505,7 @@ def _count(
     change: Change,
     goal: str,
     step: Callable[[Participant], Participant],
-    failed_version: str = "",
+    rolled_back: str = "",
 ) -> None:
     """Change a machine's record for the version `goal`, and with it that version's rollout."""
     group, machine_id, now = state.group, change.machine.id, change.now
@@ -485,18 +513,21 @@ def _count(
     variant = architecture.counted_as(change.machine.variant)
     record = old or Participant(group.app_id, group.id, goal, machine_id, variant=variant)
     new = step(tally.in_this_round(record, rollout))
-    if new == old and failed_version in ("", goal):
+    if new == old and rolled_back in ("", goal):
         return
-    state.participants[goal, machine_id] = replace(new, changed_at=now)
+    # A repeated error is no news, whatever its text.
+    is_news = (
+        old is None or rolled_back or (old.succeeded, old.strike) != (new.succeeded, new.strike)
+    )
+    state.participants[goal, machine_id] = replace(new, changed_at=now) if is_news else new
     if rollout is None:
         return
     current, rollout = rollout is state.rollout, tally.recount(rollout, old, new)
-    if failed_version not in ("", goal, *rollout.failed_barriers):
-        rollout = replace(rollout, failed_barriers=(*rollout.failed_barriers, failed_version))
-    if failed_version:
+    if rolled_back not in ("", goal, *rollout.failed_barriers):
+        rollout = replace(rollout, failed_barriers=(*rollout.failed_barriers, rolled_back))
+    if rolled_back:
         rollout = rollouts.brake(rollout, now) if current else rollout
         state.group = rollouts.remember(group, rollout, now, current=current)
-    if current:
-        state.rollout = rollout
-    else:
-        state.earlier[goal] = rollout
+    state.put(rollout)
+    if new.succeeded and is_news and state.rollout and state.rollout.moved_at is not None:
+        state.rollout = replace(state.rollout, moved_at=now)

@@ -54,6 +54,24 @@ def test_a_return_from_the_version_is_a_rollback():
     assert (world.rollout.succeeded, world.rollout.failed, world.rollout.state) == (0, 1, "stopped")
 
 
+@pytest.mark.parametrize(("channel", "seconds"), [("alpha", 60), ("", 86400)])
+def test_a_reinstallation_is_no_rollback(channel, seconds):
+    world = World()
+    world.update(["a"])
+    world.now += seconds
+    assert world.check("a", OLD, channel=channel) == NEW
+    assert (world.rollout.failed, world.rollout.state) == (0, "running")
+
+
+@pytest.mark.parametrize("kind", [EventKind.DOWNLOAD_STARTED, EventKind.DEFERRED])
+def test_a_machine_that_is_off_before_its_reboot_has_not_failed(kind):
+    world = World()
+    world.check("a")
+    world.report("a", kind)
+    fall_silent(world, "a")
+    assert (world.rollout.failed, world.check("a")) == (0, NEW)
+
+
 def test_an_error_is_retried_later():
     world = World()
     world.check("a")

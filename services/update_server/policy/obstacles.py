@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import NamedTuple
 
-from services.update_server.model import Rollout
+from services.update_server.model import Evidence, Rollout
 from services.update_server.policy import architecture, halts
 from services.update_server.policy.catalog import above
 from services.update_server.policy.decision import GroupState
@@ -38,8 +39,10 @@ def suspension(state: GroupState, rollout: Rollout) -> Obstacle | None:
     return None
 
 
-def missing_files(state: GroupState, rollout: Rollout) -> Obstacle | None:
-    """Return why this replica cannot serve the version to the rollout's machines, or None."""
+def missing_files(
+    state: GroupState, rollout: Rollout, variants: Collection[str]
+) -> Obstacle | None:
+    """Return why this replica cannot serve the version to one of some variants, or None."""
     catalog, files, version = state.catalog, state.files, rollout.version
     source = catalog.source(state.group.channel)
     if not catalog.application.signed:
@@ -52,22 +55,22 @@ def missing_files(state: GroupState, rollout: Rollout) -> Obstacle | None:
         return None
     built = architecture.builds(catalog, source, version)
     missing = [variant for variant in built if not files.has(source, version, variant)]
-    if missing == built or any(variant in rollout.evidence for variant in missing):
+    if missing == built or any(variant in variants for variant in missing):
         text = f"the repository lacks the files of {version} for: {', '.join(missing)}"
         return Obstacle(text, REPAIR_REPOSITORY)
     return None
 
 
-def restriction(state: GroupState, rollout: Rollout) -> Obstacle | None:
-    """Return what keeps machines in the rollout's share from booting a usable version, or None."""
+def restriction(state: GroupState, rollout: Rollout, percent: float) -> Obstacle | None:
+    """Return what keeps machines in a share from booting a usable version, or None."""
     policy, catalog = state.group.policy, state.catalog
-    if policy.percent < rollout.percent or not policy.percent:
+    if policy.percent < percent or not policy.percent:
         return Obstacle(
             f"the group limits updates to {policy.percent:g}% of machines",
             "raise the limit with `group percent`",
         )
     signed = catalog.offer(catalog.source(state.group.channel), rollout.version).percent
-    if signed < rollout.percent or not signed:
+    if signed < percent or not signed:
         return Obstacle(
             f"{rollout.version} is signed for only {signed}% of machines",
             "raise the share with `./strake rollout`",
@@ -80,12 +83,11 @@ def restriction(state: GroupState, rollout: Rollout) -> Obstacle | None:
     return None
 
 
-def backlog(rollout: Rollout) -> Obstacle | None:
+def backlog(found: Evidence) -> Obstacle | None:
     """Return what a ramp's machines queue for. More of them would all update at once later."""
-    evidence = rollout.evidence.values()
-    if any(found.queued for found in evidence):
+    if found.queued:
         return Obstacle("waits for the group's limits", "see them with `group show`")
-    if any(found.deferred > found.updated for found in evidence):
+    if found.deferred > found.updated:
         hint = "see their reasons with `instance list --state deferred`"
         return Obstacle("waits for machines that put off their reboot", hint)
     return None

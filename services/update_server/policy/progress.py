@@ -2,19 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import math
+from collections.abc import Iterator, Sequence
 
 from services.lib.cli.durations import format_age
 from services.lib.text.plural import counted
-from services.update_server.model import Evidence, Progress, Reason, Rollout, RolloutState
-from services.update_server.policy import limits, obstacles, pilots, rollouts
+from services.update_server.model import (
+    AwaitedMachine,
+    EarlierRollout,
+    Progress,
+    Reason,
+    Rollout,
+    RolloutState,
+    State,
+)
+from services.update_server.policy import limits, obstacles, rollouts, stages
 from services.update_server.policy.catalog import above
-from services.update_server.policy.census import STUCK, Census
 from services.update_server.policy.decision import DEFAULT_INTERVAL, GroupState
+from services.update_server.policy.evidence import GroupCount
 from services.update_server.policy.obstacles import Obstacle
+from services.update_server.policy.waits import moment
 
-_RETRY = "publish a fixed release, or run `rollout reset --retry`"
-_NEW_PILOT = "if it does not return, `instance delete` lets another machine try"
+MAX_NAMED = 5
+"""The most machines that a rollout's progress names."""
 _LEFT_OUT = {
     Reason.ARCHITECTURE: "the release has no build for the architecture of {machines}",
     Reason.REPOSITORY: "the repository could not serve {machines} at the last check",
@@ -23,19 +33,55 @@ _LEFT_OUT = {
 }
 
 
-def describe(state: GroupState, rollout: Rollout, whole: Census, now: float) -> Progress:
-    """Return the progress of a rollout. `whole` counts the entire group."""
-    blocked = _at_rest(state, rollout) or _blocked(state, rollout, whole)
-    seconds = None if blocked else _seconds_left(state, rollout, whole, now)
+def describe(
+    state: GroupState,
+    rollout: Rollout,
+    whole: GroupCount,
+    awaited: Sequence[AwaitedMachine],
+    now: float,
+) -> Progress:
+    """Return a rollout's progress. `awaited` has up to one machine more than it names."""
+    names = ", ".join(machine.alias or machine.id for machine in awaited[:MAX_NAMED])
+    names += " and others" if len(awaited) > MAX_NAMED else ""
+    blocked = _at_rest(state, rollout) or _blocked(state, rollout, whole, names)
+    text, hint = blocked or Obstacle(_activity(state, rollout, whole, now))
+    seconds = None
     if rollout.state is RolloutState.FINISHED:
         seconds = 0.0
-    status = blocked or _activity(state, rollout, whole, now)
-    found = _warnings(state, rollout, whole) if state.group.rollout_id == rollout.id else ()
-    warnings = tuple(f"{text}; {hint}" for text, hint in found if text != status.text)
-    needed = rollouts.needed(rollout)
+    elif not blocked and _is_predictable(state, rollout, whole, now):
+        seconds = _seconds_left(state, rollout, whole, now)
+    elif not blocked:
+        hint = _look_at(names) if names else "the rollout goes on by itself"
+    if rollout.stalled_at and rollout.moved_at and rollout.state is RolloutState.RUNNING:
+        text = f"no progress since {moment(rollout.moved_at)}: {text}"
+    is_current = state.group.rollout_id == rollout.id
+    found = _warnings(state, rollout, whole, names) if is_current else ()
     return Progress(
-        whole.members, whole.updated, needed, status.text, seconds, status.hint, warnings
+        total=whole.members,
+        done=whole.updated,
+        needed=_needed(rollout),
+        status=text,
+        seconds_left=seconds,
+        hint=hint,
+        warnings=tuple(f"{about}; {way_on}" for about, way_on in found if about not in text),
+        machines=tuple(awaited[:MAX_NAMED]),
+        earlier=tuple(_going_on(state, whole)) if is_current else (),
     )
+
+
+def _needed(rollout: Rollout) -> int:
+    success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
+    if rollout.evidence and rollout.percent < 100:
+        return sum(max(found.needed, 1) for found in rollout.evidence.values())
+    members = max(rollout.members, rollout.had_members or not rollout.percent)
+    return math.ceil(members * success_percent / 100)
+
+
+def _going_on(state: GroupState, whole: GroupCount) -> Iterator[EarlierRollout]:
+    for version, rollout in state.earlier.items():
+        is_needed = any(above(version, running) for running in whole.versions)
+        if is_needed and rollout.state is RolloutState.SUPERSEDED and state.may_widen(rollout):
+            yield EarlierRollout(rollout.id, version, rollout.percent)
 
 
 def _at_rest(state: GroupState, rollout: Rollout) -> Obstacle | None:
@@ -58,6 +104,11 @@ def _at_rest(state: GroupState, rollout: Rollout) -> Obstacle | None:
                 f"cancelled{cause}",
                 f"publish a new release, or allow this one again with {_restart(rollout)}",
             )
+        case RolloutState.SUPERSEDED if rollout.id in {r.id for r in state.earlier.values()}:
+            return Obstacle(
+                "superseded, and goes on for the machines that the newer rollout has not reached",
+                f"to end that, run `rollout cancel --id {rollout.id}`",
+            )
         case RolloutState.SUPERSEDED:
             return Obstacle("superseded by a newer rollout")
         case RolloutState.FINISHED:
@@ -66,120 +117,124 @@ def _at_rest(state: GroupState, rollout: Rollout) -> Obstacle | None:
             return None
 
 
-def _blocked(state: GroupState, rollout: Rollout, whole: Census) -> Obstacle | None:
+def _blocked(state: GroupState, rollout: Rollout, whole: GroupCount, names: str) -> Obstacle | None:
     """Return why time alone will not move a running rollout on, or None."""
-    if obstacle := obstacles.suspension(state, rollout) or obstacles.missing_files(state, rollout):
+    if obstacle := obstacles.suspension(state, rollout) or _missing_files(state, rollout):
         return obstacle
-    if not whole.members and not rollout.had_members:
-        if whole.populated:
-            return _nobody_needs(rollout)
+    if not whole.versions and not rollout.had_members:
         hint = f"set GROUP={rollout.group_id} in a machine's update.conf"
         return Obstacle("waiting for the group's first machine", hint)
-    if obstacle := obstacles.restriction(state, rollout):
+    if whole.members and (obstacle := obstacles.restriction(state, rollout, rollout.percent)):
         return obstacle
-    success_percent = rollouts.current_stage(rollout).success_percent
-    too_few = not whole.updated or 100 * whole.updated < success_percent * whole.members
-    if too_few and whole.failed and whole.updated + whole.failed >= whole.members:
-        failed = counted(whole.failed, "machine")
-        return Obstacle(f"too few updates succeeded: {failed} failed", _RETRY)
     if rollouts.lacks_canaries(rollout):
         return _unmatched(rollout)
-    if not _is_counted(rollout):
-        return None
-    if rollout.percent < 100:
-        return _blocked_share(rollout, whole)
-    if rollout.stuck:
-        return _cannot_succeed(rollout, rollout, "machine")
-    if rollout.had_members and not rollout.members:
-        return _nobody_needs(rollout)
-    left_out = (*_LEFT_OUT.keys() - {Reason.ARCHITECTURE}, Reason.UNPROVEN)
-    held = sum(whole.reasons.get(reason, 0) for reason in left_out)
-    if held and whole.updated + whole.failed + held >= whole.members:
-        return next(_held_back(rollout, whole), None)
-    return None
-
-
-def _blocked_share(rollout: Rollout, whole: Census) -> Obstacle | None:
-    """Return why a share below 100 % will not get its evidence, or not widen on it."""
-    if not rollout.evidence and not rollout.vacancies and not rollout.members:
-        if rollout.percent or whole.updated == whole.members:
-            return _nobody_needs(rollout)
+    if obstacle := next(_held_up(rollout, names), None):
+        return obstacle
+    is_all_tried = whole.updated + whole.failed >= whole.members
+    if is_all_tried and whole.silent:
+        text = f"waiting for {counted(whole.silent, 'machine')} that stopped reporting"
+        return Obstacle(text, _look_at(names))
+    if is_all_tried and whole.failed:
+        success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
+        if not whole.updated or 100 * whole.updated < success_percent * whole.members:
+            text = f"too few updates succeeded: {counted(whole.failed, 'machine')} failed"
+            return Obstacle(text, f"{_look_at(names)}; `rollout reset --retry` tries again now")
+    has_updated = any(found.updated for found in rollout.evidence.values())
+    is_unneeded = whole.updated == whole.members and rollout.percent < 100 and not has_updated
+    if not whole.members or is_unneeded:
         return Obstacle(
-            f"no canary can update to {rollout.version}, so none tests the update",
-            f"run {_restart(rollout)} with other --canaries, or `rollout advance`",
+            f"waiting for a machine that needs the update to {rollout.version}",
+            "the rollout goes on by itself when one checks in",
         )
-    cannot_pilot = {*_LEFT_OUT, *STUCK, Reason.PINNED, Reason.OEM, Reason.PERCENT}
-    if rollout.vacancies and not rollout.evidence and whole.reasons.keys() <= cannot_pilot:
-        text = f"no machine of the group can take {rollout.version}"
-        return Obstacle(text, "see their reasons with `instance list`")
+    left_out = sum(whole.reasons[reason] for reason in _LEFT_OUT if reason != Reason.ARCHITECTURE)
+    if left_out and whole.updated + whole.failed + left_out >= whole.members:
+        return next(_left_out(whole))
+    return _waits_for_operator(rollout)
+
+
+def _held_up(rollout: Rollout, names: str) -> Iterator[Obstacle]:
+    """Yield the holds, and the stages that cannot spare the machines that they have lost."""
+    hint = (
+        f"{_look_at(names)}; the rollout goes on when they work again, or after `instance delete`"
+        " for retired ones, or after `rollout reset`"
+    )
+    for hold in rollouts.held(rollout):
+        yield Obstacle(f"on hold: {hold}", hint)
     for variant, found in rollout.evidence.items():
-        needed, noun = rollouts.needed_of(rollout, found), _noun(rollout, variant)
-        if found.members - found.stuck < needed:
-            return _cannot_succeed(rollout, found, noun)
-        hopeless = rollout.plan.ramp or found.members - found.stuck - found.overdue < needed
-        if hopeless and found.overdue + found.lost and not rollouts.confirms(rollout, found):
-            missing = counted(found.overdue + found.lost, noun)
-            text = f"{_name(rollout)} waits for {missing} that took the update and fell silent"
-            return Obstacle(text, _without_them(rollout))
-    if rollout.plan.ramp or not rollouts.has_succeeded(rollout):
-        return next(_failing(rollout), None)
+        if found.stuck:
+            machines = counted(found.stuck, _noun(rollout, variant))
+            what = "rolled back" if found.stuck_reason == State.ROLLED_BACK else "fell silent"
+            stage = _stage_name(rollout, variant)
+            yield Obstacle(f"{stage} waits for {machines} that took the update and {what}", hint)
+
+
+def _waits_for_operator(rollout: Rollout) -> Obstacle | None:
+    if not rollout.plan.stages or rollout.percent >= 100:
+        return None
+    leading = {
+        variant: found
+        for variant, found in rollout.evidence.items()
+        if stages.of_variant(rollout, variant).stage == rollout.stage
+    }
     if rollouts.is_last_stage(rollout):
-        hint = f"run {_restart(rollout)} with --stages that end at 100"
-        return Obstacle(f"the plan ends at {rollout.percent:g}% of machines", hint)
-    if rollouts.current_stage(rollout).confirm and rollouts.is_confirmed(rollout):
-        text = f"{_name(rollout)} has succeeded, and waits for an operator to advance it"
+        if leading and all(found.updated >= found.needed for found in leading.values()):
+            hint = f"run {_restart(rollout)} with --stages that end at 100"
+            return Obstacle(f"the plan ends at {rollout.percent:g}% of machines", hint)
+    elif rollout.plan.stages[rollout.stage].confirm and any(
+        rollouts.has_passed(rollout, variant) for variant in leading
+    ):
+        text = f"stage {rollout.stage + 1} has succeeded, and waits for an operator to advance it"
         return Obstacle(text, "run `rollout advance`")
     return None
 
 
-def _activity(state: GroupState, rollout: Rollout, whole: Census, now: float) -> Obstacle:
+def _activity(state: GroupState, rollout: Rollout, whole: GroupCount, now: float) -> str:
     """Describe a rollout that goes on by itself."""
     if closed := limits.window_wait(state.group.policy, now):
-        return Obstacle(closed.text)
+        return closed.text
+    phrases = [_of_variant(rollout, variant) for variant in rollout.evidence]
     if rollout.percent >= 100:
-        return Obstacle(f"{whole.updated} of {counted(whole.members, 'machine')} updated")
-    unconfirmed = {
-        _noun(rollout, variant): found
-        for variant, found in rollout.evidence.items()
-        if not rollouts.confirms(rollout, found)
-    }
+        phrases.insert(0, f"{whole.updated} of {counted(whole.members, 'machine')} updated")
+    if not phrases and rollout.plan.ramp:
+        return f"the ramp has reached {rollout.percent:g}% of machines"
+    started = f"stage {rollout.stage + 1} of {len(rollout.plan.stages)} has started"
+    return "; ".join(phrases) or started
+
+
+def _of_variant(rollout: Rollout, variant: str) -> str:
+    own, found = stages.of_variant(rollout, variant), rollout.evidence[variant]
+    noun = _noun(rollout, variant)
     if rollout.plan.ramp:
-        text = f"the ramp has reached {rollout.percent:g}% of machines"
-        if backlog := obstacles.backlog(rollout):
-            return Obstacle(f"{text}, and {backlog.text}", backlog.hint)
-        if rollouts.is_confirmed(rollout):
-            return Obstacle(text)
-        noun = next(iter(unconfirmed), "machine")
-        text += f", and waits until one {noun} has updated and is heard from again"
-        return Obstacle(text, _without_them(rollout))
-    stage = f"stage {rollout.stage + 1} of {len(rollout.plan.stages)}"
-    if not rollout.evidence:
-        if rollout.vacancies:
-            return Obstacle(f"{stage} has no machine to update, and takes the next one that checks")
-        return Obstacle(f"{stage} has started")
-    for noun, found in unconfirmed.items():
-        if found.updated < (needed := rollouts.needed_of(rollout, found)):
-            members = counted(found.members, noun)
-            text = f"{stage}: {found.updated} of {members} updated, {needed} needed"
-            return Obstacle(text, _without_them(rollout))
-    left = rollouts.current_stage(rollout).soak - rollout.elapsed
-    if left > 0 or not unconfirmed:
-        soak = format_age(left, prose=True)
-        return Obstacle(f"{stage} has succeeded, and soaks for another {soak}")
-    awaited = " and ".join(
-        counted(rollouts.needed_of(rollout, found) - found.confirmed, f"updated {noun}")
-        for noun, found in unconfirmed.items()
-    )
-    text = f"{stage} has soaked, and waits to hear again from {awaited}"
-    return Obstacle(text, _without_them(rollout))
+        text = f"the ramp has reached {own.percent:g}% of {noun}s"
+        if backlog := obstacles.backlog(found):
+            return f"{text}, and {backlog.text}"
+        awaited = f", and waits until one {noun} has updated and is heard from again"
+        return text if found.proofs else text + awaited
+    stage = f"stage {own.stage + 1} of {len(rollout.plan.stages)}"
+    if not found.members:
+        return f"{stage} takes the next {noun} that checks"
+    if found.updated < found.needed:
+        members = counted(found.members, noun)
+        return f"{stage}: {found.updated} of {members} updated, {found.needed} needed"
+    left = rollout.plan.stages[own.stage].soak - own.elapsed
+    if left > 0 or found.proofs >= found.needed:
+        whose = "" if noun == "machine" else f" on {noun}s"
+        return f"{stage} has succeeded{whose}, and soaks for another {format_age(left, prose=True)}"
+    awaited = counted(found.needed - found.proofs, f"updated {noun}")
+    return f"{stage} has soaked, and waits to hear again from {awaited}"
 
 
-def _warnings(state: GroupState, rollout: Rollout, whole: Census) -> Iterator[Obstacle]:
-    if obstacle := obstacles.missing_files(state, rollout):
+def _warnings(
+    state: GroupState, rollout: Rollout, whole: GroupCount, names: str
+) -> Iterator[Obstacle]:
+    if obstacle := _missing_files(state, rollout):
         yield obstacle
     if rollout.unmatched:
         yield _unmatched(rollout)
-    yield from _held_back(rollout, whole)
+    if rollout.state in rollouts.SERVING:
+        yield from _held_up(rollout, names)
+        yield from _untested(rollout, whole)
+    yield from _left_out(whole)
     head = state.catalog.head(state.group.channel)
     if head != rollout.version and head in state.group.halts:
         yield Obstacle(
@@ -194,47 +249,35 @@ def _warnings(state: GroupState, rollout: Rollout, whole: Census) -> Iterator[Ob
                 f" on {version}",
                 f"to finish that, run `rollout start --version {halt.back_to} --downgrade`",
             )
-    for version, proof in state.group.proven.items():
-        if not any(above(version, running) for running in whole.versions):
-            continue
-        trials = [
-            (name, version, pilot)
-            for name, pilot in proof.pilots.items()
-            if name not in proof.cleared
-        ]
-        trials += [(t.variant, t.version, t.pilot) for t in proof.barriers if not t.passed]
-        for variant, tried, pilot in trials:
+
+
+def _untested(rollout: Rollout, whole: GroupCount) -> Iterator[Obstacle]:
+    """Yield why some machines wait although the rollout is in its last stage."""
+    if not whole.reasons[Reason.UNPROVEN]:
+        return
+    hint = "in the last stage, `rollout advance` ends the wait"
+    if rollout.state is RolloutState.FINISHED:
+        for variant in rollout.evidence:
+            yield Obstacle(_of_variant(rollout, variant), hint)
+    passed = {(trial.version, trial.variant) for trial in rollout.barriers if trial.passed}
+    for trial in rollout.barriers:
+        if (trial.version, trial.variant) not in passed:
             yield Obstacle(
-                f"{variant} machines get {tried} only after {pilot} has run it", _NEW_PILOT
+                f"{trial.variant} machines get the barrier {trial.version} only after"
+                f" {trial.pilot} has passed it, and has soaked on {rollout.version}",
+                hint,
             )
 
 
-def _held_back(rollout: Rollout, whole: Census) -> Iterator[Obstacle]:
-    """Yield why some machines in the rollout's share do not get the version."""
-    yield from _failing(rollout)
-    soak = format_age(pilots.soak(rollout), prose=True)
-    for variant in rollouts.untested_variants(rollout):
-        yield Obstacle(
-            f"no stage has proven {variant} machines, so they wait until"
-            f" {rollout.pilots[variant]} has run {rollout.version} for {soak}",
-            f"{_NEW_PILOT}; in the last stage, `rollout advance` ends the wait",
-        )
-    for trial in rollouts.untested_barriers(rollout):
-        yield Obstacle(
-            f"{trial.variant} machines get the barrier {trial.version} only after {trial.pilot} has"
-            f" passed it, and has run {rollout.version} for {soak}",
-            _NEW_PILOT,
-        )
+def _left_out(whole: GroupCount) -> Iterator[Obstacle]:
     for reason, text in _LEFT_OUT.items():
         if machines := whole.reasons.get(reason):
             hint = f"see `instance list --reason {reason}`"
             yield Obstacle(text.format(machines=counted(machines, "machine")), hint)
 
 
-def _failing(rollout: Rollout) -> Iterator[Obstacle]:
-    for variant in rollouts.failing_variants(rollout):
-        text = f"{rollout.version} has only failed on {variant} machines, so no further one gets it"
-        yield Obstacle(text, _RETRY)
+def _missing_files(state: GroupState, rollout: Rollout) -> Obstacle | None:
+    return obstacles.missing_files(state, rollout, rollout.evidence)
 
 
 def _unmatched(rollout: Rollout) -> Obstacle:
@@ -244,27 +287,8 @@ def _unmatched(rollout: Rollout) -> Obstacle:
     )
 
 
-def _nobody_needs(rollout: Rollout) -> Obstacle:
-    return Obstacle(
-        f"waiting for a machine that needs the update to {rollout.version}",
-        "the rollout goes on by itself when one checks in",
-    )
-
-
-def _cannot_succeed(rollout: Rollout, found: Rollout | Evidence, noun: str) -> Obstacle:
-    machines = f"{found.stuck} of {counted(found.members, noun)}"
-    text = f"{_name(rollout)} cannot succeed: {machines} {STUCK[found.stuck_reason]}"
-    return Obstacle(text, _without_them(rollout))
-
-
-def _without_them(rollout: Rollout) -> str:
-    """Return the hint for a rollout that waits for certain machines."""
-    way_on = "`rollout advance` starts the next stage anyway"
-    if rollouts.is_last_stage(rollout):
-        way_on = f"{_restart(rollout)} replaces the plan, and counts from zero"
-    return (
-        f"look at the machines with `instance list`, and `instance delete` retired ones; {way_on}"
-    )
+def _look_at(names: str) -> str:
+    return f"look at {names} with `instance show`" if names else "see `rollout show`"
 
 
 def _restart(rollout: Rollout) -> str:
@@ -273,19 +297,33 @@ def _restart(rollout: Rollout) -> str:
     return f"`rollout start --version {rollout.version}{downgrade}`"
 
 
-def _name(rollout: Rollout) -> str:
-    return f"stage {rollout.stage + 1}" if rollout.plan.stages else "the rollout"
+def _stage_name(rollout: Rollout, variant: str) -> str:
+    index = stages.of_variant(rollout, variant).stage
+    return f"stage {index + 1}" if rollout.plan.stages else "the rollout"
 
 
 def _noun(rollout: Rollout, variant: str) -> str:
-    return f"{variant} machine" if len(rollout.evidence) > 1 else "machine"
+    return f"{variant} machine" if len(rollout.by_variant) > 1 else "machine"
 
 
-def _is_counted(rollout: Rollout) -> bool:
-    return rollout.ticked_at > rollout.stage_started_at
+def _is_predictable(state: GroupState, rollout: Rollout, whole: GroupCount, now: float) -> bool:
+    """Return whether the end depends only on the plan, the limits and the machines' usual pace."""
+    policy = state.group.policy
+    pace = 2 * (policy.interval or DEFAULT_INTERVAL) + (
+        policy.period if policy.max_per_period else 0
+    )
+    is_slow = rollout.moved_at is not None and now - rollout.moved_at > max(
+        pace, policy.silence_timeout
+    )
+    needs_windows = policy.windows and (rollout.percent < 100 or limits.window_wait(policy, now))
+    needs_operator = any(stage.confirm for stage in rollout.plan.stages[rollout.stage : -1])
+    is_behind = any(own.percent < rollout.percent for own in rollout.by_variant.values())
+    waits_for_machines = whole.reasons[Reason.MACHINE] or (is_behind and rollout.evidence)
+    is_open_ended = needs_windows or needs_operator or waits_for_machines
+    return not (rollout.stalled_at or is_slow or is_open_ended)
 
 
-def _seconds_left(state: GroupState, rollout: Rollout, whole: Census, now: float) -> float:
+def _seconds_left(state: GroupState, rollout: Rollout, whole: GroupCount, now: float) -> float:
     """Add the soaks to the time for the updates, at the pace seen so far or set by the limits."""
     policy, plan = state.group.policy, rollout.plan
     interval = policy.interval or DEFAULT_INTERVAL
@@ -296,7 +334,7 @@ def _seconds_left(state: GroupState, rollout: Rollout, whole: Census, now: float
         fixed = sum(soaks) - (rollout.elapsed if soaks else 0)
         earlier = plan.stages[rollout.stage - 1].percent if rollout.stage else 0
         before = rollout.members * earlier / rollout.percent if earlier else 0
-        goal = rollouts.needed(rollout) if soaks else rollout.members
+        goal = _needed(rollout) if soaks else rollout.members
         done = min((rollout.updated - before) / (goal - before), 1) if goal > before else 1
         spent = max(now - rollout.stage_started_at - rollout.elapsed, 0)
         per_stage = spent / done if done > 0 and rollout.members else interval
@@ -308,5 +346,4 @@ def _seconds_left(state: GroupState, rollout: Rollout, whole: Census, now: float
     if policy.max_per_period:
         periods = (whole.members - whole.updated - 1) // policy.max_per_period
         updating = max(updating, periods * policy.period - fixed)
-    closed = limits.window_wait(policy, now)
-    return max(fixed + updating, 0) + (closed.until - now if closed and closed.until else 0)
+    return max(fixed + updating, 0)

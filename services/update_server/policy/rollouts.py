@@ -2,23 +2,13 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterable
 from dataclasses import replace
 
 from services.lib.text.plural import counted
 from services.update_server.errors import ConflictError, InvalidError
-from services.update_server.model import (
-    BarrierTrial,
-    Evidence,
-    Group,
-    Plan,
-    Ramp,
-    Rollout,
-    RolloutState,
-    Stage,
-)
-from services.update_server.policy import halts
+from services.update_server.model import Evidence, Group, Plan, Rollout, RolloutState, VariantStage
+from services.update_server.policy import halts, stages
 from services.update_server.policy.catalog import Catalog, above
 
 AUTOMATIC = "server"
@@ -26,16 +16,13 @@ AUTOMATIC = "server"
 
 _DEFAULT_STOP_FAILURES = 3
 _DEFAULT_STOP_PERCENT = 5
-_RAMP_MISSING_PERCENT = 10
-"""A ramp stands still while more of a variant's updated machines are missing."""
-_EVERYONE = Stage(100, success_percent=0, soak=0)
 SERVING = (RolloutState.RUNNING, RolloutState.FINISHED)
 _INHERITED = (
     *("granted", "succeeded", "failed", "rolled_back", "silent", "had_members", "retry_before"),
     *("brake_granted", "brake_failed", "brake_rolled_back", "resets", "failed_barriers"),
     "variants",
 )
-_PROGRESS = ("stage", "percent", "skipped", "pilots", "cleared", "barriers")
+_PROGRESS = ("stage", "percent", "skipped", "cleared", "barriers")
 _CURRENT = (*SERVING, RolloutState.PENDING, RolloutState.PAUSED, RolloutState.STOPPED)
 
 
@@ -56,7 +43,8 @@ def new(
         halted_at=now if paused else None,
         stage_started_at=now,
         ticked_at=now,
-        percent=_first_percent(plan),
+        moved_at=now,
+        percent=stages.first_percent(plan),
         was_paused=paused and group.policy.require_approval,
     )
 
@@ -94,6 +82,9 @@ def follow(
     paused = previous is not None and is_paused(previous)
     paused = paused or (earlier is not None and earlier.was_paused)
     rollout = new(group, version, group.next_plan, AUTOMATIC, now, paused=paused)
+    if previous and previous.state is RolloutState.RUNNING and previous.stalled_at is None:
+        # Otherwise, frequent releases would hide that nothing moves.
+        rollout = replace(rollout, moved_at=previous.moved_at or now)
     if earlier:
         rollout = replace(rollout, **{name: getattr(earlier, name) for name in _INHERITED})
         rollout = _continued(group, rollout, earlier)
@@ -102,21 +93,22 @@ def follow(
 
 def _continued(group: Group, rollout: Rollout, earlier: Rollout) -> Rollout:
     """Give a rollout the plan that its version had. Only the soak of its stage starts again."""
-    is_proven = rollout.version in group.proven and not rollout.plan.downgrade
+    goes_on = rollout.version in group.earlier and not rollout.plan.downgrade
     was_under_way = earlier.percent < 100 and earlier.plan.downgrade == rollout.plan.downgrade
     plan = replace(earlier.plan, downgrade=rollout.plan.downgrade)
-    if is_proven or was_under_way:
+    if goes_on or was_under_way:
         progress = {name: getattr(earlier, name) for name in _PROGRESS}
         if earlier.plan.downgrade and not plan.downgrade:
             plan = replace(plan, stop_after_failures=None, stop_above_percent=None)
-        return replace(rollout, **progress, plan=plan, elapsed=earlier.elapsed if plan.ramp else 0)
+        by_variant = {
+            variant: replace(own, since=None, elapsed=own.elapsed if plan.ramp else 0)
+            for variant, own in earlier.by_variant.items()
+        }
+        elapsed = earlier.elapsed if plan.ramp else 0
+        return replace(rollout, **progress, plan=plan, elapsed=elapsed, by_variant=by_variant)
     if rollout.percent < 100 or earlier.plan.downgrade or group.policy.plan:
         return rollout
-    return replace(rollout, plan=plan, percent=_first_percent(plan))
-
-
-def _first_percent(plan: Plan) -> float:
-    return ramp_percent(plan.ramp, 0) if plan.ramp else (*plan.stages, _EVERYONE)[0].percent
+    return replace(rollout, plan=plan, percent=stages.first_percent(plan))
 
 
 def is_paused(rollout: Rollout) -> bool:
@@ -144,7 +136,9 @@ def supersede(rollout: Rollout, now: float) -> Rollout:
     if rollout.state in (RolloutState.FINISHED, RolloutState.CANCELLED):
         return rollout
     paused = is_paused(rollout)
-    return replace(rollout, state=RolloutState.SUPERSEDED, ended_at=now, was_paused=paused)
+    return replace(
+        rollout, state=RolloutState.SUPERSEDED, ended_at=now, was_paused=paused, stalled_at=None
+    )
 
 
 def remember(group: Group, rollout: Rollout, now: float, *, current: bool = True) -> Group:
@@ -170,7 +164,9 @@ def approve(rollout: Rollout, by: str, now: float) -> Rollout:
     state = RolloutState.RUNNING if rollout.halted_at is None else RolloutState.PAUSED
     state = RolloutState.STOPPED if rollout.note else state
     rollout = replace(rollout, was_paused=rollout.was_paused and state is RolloutState.STOPPED)
-    return replace(rollout, state=state, approved_by=by, stage_started_at=now, ticked_at=now)
+    return replace(
+        rollout, state=state, approved_by=by, stage_started_at=now, ticked_at=now, moved_at=now
+    )
 
 
 def pause(rollout: Rollout, now: float) -> Rollout:
@@ -180,23 +176,23 @@ def pause(rollout: Rollout, now: float) -> Rollout:
 
 
 def resume(rollout: Rollout, now: float) -> Rollout:
-    """Continue a paused rollout, unless too many updates failed during the pause."""
+    """Continue a paused rollout, unless machines rolled it back during the pause."""
     _require(rollout, "resumed", [RolloutState.PAUSED, *SERVING])
     if rollout.state in SERVING:
         return rollout
     if rollout.note:
         return replace(rollout, state=RolloutState.STOPPED, ticked_at=now, halted_at=now)
-    return brake(replace(rollout, state=RolloutState.RUNNING, ticked_at=now), now)
+    return brake(replace(rollout, state=RolloutState.RUNNING, ticked_at=now, moved_at=now), now)
 
 
 def cancel(rollout: Rollout, now: float) -> Rollout:
     """End a rollout for good. Machines keep the version that they run."""
-    _require(rollout, "cancelled", _CURRENT)
+    _require(rollout, "cancelled", [*_CURRENT, RolloutState.SUPERSEDED])
     return replace(rollout, state=RolloutState.CANCELLED, halted_at=now, ended_at=now)
 
 
 def reset(rollout: Rollout, now: float, *, retry: bool) -> Rollout:
-    """Count failures from zero, and continue a stopped rollout."""
+    """Count failures and missing machines from zero, and continue a stopped rollout."""
     _require(rollout, "reset", [*SERVING, RolloutState.PAUSED, RolloutState.STOPPED])
     stopped = rollout.state is RolloutState.STOPPED
     return replace(
@@ -210,7 +206,12 @@ def reset(rollout: Rollout, now: float, *, retry: bool) -> Rollout:
         brake_rolled_back=0,
         resets=rollout.resets + 1,
         failed_barriers=(),
-        variants={name: replace(tally, failed=0) for name, tally in rollout.variants.items()},
+        variants={
+            name: replace(tally, failed=0, rolled_back=0)
+            for name, tally in rollout.variants.items()
+        },
+        by_variant={name: replace(own, hold="") for name, own in rollout.by_variant.items()},
+        moved_at=now,
         was_paused=False,
         retry_before=now if retry else rollout.retry_before,
     )
@@ -219,17 +220,64 @@ def reset(rollout: Rollout, now: float, *, retry: bool) -> Rollout:
 def advance(rollout: Rollout, now: float, expected: int | None = None) -> Rollout:
     """Go to the next stage, whether or not the current one has succeeded.
 
-    After the last stage, this ends the wait for the pilots of late variants.
+    A variant stays behind if another has passed its stage, or has a live machine on the version
+    while it has none.
+    In the last stage, this ends the wait of such variants, and that for update barriers.
     """
-    _require(rollout, "advanced", [*SERVING, RolloutState.PAUSED])
+    _require(rollout, "advanced", [*SERVING, RolloutState.PAUSED, RolloutState.SUPERSEDED])
     if expected not in (None, rollout.stage):
         raise ConflictError(f"rollout {rollout.id} is in stage {rollout.stage + 1} by now")
+    names = sorted({*rollout.by_variant, *rollout.variants, *(rollout.cleared or ())})
+    by_variant = {variant: stages.of_variant(rollout, variant) for variant in names}
+    rollout = replace(rollout, by_variant=by_variant, moved_at=now)
     if is_last_stage(rollout):
-        if untested_variants(rollout) or untested_barriers(rollout):
-            return replace(rollout, cleared=None)
-        raise ConflictError(f"rollout {rollout.id} has no further stage")
+        return _waive(rollout)
+    leading = [variant for variant in names if by_variant[variant].stage == rollout.stage]
+    tested = [variant for variant in leading if _has_live_update(rollout, variant)]
+    passed = [variant for variant in leading if has_passed(rollout, variant)]
+    tested = passed or tested
     stage = rollout.stage + 1
-    done = is_confirmed(rollout)
+    moved = {
+        name: stages.enter(rollout.plan, by_variant[name], stage) for name in tested or leading
+    }
+    return replace(
+        _in_stage(rollout, stage, now),
+        by_variant=by_variant | moved,
+        evidence={name: found for name, found in rollout.evidence.items() if name not in moved},
+        cleared=_cleared(rollout, tested),
+        skipped=rollout.skipped if passed else (*rollout.skipped, rollout.stage),
+    )
+
+
+def _waive(rollout: Rollout) -> Rollout:
+    behind = [name for name, own in rollout.by_variant.items() if own.percent < rollout.percent]
+    has_untested = rollout.cleared is not None and not all(t.passed for t in rollout.barriers)
+    if not behind and not has_untested:
+        raise ConflictError(f"rollout {rollout.id} has no further stage")
+    ahead = {name: own for name, own in rollout.by_variant.items() if name not in behind}
+    return replace(rollout, by_variant=ahead, cleared=None, evidence={}, stuck=0, stuck_reason="")
+
+
+def _has_live_update(rollout: Rollout, variant: str) -> bool:
+    found, tally = rollout.evidence.get(variant, Evidence()), rollout.variants.get(variant)
+    # The last count may be older than the first success.
+    updated = max(found.updated, tally.succeeded - found.lost if tally else 0)
+    return updated > found.overdue
+
+
+def with_variants(rollout: Rollout, by_variant: dict[str, VariantStage], now: float) -> Rollout:
+    """Return a rollout whose variants have moved by themselves. It shows the furthest one."""
+    widened = [v for v, own in by_variant.items() if own.percent > rollout.by_variant[v].percent]
+    rollout = replace(rollout, by_variant=by_variant, cleared=_cleared(rollout, widened))
+    for own in by_variant.values():
+        if own.stage > rollout.stage:
+            rollout = _in_stage(rollout, own.stage, now)
+        elif own.stage == rollout.stage and own.elapsed > rollout.elapsed:
+            rollout = replace(rollout, elapsed=own.elapsed, percent=own.percent)
+    return rollout
+
+
+def _in_stage(rollout: Rollout, stage: int, now: float) -> Rollout:
     return replace(
         rollout,
         stage=stage,
@@ -240,16 +288,16 @@ def advance(rollout: Rollout, now: float, expected: int | None = None) -> Rollou
         members=0,
         updated=0,
         stuck=0,
-        evidence={},
-        soaked_at=None,
-        vacancies=(),
-        cleared=cleared_variants(rollout),
-        skipped=rollout.skipped if done else (*rollout.skipped, rollout.stage),
+        stuck_reason="",
     )
 
 
+def _cleared(rollout: Rollout, widened: list[str]) -> tuple[str, ...] | None:
+    return tuple(sorted({*(rollout.cleared or ()), *widened})) if widened else rollout.cleared
+
+
 def brake(rollout: Rollout, now: float) -> Rollout:
-    """Stop a rollout whose failures exceed a threshold.
+    """Stop a rollout whose rollbacks exceed a threshold.
 
     A stopped or paused one only gets the note. The latter stays paused if an operator resets it.
     """
@@ -261,28 +309,9 @@ def brake(rollout: Rollout, now: float) -> Rollout:
     return replace(rollout, note=note) if at_rest else rollout
 
 
-def current_stage(rollout: Rollout) -> Stage:
-    """Return the current stage. A plan without stages has one, which includes every machine."""
-    return rollout.plan.stages[rollout.stage] if rollout.plan.stages else _EVERYONE
-
-
 def is_last_stage(rollout: Rollout) -> bool:
     """Return whether no stage follows the current one."""
     return rollout.stage + 1 >= len(rollout.plan.stages)
-
-
-def needed(rollout: Rollout) -> int:
-    """Return how many machines must run the version for the current stage to succeed."""
-    if rollout.evidence:
-        return sum(needed_of(rollout, found) for found in rollout.evidence.values())
-    # A stage that has lost its machines, or whose canaries are missing, is not an empty one.
-    members = max(rollout.members, rollout.had_members or not rollout.percent)
-    return math.ceil(members * current_stage(rollout).success_percent / 100)
-
-
-def needed_of(rollout: Rollout, evidence: Evidence) -> int:
-    """Return how many machines of one variant the current stage needs, which is at least one."""
-    return max(math.ceil(evidence.members * current_stage(rollout).success_percent / 100), 1)
 
 
 def lacks_canaries(rollout: Rollout) -> bool:
@@ -290,87 +319,42 @@ def lacks_canaries(rollout: Rollout) -> bool:
     return bool(rollout.unmatched) and rollout.stage == 0 and not rollout.plan.downgrade
 
 
-def has_succeeded(rollout: Rollout) -> bool:
-    """Return whether the current stage has machines, and enough of each variant have updated."""
-    if not rollout.evidence or lacks_canaries(rollout):
-        return False
-    return all(found.updated >= needed_of(rollout, found) for found in rollout.evidence.values())
+def has_passed(rollout: Rollout, variant: str) -> bool:
+    """Return whether a variant had the proofs for its stage at the last count."""
+    found = rollout.evidence.get(variant)
+    return found is not None and not found.stuck and found.confirmed >= max(found.needed, 1)
 
 
-def confirms(rollout: Rollout, evidence: Evidence) -> bool:
-    """Return whether enough updated machines of one variant were heard from again."""
-    if rollout.plan.ramp:
-        missing = evidence.overdue + evidence.lost
-        if 100 * missing > _RAMP_MISSING_PERCENT * (evidence.updated + evidence.lost):
-            return False
-    return evidence.confirmed >= needed_of(rollout, evidence)
+def held(rollout: Rollout) -> list[str]:
+    """Return why some variants are on hold."""
+    return [own.hold for own in rollout.by_variant.values() if own.hold]
 
 
-def is_confirmed(rollout: Rollout) -> bool:
-    """Return whether the evidence allows the rollout to widen."""
-    confirmed = all(confirms(rollout, found) for found in rollout.evidence.values())
-    return confirmed and has_succeeded(rollout)
-
-
-def cleared_variants(rollout: Rollout) -> tuple[str, ...] | None:
-    """Return `Rollout.cleared` for a rollout that widens. Later variants need a pilot's soak."""
-    if rollout.cleared is not None:
-        return rollout.cleared
-    evidence = sorted(rollout.evidence.items())
-    if any(found.updated or found.lost for _, found in evidence):
-        confirmed = tuple(name for name, found in evidence if found.confirmed)
-        return confirmed or tuple(name for name, found in evidence if found.updated > found.overdue)
-    # The last census may be older than the first success.
-    updated = tuple(sorted(name for name, tally in rollout.variants.items() if tally.succeeded))
-    # An operator who advances before any machine has updated does not want to wait for one.
-    return updated if updated or rollout.updated else None
-
-
-def untested_barriers(rollout: Rollout) -> list[BarrierTrial]:
-    """Return the barriers that wait for their pilot, because the rollout widened without them."""
-    if rollout.cleared is None:
-        return []
-    return [trial for trial in rollout.barriers if not trial.passed]
-
-
-def untested_variants(rollout: Rollout) -> list[str]:
-    """Return the variants that wait for their pilot, because the rollout widened without them."""
-    if rollout.cleared is None:
-        return []
-    return [variant for variant in rollout.pilots if variant not in rollout.cleared]
-
-
-def failing_variants(rollout: Rollout) -> list[str]:
-    """Return the variants that have only failures, which the successes of the others would hide."""
-    if not rollout.succeeded or rollout.plan.stop_above_percent == 100:
-        return []
-    return [variant for variant, tally in rollout.variants.items() if tally.has_only_failed]
-
-
-def ramp_percent(ramp: Ramp, elapsed: float) -> float:
-    """Return the share that a ramp has reached after running for `elapsed` seconds."""
-    frames = elapsed // ramp.frame + 1
-    return min(round(100 * frames * ramp.frame / ramp.duration, 4), 100.0)
+def has_default_rules(plan: Plan) -> bool:
+    """Return whether a plan sets no threshold of its own."""
+    return plan.stop_after_failures is None and plan.stop_above_percent is None
 
 
 def excess(rollout: Rollout) -> str:
-    """Return how a rollout's failures exceed its thresholds, or "" if they do not."""
-    plan = rollout.plan
-    has_default_rules = plan.stop_after_failures is None and plan.stop_above_percent is None
-    if has_default_rules and rollout.brake_rolled_back:
-        return f"{counted(rollout.brake_rolled_back, 'machine')} rolled back"
-    notes = [_excess(plan, rollout.brake_failed, rollout.brake_granted, "update")]
+    """Return how a rollout's rollbacks exceed its thresholds, or "" if they do not."""
+    plan, rollbacks = rollout.plan, rollout.brake_rolled_back
+    if has_default_rules(plan) and rollbacks:
+        return f"{counted(rollbacks, 'machine')} rolled back"
+    notes = [over_threshold(plan, rollbacks, rollout.brake_granted, "update")]
     for variant, tally in rollout.variants.items():
-        if tally.failed >= _DEFAULT_STOP_FAILURES:
-            notes.append(_excess(plan, tally.failed, tally.granted, f"{variant} update"))
+        if tally.rolled_back >= _DEFAULT_STOP_FAILURES:
+            notes.append(
+                over_threshold(plan, tally.rolled_back, tally.granted, f"{variant} update")
+            )
     return next(filter(None, notes), "")
 
 
-def _excess(plan: Plan, failed: int, granted: int, noun: str) -> str:
+def over_threshold(plan: Plan, failed: int, granted: int, noun: str, verb: str = "failed") -> str:
+    """Return a sentence about failures that reach a plan's threshold, or "" if they do not."""
     total = max(granted, failed)
     share = 100 * failed / total if total else 0
-    summary = f"{failed} of {counted(total, noun)} failed"
-    if plan.stop_after_failures is None and plan.stop_above_percent is None:
+    summary = f"{failed} of {counted(total, noun)} {verb}"
+    if has_default_rules(plan):
         if failed >= _DEFAULT_STOP_FAILURES and share > _DEFAULT_STOP_PERCENT:
             return f"{summary}, which is more than {_DEFAULT_STOP_PERCENT}%"
     elif plan.stop_after_failures is not None and failed >= plan.stop_after_failures:

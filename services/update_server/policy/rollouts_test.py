@@ -4,7 +4,7 @@ import pytest
 
 from services.update_server.errors import ConflictError
 from services.update_server.model import EventKind, Plan, Ramp, RolloutState, Stage
-from services.update_server.policy import rollouts, widening
+from services.update_server.policy import evidence, rollouts, widening
 from services.update_server.policy.testkit import NEW, NEWEST, World
 
 IDS = [f"m{number}" for number in range(300)]
@@ -41,7 +41,7 @@ def test_stages_wait_for_success_for_the_soak_and_for_a_confirmation():
     assert world.check("late") == NEW
 
 
-def test_an_empty_group_does_not_run_through_its_stages_and_an_empty_stage_takes_a_pilot():
+def test_an_empty_group_does_not_run_through_its_stages_and_an_empty_stage_takes_a_substitute():
     world = World(Plan((Stage(0.001, soak=60), Stage(100))))
     world.wait(600)
     assert world.progress().status == "waiting for the group's first machine"
@@ -123,13 +123,28 @@ def test_by_default_one_rollback_stops_a_rollout_until_it_is_reset():
         (Plan(stop_above_percent=10, stop_after_failures=50), 100, 11),
     ],
 )
-def test_thresholds(plan, granted, stops_at):
+def test_errors_that_reach_a_threshold_hold_a_rollout_until_a_retry_works(plan, granted, stops_at):
     world = World(plan)
     assert {world.check(each) for each in IDS[:granted]} == {NEW}
     fail(world, IDS[: stops_at - 1])
-    assert world.rollout.state is RolloutState.RUNNING
+    world.wait(10)
+    assert not rollouts.held(world.rollout)
     fail(world, [IDS[stops_at]])
-    assert world.rollout.note.startswith(f"{stops_at} of {granted} updates failed")
+    world.wait(10)
+    assert rollouts.held(world.rollout)[0].startswith(f"{stops_at} of {granted} updates failed")
+    assert world.check("late") == "unproven"
+    world.set(retry_after=0)
+    assert world.update([IDS[stops_at]])
+    world.wait(10)
+    assert world.check("late") == NEW
+
+
+def test_rollbacks_that_reach_a_threshold_stop_every_variant():
+    world = World(Plan(stop_after_failures=2))
+    for name in "ab":
+        assert world.check(name) == NEW
+        world.roll_back(name)
+    assert world.check("metal", board="x86_64-metal") == "stopped"
 
 
 def test_failures_during_a_pause_stop_the_rollout_when_it_is_resumed():
@@ -203,8 +218,10 @@ def test_no_part_of_an_outage_is_soak():
     world.update(IDS)
     world.wait(10)
     world.wait(40, step=40)
-    census, now = world.stage_census(), world.now + 20
-    assert widening.tick(world.state, world.rollout, census, now, now - 1).elapsed == 1
+    assert world.rollout.elapsed == 0
+    counts = evidence.GroupCount(), world.snapshot(world.rollout)
+    now = world.now + 20
+    assert widening.tick(world.state, world.rollout, *counts, now, now - 1).elapsed == 1
 
 
 def test_a_pause_returns_with_its_version():

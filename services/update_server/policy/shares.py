@@ -33,17 +33,13 @@ def includes(percent: float, machine_id: str, version: str) -> bool:
     return percent >= 100 or place(machine_id, version) < bound(percent)
 
 
-def reaches(rollout: Rollout, machine: MachineRecord) -> bool:
-    """Return whether a rollout's current share includes a machine."""
-    return (
-        includes(rollout.percent, machine.id, rollout.cohort or rollout.version)
-        or machine.id in rollout.pilots.values()
-        or any(is_selected(machine, canary) for canary in rollout.plan.canaries)
-    )
+def is_canary(rollout: Rollout, machine: MachineRecord) -> bool:
+    """Return whether a rollout's plan names a machine."""
+    return any(is_selected(machine, canary) for canary in rollout.plan.canaries)
 
 
 def is_selected(machine: MachineRecord, canary: str) -> bool:
-    """Return whether an entry of the canaries matches. `store.census` has this test in SQL."""
+    """Return whether an entry of the canaries matches. `store.evidence` has this test in SQL."""
     key, is_label, value = canary.partition("=")
     if not is_label:
         return any(_pattern(canary).fullmatch(name) for name in (machine.id, machine.alias))

@@ -5,9 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from services.update_server.model import Event, Participant, Rollout, State, VariantTally
+from services.update_server.policy.stages import MAX_VARIANTS
 
-_MAX_VARIANTS = 32
-"""Machines can send any text as an architecture."""
 _SEVERITY = ("", State.SILENT, State.FAILED, State.ROLLED_BACK)
 
 
@@ -51,9 +50,10 @@ def recount(rollout: Rollout, old: Participant | None, new: Participant) -> Roll
         own.granted + changes["granted"],
         max(own.succeeded + changes["succeeded"], 0),
         max(own.failed + changes["brake_failed"], 0),
+        max(own.rolled_back + changes["brake_rolled_back"], 0),
     )
     variants = rollout.variants
-    if new.variant in variants or len(variants) < _MAX_VARIANTS:
+    if new.variant in variants or len(variants) < MAX_VARIANTS:
         variants = variants | {new.variant: own}
     had_members = rollout.had_members or new.member
     return replace(rollout, **totals, variants=variants, had_members=had_members)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Collection, Iterator
+from collections import Counter
+from collections.abc import Collection
 from dataclasses import replace
 from typing import Any
 
@@ -24,16 +25,19 @@ from services.update_server.model import (
     Report,
     Rollout,
     State,
+    same_version,
 )
 from services.update_server.model.files import ServedFiles
 from services.update_server.policy import (
-    census,
+    architecture,
+    evidence,
     lifecycle,
-    pilots,
     progress,
+    replacement,
     rollouts,
     shares,
-    succession,
+    stages,
+    stalls,
     widening,
 )
 from services.update_server.policy.catalog import Catalog
@@ -84,32 +88,35 @@ class World:
         state, previous = self.state, self.state.rollout
         plan = plan or state.group.next_plan
         self._replace(rollouts.new(state.group, version, plan, "author", self.now))
-        state.group = succession.choose(state.catalog, state.group, previous, self.rollout)
+        state.group = replacement.choose(state.catalog, state.group, previous, self.rollout)
         state.participants = {k: v for k, v in state.participants.items() if k[0] != version}
 
     def follow(self) -> None:
         state = self.state
         if (version := rollouts.version_to_follow(state.catalog, state.group)) is None:
             return
-        if succession.outlasts(state.group, self.rollout, version):
-            state.group = succession.adopt(state.catalog, state.group, self.rollout)
+        if replacement.outlasts(state.group, self.rollout, version):
+            state.group = replacement.adopt(state.catalog, state.group, self.rollout)
         else:
             earlier = state.earlier.get(version)
             self._replace(rollouts.follow(state.group, self.rollout, version, self.now, earlier))
 
     def _replace(self, rollout: Rollout) -> None:
         state = self.state
-        if state.rollout:
-            state.group = succession.retire(state.group, state.rollout, self.now)
-            state.earlier[state.rollout.version] = rollouts.supersede(state.rollout, self.now)
         rollout = rollouts.with_cohort(state.catalog, state.group, rollout)
+        if previous := state.rollout:
+            state.group = replacement.retire(
+                state.group, previous, rollout, state.earlier, self.now
+            )
+            state.earlier[previous.version] = rollouts.supersede(previous, self.now)
+        state.earlier.pop(rollout.version, None)
         state.rollout = replace(rollout, id=(state.group.rollout_id or 0) + 1)
-        state.group = succession.adopt(state.catalog, state.group, state.rollout)
+        state.group = replacement.adopt(state.catalog, state.group, state.rollout)
 
     def steer(self, action: str, *, retry: bool = True) -> None:
         old, options = self.rollout, {"retry": retry} if action == "reset" else {}
         self.rollout = getattr(rollouts, action)(old, self.now, **options)
-        self.state.group = succession.steered(self.state.group, old, self.rollout)
+        self.state.group = replacement.steered(self.state.group, old, self.rollout)
 
     def reset(self, *, retry: bool = False) -> None:
         self.steer("reset", retry=retry)
@@ -120,18 +127,18 @@ class World:
 
     def delete(self, machine: str) -> None:
         del self.machines[machine]
-        self.state.group, self.rollout = pilots.dismiss(self.state.group, self.rollout, machine)
         for key, record in self.state.participants.items():
-            if record.machine_id == machine and (record.succeeded or not record.failure):
+            if record.machine_id == machine:
                 self.state.participants[key] = replace(record, member=False)
 
-    def age(self, *, gone: bool) -> None:
+    def age(self, *, gone: bool, after: float = 0) -> None:
         """Notice the machines that were silent for too long, and perhaps mark them as gone."""
         for name, machine in self.machines.items():
-            if machine.last_seen >= self.now - self.state.group.policy.silence_timeout:
+            if machine.last_seen >= self.now - (after or self.state.group.policy.silence_timeout):
                 continue
-            if machine.state in BUSY:
+            if machine.state in (BUSY if gone else lifecycle.MAY_FALL_SILENT):
                 self.machines[name] = lifecycle.fall_silent(self.state, machine, self.now).machine
+                self.state.usage.busy[machine.zone] -= 1
             if gone:
                 self.machines[name] = replace(self.machines[name], state=State.GONE, reason="")
 
@@ -141,7 +148,7 @@ class World:
 
     def restore(self, backup: World) -> None:
         later = self.state
-        group, rollout = succession.restored(
+        group, rollout = replacement.restored(
             backup.state.group, backup.rollout, later.group, self.now
         )
         self.state = replace(backup.state, catalog=later.catalog, group=group, rollout=rollout)
@@ -185,56 +192,86 @@ class World:
         return poll_interval(self.state.group, self.machines[machine], self.last, self.now)
 
     def wait(self, seconds: int, step: int = 10) -> None:
+        """Let time pass as `checks.ticker` does."""
+        state = self.state
         for _ in range(seconds // step):
-            self.now += step
-            counted = self._group_census() if self.rollout.percent >= 100 else self.stage_census()
-            self.rollout = widening.tick(self.state, self.rollout, counted, self.now)
+            since, self.now = self.now, self.now + step
+            earlier = [state.earlier[v] for v in state.group.earlier if v != self.rollout.version]
+            for rollout in (*earlier, self.rollout):
+                whole = self._whole(rollout)
+                if rollout.ended_at is None or evidence.is_wanted(rollout, whole):
+                    found = self.snapshot(rollout)
+                    state.put(widening.tick(state, rollout, whole, found, self.now, since))
+            self.rollout = stalls.watch(state, self.rollout, self._whole(self.rollout), self.now)
 
     def progress(self) -> Progress:
-        return progress.describe(self.state, self.rollout, self._group_census(), self.now)
+        return progress.describe(self.state, self.rollout, self._whole(self.rollout), (), self.now)
 
-    def stage_census(self) -> census.Census:
-        """Count as `store.census` does in SQL. A test compares the two."""
-        present = [machine for machine in self.machines.values() if machine.state is not State.GONE]
+    def _whole(self, rollout: Rollout) -> evidence.GroupCount:
+        counts = (evidence.Count(m.state, m.version, m.reason, 1) for m in self.machines.values())
+        return evidence.of_group(rollout, counts)
+
+    def snapshot(self, rollout: Rollout) -> evidence.Snapshot:
+        """Count as `store.evidence` does in SQL. A test compares the two."""
+        records = {k[1]: v for k, v in self.state.participants.items() if k[0] == rollout.version}
+        if not evidence.needs_complete_count(rollout, self._whole(rollout)):
+            names = [name for name, record in records.items() if record.failure]
+            return evidence.Snapshot(rollout, self._count(rollout, names), is_complete=False)
         unmatched = tuple(
             canary
-            for canary in self.rollout.plan.canaries
-            if not any(shares.is_selected(machine, canary) for machine in present)
+            for canary in rollout.plan.canaries
+            if not any(shares.is_selected(machine, canary) for machine in self.machines.values())
         )
-        return census.of_stage(self.state, self.rollout, self._cohorts(), unmatched)
+        return evidence.Snapshot(
+            rollout, self._count(rollout, {*self.machines, *records}), unmatched
+        )
 
-    def _group_census(self) -> census.Census:
-        counts, failures = [], []
-        for cohort in self._cohorts():
-            counts.append(census.Count(cohort.state, cohort.version, cohort.reason, 1))
-            if cohort.member and cohort.failure and not cohort.succeeded:
-                failures.append(counts[-1])
-        return census.of_group(self.rollout, counts, failures)
+    def _count(self, rollout: Rollout, names: Collection[str]) -> list[evidence.Alike]:
+        found = Counter(self._facts(rollout, name) for name in sorted(names))
+        return [alike._replace(machines=machines) for alike, machines in found.items()]
 
-    def _cohorts(self) -> Iterator[census.Cohort]:
-        rollout = self.rollout
-        times = census.contact_times(rollout, self.state.group.policy, self.now)
-        records = {k[1]: v for k, v in self.state.participants.items() if k[0] == rollout.version}
-        no_record = Participant("os", "g", rollout.version, "", rollout.created_at)
-        for name in {*self.machines, *records}:
-            record = records.get(name, no_record)
-            machine = self.machines.get(name) or MachineRecord(
-                "os", name, "", "", 0, 0, state=State.GONE, variant=record.variant
-            )
-            soaked = record.changed_at + times.soak
-            yield census.Cohort(
-                machine.variant,
-                machine.state,
-                machine.version,
-                machine.reason,
-                in_group=machine.group_id == "g",
-                in_share=machine.group_id == "g" and shares.reaches(rollout, machine),
-                member=record.member,
-                succeeded=record.succeeded,
-                failure=record.failure,
-                granted_here=(machine.granted_by, machine.target) == ("g", rollout.version),
-                confirmed=times.since is not None and machine.last_seen >= max(times.since, soaked),
-                overdue=machine.last_seen < times.overdue_before,
-                is_new=record.changed_at >= rollout.stage_started_at,
-                machines=1,
-            )
+    def _facts(self, rollout: Rollout, name: str) -> evidence.Alike:
+        stored = self.state.participants.get((rollout.version, name))
+        record = stored or Participant("os", "g", rollout.version, name, self.now)
+        is_known = name in self.machines
+        machine = self.machines.get(name) or MachineRecord(
+            "os", name, "", "", 0, self.now, state=State.GONE, variant=record.variant
+        )
+        ran = record.ran_for
+        earliest = rollout.created_at if rollout.plan.downgrade else 0
+        if (
+            same_version(machine.version, rollout.version)
+            and (machine.updated_at or -1) >= earliest
+        ):
+            ran = machine.last_seen - (machine.updated_at or 0)
+        percent = stages.of_machine(rollout, machine).percent
+        is_canary = is_known and shares.is_canary(rollout, machine)
+        is_ranked = is_known and shares.includes(percent, name, rollout.cohort or rollout.version)
+        is_of_this_round = record.resets == rollout.resets
+        age = self.now - record.changed_at
+        return evidence.Alike(
+            architecture.counted_as(machine.variant),
+            machine.state,
+            machine.version,
+            machine.reason,
+            in_group=is_known,
+            in_share=is_ranked or is_canary,
+            is_canary=is_canary,
+            has_record=stored is not None,
+            succeeded=record.succeeded,
+            failure=record.failure,
+            strike=record.strike if is_of_this_round else "",
+            forgiven=not is_of_this_round or not (is_known or record.member),
+            granted=(machine.granted_by, machine.granted_for) == ("g", rollout.version),
+            installed=machine.installed_in is not None,
+            ran=-1
+            if ran is None
+            else max((s for s in evidence.soaks(rollout) if s <= ran), default=-1),
+            overdue=machine.last_seen < evidence.overdue_before(self.state.group.policy, self.now),
+            age=max((step for step in evidence.AGES if step <= age), default=0),
+            tester=next(
+                (name for t in rollout.barriers if is_known and t.pilot == name and not t.passed),
+                "",
+            ),
+            machines=1,
+        )

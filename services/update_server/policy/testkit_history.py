@@ -1,6 +1,7 @@
 """Random histories of one group, and the rules that hold after each of their steps.
 
 A history keeps its own record of what machines and operators did, and judges the policy by that.
+`search` also runs the fleets of `testkit_fleet`, whose rules say what has to happen in the end.
 """
 
 from __future__ import annotations
@@ -22,13 +23,13 @@ from services.update_server.model import (
     Stage,
     TimeWindow,
 )
-from services.update_server.policy import shares
+from services.update_server.policy import shares, testkit_fleet
 from services.update_server.policy.testkit import NEW, OLD, World
 
 RULES = {
     "evidence": "a rollout widens only on a machine that updated, and was heard after the soak",
-    "variant": "until then, one machine of a variant at most gets it beyond the first stage",
-    "failure": "a stage that needs all its machines does not pass after one has failed",
+    "variant": "until then, a variant has only the substitutes of its first stage, and one more",
+    "silence": "errors and silence stop no rollout",
     "canaries": "the canaries' stage passes only if each entry matches a machine",
     "idle time": "a ramp stands still while no machine can update",
     "plan": "a rollout without a plan of its own has its version's, or the last forward one",
@@ -39,10 +40,11 @@ RULES = {
     "usable": "what is offered is not withdrawn, and has its files in the current repository",
     "downgrade": "no machine is downgraded unless an operator meant that",
     "proven": "a machine gets at least the newest proven release that fits it",
-    "held": "a version that was replaced while paused, staged or taken back is no fallback",
+    "held": "a version that was replaced while paused, or taken back, is no fallback",
     "once": "each machine counts once",
     "hint": "a rollout that time will not move on says how to go on",
     "progress": "a stage of healthy machines passes, or says how to go on",
+    **testkit_fleet.RULES,
 }
 OPERATIONS = {
     "update": 8,
@@ -123,8 +125,8 @@ class _Memory:
     finished: set[str] = field(default_factory=set)
     held: set[str] = field(default_factory=set)
     opened_later: set[str] = field(default_factory=set)
-    early: set[str] = field(default_factory=set)
-    failed: set[str] = field(default_factory=set)
+    exposed: set[tuple[str, str]] = field(default_factory=set)
+    """The versions, each with a machine that has installed it since an operator last stepped in."""
     soaked: set[tuple[str, str]] = field(default_factory=set)
 
 
@@ -148,6 +150,7 @@ class History:
         self.ways_back: set[str] = set()
         self.doubtful: set[str] = set()
         self.witnessed: defaultdict[str, set[str]] = defaultdict(set)
+        self.rolled_back: set[str] = set()
         self.closed = self.moved = False
         self.backup: tuple[World, _Memory] | None = None
         for version in (OLD, NEW):
@@ -207,6 +210,7 @@ class History:
         if host := self._living_host():
             host.dead = True
             self.world.machines.pop(host.id, None)
+            self._forget_exposure(host.id)
         return host is not None
 
     def reinstall(self) -> bool:
@@ -214,7 +218,7 @@ class History:
         if host is None or host.version >= version or host.troubled:
             return False
         host.version = version
-        host.updated_at = None
+        host.updated_at = self.world.now
         self._send(host)
         return True
 
@@ -346,6 +350,7 @@ class History:
             self.memory.last_paused = before.id
         if action == "reset":
             self._allow(before.version)
+            self._forget_exposure(before.version)
         return True
 
     def order(self) -> bool:
@@ -362,7 +367,7 @@ class History:
         dead = [host for host in self.hosts if host.dead and host.id in self.world.machines]
         for host in dead:
             self.world.delete(host.id)
-            self.memory.early.discard(host.id)
+            self._forget_exposure(host.id)
         return bool(dead)
 
     def back_up(self) -> bool:
@@ -384,8 +389,7 @@ class History:
         self._follow()
         for host in self.hosts:
             host.troubled = True
-        self.memory.early.clear()
-        self.memory.failed.clear()
+        self.memory.exposed.clear()
         return True
 
     # The steps that operations share, with the rules
@@ -416,7 +420,9 @@ class History:
             self._replaced(before)
             rollout = self.world.rollout
             if unfinished := self.memory.unfinished.get(rollout.version):
-                self.expect("plan", (rollout.plan, rollout.percent) == unfinished)
+                self.expect(
+                    "plan", rollout.plan == unfinished[0] and rollout.percent >= unfinished[1]
+                )
             elif rollout.version not in self.memory.unfinished:
                 self.expect("plan", rollout.plan == self.memory.plan)
 
@@ -426,16 +432,15 @@ class History:
         self._replaced(before)
         self._allow(version)
         self.memory.paused = False
+        self._forget_exposure(version)
         self.memory.forced.discard(version)
         self.memory.opened_later.discard(version)
 
     def _replaced(self, rollout: Rollout) -> None:
-        restaged = rollout.percent < 100 and rollout.created_by != "server"
-        restaged = restaged and rollout.version not in self.memory.opened_later
         is_paused = rollout.state == "paused"
-        if restaged or (is_paused and rollout.id == self.memory.last_paused):
+        if is_paused and rollout.id == self.memory.last_paused:
             self.memory.held.add(rollout.version)
-        elif rollout.percent == 100 and not is_paused:
+        elif not is_paused:
             self.memory.held.discard(rollout.version)
         self.memory.held.update(v for v in self.builds if v > self.world.rollout.version)
         if rollout.state == "finished" and not self.closed:
@@ -446,11 +451,14 @@ class History:
         self.memory.unfinished[rollout.version] = (
             (rollout.plan, rollout.percent) if goes_on else None
         )
-        self.memory.early.clear()
-        self.memory.failed.clear()
+        if not goes_on:
+            self._forget_exposure(rollout.version)
         self.memory.soaked = {
             pair for pair in self.memory.soaked if pair[0] != self.world.rollout.version
         }
+
+    def _forget_exposure(self, name: str) -> None:
+        self.memory.exposed = {pair for pair in self.memory.exposed if name not in pair}
 
     def _allow(self, version: str) -> None:
         self.halted -= {version, self.floors[version]}
@@ -480,15 +488,15 @@ class History:
             self._send(host, Event(EventKind.DECLINED))
             return False
         self._install(host, version, fate)
-        if host.version == version:
-            self.memory.failed.discard(host.id)
-        else:
+        if host.version != version:
             host.troubled = True
             self.doubtful |= {version, decision.goal}
-        if fate in ("error", "rollback") and decision.goal == self.world.rollout.version:
-            self.memory.failed.add(host.id)
-            if fate == "rollback":
+        if fate == "rollback":
+            self.rolled_back |= {version, decision.goal}
+            if decision.goal == self.world.rollout.version:
                 self.expect("rollback", self.world.rollout.state == "stopped")
+        elif fate != "error" and not ordered:
+            self._judge_exposure(host, decision.goal)
         return True
 
     def _install(self, host: _Host, version: str, fate: str) -> None:
@@ -520,18 +528,24 @@ class History:
             self.expect("held", goal < host.version or goal not in self.memory.held)
             return
         self.expect("pause", not self.memory.paused)
+
+    def _judge_exposure(self, host: _Host, goal: str) -> None:
+        rollout = self.world.state.rollout_of(goal)
+        is_recall = goal != self.world.rollout.version and goal in self.ways_back
+        if rollout is None or is_recall or goal in self.memory.forced:
+            return
         plan = rollout.plan
         first = plan.stages[0].percent if plan.stages else 25 if plan.ramp else 100
-        if (
-            goal in self.memory.forced
-            or host.id in plan.canaries
-            or shares.includes(first, host.id, goal)
-        ):
-            return
-        self.memory.early.add(host.id)
         alike = {other.id for other in self.hosts if other.variant == host.variant}
-        is_alone = len(alike & self.memory.early) == 1
-        self.expect("variant", is_alone or host.variant in self.witnessed[goal])
+        share = {
+            name for name in alike if name in plan.canaries or shares.includes(first, name, goal)
+        }
+        if host.id in share:
+            return
+        self.memory.exposed.add((goal, host.id))
+        substitutes = [name for name in alike if (goal, name) in self.memory.exposed]
+        is_within = len(substitutes) <= max(len(share), 1) + 1
+        self.expect("variant", is_within or host.variant in self.witnessed[goal])
 
     def _judge_fallback(self, host: _Host, goal: str) -> None:
         if self.closed or self.moved or host.troubled:
@@ -553,8 +567,6 @@ class History:
         if not widened:
             return
         self.expect("evidence", self.witnessed[version])
-        if plan.stages and plan.stages[before.stage].success_percent == 100:
-            self.expect("failure", not self.memory.failed)
         if not before.percent and not plan.downgrade:
             self.expect("canaries", {host.id for host in self.hosts} >= set(plan.canaries))
 
@@ -563,17 +575,21 @@ class History:
         if rollout.state in ("stopped", "cancelled"):
             self.halted.add(rollout.version)
             self.doubtful.add(rollout.version)
+        if rollout.state == "stopped":
+            self.expect("silence", self.rolled_back)
         self.expect("once", max(rollout.granted, rollout.failed) <= len(self.hosts))
         progress = self.world.progress()
         if progress.seconds_left is None:
             self.expect("hint", progress.hint)
 
 
-def search(first_seed: int, histories: int, steps: int = 50) -> Counter[str]:
-    """Run histories with consecutive seeds. Return how often each operation and rule counted."""
+def search(first_seed: int, histories: int, fleets: int, steps: int = 50) -> Counter[str]:
+    """Run histories and fleets from a seed on. Return how often each operation and rule counted."""
     counts: Counter[str] = Counter()
     for seed in range(first_seed, first_seed + histories):
         History(seed, counts).run(steps)
-    unused = [name for name in (*OPERATIONS, *RULES) if not counts[name]]
+    for seed in range(first_seed, first_seed + fleets):
+        testkit_fleet.live_through(seed, counts)
+    unused = [name for name in (*OPERATIONS, *testkit_fleet.OPERATIONS, *RULES) if not counts[name]]
     assert not unused, f"these never took effect: {unused}"
     return counts

@@ -1,98 +1,227 @@
-"""What time and a new census do to a rollout. This is the only place where one widens by itself.
+"""What time and a new count do to a rollout. This is the only place where one widens by itself.
 
-A stage goes through three phases, in each of which every variant must have enough machines: they
-update, the stage soaks, and they are heard from again.
+A variant leaves its stage when enough of its machines have updated, the soak time has passed since,
+and as many are proofs. `evidence` says what counts.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from dataclasses import replace
 
-from services.update_server.model import Ramp, Rollout, RolloutState
-from services.update_server.policy import limits, obstacles, rollouts
-from services.update_server.policy.census import Census
+from services.lib.release import flavors
+from services.update_server.model import (
+    BarrierTrial,
+    Evidence,
+    Ramp,
+    Rollout,
+    RolloutState,
+    VariantStage,
+)
+from services.update_server.policy import (
+    architecture,
+    evidence,
+    limits,
+    obstacles,
+    rollouts,
+    stages,
+)
 from services.update_server.policy.decision import GroupState
+from services.update_server.policy.evidence import Alike, GroupCount, Part, Snapshot, Verdict
 
-_MAX_TICK = 30
+MAX_TICK = 30
 """A longer time between two ticks is an outage, which is no part of a soak or a ramp."""
 
 
 def tick(
-    state: GroupState, rollout: Rollout, census: Census, now: float, since: float = 0.0
+    state: GroupState,
+    rollout: Rollout,
+    whole: GroupCount,
+    snapshot: Snapshot,
+    now: float,
+    since: float = 0.0,
 ) -> Rollout:
-    """Take a new census, let time pass, and widen the rollout if the evidence allows it.
+    """Take a new count, let time pass, and widen the rollout where the evidence allows it.
 
     The time before `since` does not count, because nobody has watched it.
     """
     passed = now - max(rollout.ticked_at, since)
-    if not 0 < passed <= _MAX_TICK:
+    if not 0 < passed <= MAX_TICK:
         passed = 0
-    had_succeeded = rollouts.has_succeeded(rollout)
-    rollout = replace(
-        rollout,
-        members=census.members,
-        updated=census.updated,
-        had_members=rollout.had_members or census.members > 0,
-        unmatched=census.unmatched,
-        ticked_at=now,
-    )
-    if rollout.state is not RolloutState.RUNNING or obstacles.suspension(state, rollout):
-        # Machines may die meanwhile, so they have to be heard from again afterwards.
-        return replace(rollout, soaked_at=None, vacancies=())
-    if rollout.percent >= 100:
-        return _finish(replace(rollout, evidence={}, vacancies=()), census, now)
-    takes_pilots = rollout.percent > 0 or rollout.plan.downgrade
-    rollout = replace(
-        rollout,
-        evidence=census.evidence,
-        stuck=census.stuck,
-        stuck_reason=census.stuck_reason,
-        vacancies=tuple(sorted(census.waiting - census.evidence.keys())) if takes_pilots else (),
-    )
-    if obstacles.missing_files(state, rollout):
-        return rollout
-    closed = obstacles.restriction(state, rollout) or limits.window_wait(state.group.policy, now)
-    if ramp := rollout.plan.ramp:
-        return rollout if closed else _climb(rollout, ramp, passed)
-    # Machines that updated in this stage go on testing the release after a window has closed.
-    if rollouts.is_last_stage(rollout) or (closed and not census.has_new_update):
-        return rollout
-    return _soak(rollout, passed if had_succeeded else 0, now)
-
-
-def _finish(rollout: Rollout, census: Census, now: float) -> Rollout:
-    needed = rollouts.needed(rollout)
-    if census.members - census.stuck < max(needed, 1):
-        rollout = replace(rollout, stuck=census.stuck, stuck_reason=census.stuck_reason)
+    old, machines = rollout, _by_variant(state, rollout, snapshot)
+    rollout = _with_holds(replace(rollout, unmatched=snapshot.unmatched), machines)
+    verdicts = {}
+    for variant, own in rollout.by_variant.items():
+        if snapshot.is_complete and own.percent < 100 and variant in machines:
+            waited = 0 if own.since is None else now - own.since
+            verdicts[variant] = evidence.judge(rollout, own, machines[variant], waited)
+    members, updated = whole.members, whole.updated
+    if rollout.percent < 100:
+        members = sum(verdict.evidence.members for verdict in verdicts.values())
+        updated = sum(verdict.evidence.updated for verdict in verdicts.values())
+    if rollout.ended_at is None:
+        had_members = rollout.had_members or members > 0
+        rollout = replace(rollout, members=members, updated=updated, had_members=had_members)
+    if state.may_widen(rollout) and not obstacles.suspension(state, rollout):
+        rollout = _widen(state, rollout, snapshot, verdicts, now, passed)
+        if snapshot.is_complete:
+            rollout = replace(rollout, barriers=_barriers(state, rollout, snapshot, now))
+        rollout = _finish(rollout, whole, now)
     else:
-        rollout = replace(rollout, stuck=0, stuck_reason="")
-    all_tried = census.populated and census.updated + census.failed >= census.members
-    all_failed = census.failed and not census.updated
-    if not all_tried or all_failed or census.updated < needed:
-        return rollout
-    return replace(rollout, state=RolloutState.FINISHED, ended_at=now)
+        idle = {v: replace(own, since=None, substitutes=0) for v, own in rollout.by_variant.items()}
+        rollout = replace(rollout, by_variant=idle)
+    has_moved = any(
+        (own.percent, own.elapsed) != (before.percent, before.elapsed)
+        for variant, own in rollout.by_variant.items()
+        for before in [stages.of_variant(old, variant)]
+    )
+    if has_moved:
+        rollout = replace(rollout, moved_at=now)
+    is_recounted = (rollout.members, rollout.updated) != (old.members, old.updated)
+    if has_moved or is_recounted or old.ticked_at <= old.stage_started_at:
+        rollout = replace(rollout, ticked_at=now)
+    return rollout
 
 
-def _climb(rollout: Rollout, ramp: Ramp, passed: float) -> Rollout:
-    if obstacles.backlog(rollout) or not rollouts.is_confirmed(rollout):
-        return rollout
-    elapsed = rollout.elapsed + passed
+def can_use(snapshot: Snapshot, rollout: Rollout) -> bool:
+    """Return whether a count still describes a rollout's stages. A ramp is always in one stage."""
+
+    def key(each: Rollout) -> object:
+        indexes = [stages.of_variant(each, variant).stage for variant in rollout.by_variant]
+        return each.id, each.stage, each.resets, each.barriers, indexes
+
+    return key(snapshot.rollout) == key(rollout)
+
+
+def _by_variant(state: GroupState, rollout: Rollout, snapshot: Snapshot) -> dict[str, list[Alike]]:
+    source = state.catalog.source(state.group.channel)
+    found = defaultdict(list)
+    for alike in snapshot.machines:
+        # A machine whose flavor has no build may switch to another, so it is offered the version.
+        if alike.variant in flavors.ALL or architecture.has_build(
+            state.catalog, source, rollout.version, alike.variant
+        ):
+            found[alike.variant].append(alike)
+    return dict(found)
+
+
+def _with_holds(rollout: Rollout, machines: dict[str, list[Alike]]) -> Rollout:
+    """Give each variant a record of its own, with its present hold."""
+    largest_first = sorted(machines, key=lambda v: (-sum(a.machines for a in machines[v]), v))
+    variants = dict.fromkeys([*rollout.by_variant, *(rollout.cleared or ()), *largest_first])
+    by_variant = {}
+    for variant in list(variants)[: stages.MAX_VARIANTS]:
+        hold, holds_reboots = evidence.hold(rollout, variant, machines.get(variant, []))
+        own = stages.of_variant(rollout, variant)
+        by_variant[variant] = replace(own, hold=hold, holds_reboots=holds_reboots)
+    return replace(rollout, by_variant=by_variant)
+
+
+def _widen(
+    state: GroupState,
+    rollout: Rollout,
+    snapshot: Snapshot,
+    verdicts: dict[str, Verdict],
+    now: float,
+    passed: float,
+) -> Rollout:
+    canaries_are_first = rollout.stage == 0 and any(v.has_canaries for v in verdicts.values())
+    by_variant = dict(rollout.by_variant)
+    for variant, verdict in verdicts.items():
+        own, found = by_variant[variant], verdict.evidence
+        waits_for_canaries = canaries_are_first and not verdict.has_canaries
+        is_suspended = waits_for_canaries or _cannot_start(state, rollout, variant, verdict)
+        is_limited = obstacles.restriction(state, rollout, own.percent)
+        taken = max(own.grants - stages.of_variant(snapshot.rollout, variant).grants, 0)
+        own = replace(
+            own,
+            since=None if is_suspended or is_limited else own.since or now,
+            places=verdict.places and max(verdict.places - taken, 0),
+            substitutes=0 if is_suspended or is_limited else max(verdict.substitutes - taken, 0),
+            retries=max(verdict.retries - taken, 0),
+        )
+        may_go_on = not (is_suspended or own.hold or found.stuck)
+        if may_go_on and stages.needs_proofs(rollout.plan, own):
+            if not rollout.plan.ramp:
+                own = _soak(rollout, variant, own, found, passed)
+            elif not is_limited and not limits.window_wait(state.group.policy, now):
+                own = _climb(rollout.plan.ramp, own, found, passed)
+        by_variant[variant] = own
+    counted = {
+        variant: verdict.evidence
+        for variant, verdict in verdicts.items()
+        if by_variant[variant].stage == rollout.by_variant[variant].stage
+        and (verdict.evidence.members or verdict.substitutes)
+    }
+    stuck = [found for found in counted.values() if found.stuck]
     return replace(
-        rollout,
-        elapsed=elapsed,
-        percent=rollouts.ramp_percent(ramp, elapsed),
-        cleared=rollouts.cleared_variants(rollout),
+        rollouts.with_variants(rollout, by_variant, now),
+        evidence=counted,
+        stuck=sum(found.stuck for found in stuck),
+        stuck_reason=stuck[0].stuck_reason if stuck else "",
+        vacancies=tuple(sorted(v for v, own in by_variant.items() if own.substitutes)),
     )
 
 
-def _soak(rollout: Rollout, passed: float, now: float) -> Rollout:
-    if not rollouts.has_succeeded(rollout):
-        return replace(rollout, soaked_at=None)
-    stage = rollouts.current_stage(rollout)
-    rollout = replace(rollout, elapsed=min(rollout.elapsed + passed, stage.soak))
-    if rollout.elapsed < stage.soak:
+def _cannot_start(state: GroupState, rollout: Rollout, variant: str, verdict: Verdict) -> bool:
+    """Return whether a variant's stage may neither take substitutes nor pass."""
+    if rollouts.lacks_canaries(rollout) or obstacles.missing_files(state, rollout, [variant]):
+        return True
+    if rollout.ended_at is not None and not rollout.percent and not verdict.has_canaries:
+        return True  # The canaries have gone on to a newer release.
+    source = state.catalog.source(state.group.channel)
+    is_built = architecture.has_build(state.catalog, source, rollout.version, variant)
+    return not is_built and rollout.percent < 100
+
+
+def _soak(
+    rollout: Rollout, variant: str, own: VariantStage, found: Evidence, passed: float
+) -> VariantStage:
+    if found.updated < found.needed:
+        return own
+    stage, before = rollout.plan.stages[own.stage], rollout.evidence.get(variant)
+    if before and before.updated >= before.needed:
+        own = replace(own, elapsed=min(own.elapsed + passed, stage.soak))
+    is_confirmed = not stage.confirm or rollout.stage > own.stage
+    if own.elapsed < stage.soak or found.proofs < found.needed or not is_confirmed:
+        return own
+    return stages.enter(rollout.plan, own, own.stage + 1)
+
+
+def _climb(ramp: Ramp, own: VariantStage, found: Evidence, passed: float) -> VariantStage:
+    if obstacles.backlog(found) or not found.proofs:
+        return own
+    elapsed = own.elapsed + passed
+    return replace(own, elapsed=elapsed, percent=stages.ramp_percent(ramp, elapsed))
+
+
+def _barriers(
+    state: GroupState, rollout: Rollout, snapshot: Snapshot, now: float
+) -> tuple[BarrierTrial, ...]:
+    """Pass the barriers whose tester is a proof, and free those whose tester has dropped out."""
+    testers = {alike.tester: alike for alike in snapshot.machines if alike.tester}
+    soak = max(stages.longest_soak(rollout), stages.settings(rollout.plan, 0).soak)
+    trials = []
+    for trial in rollout.barriers:
+        if trial.passed:
+            trials.append(trial)
+        elif (tester := testers.get(trial.pilot)) and tester.variant == trial.variant:
+            part = evidence.part_of(rollout, tester, soak, waited=tester.age)
+            passed = part is Part.PROOF and now - state.steady_since >= soak
+            if part not in (Part.EXPECTED, Part.SPARE, Part.UNABLE, Part.EXEMPT):
+                trials.append(replace(trial, passed=passed, missing=part is Part.MISSING))
+    return tuple(trials)
+
+
+def _finish(rollout: Rollout, whole: GroupCount, now: float) -> Rollout:
+    if rollout.state is not RolloutState.RUNNING or rollout.percent < 100 or rollouts.held(rollout):
         return rollout
-    rollout = replace(rollout, soaked_at=rollout.soaked_at or now)
-    if stage.confirm or not rollouts.is_confirmed(rollout):
+    all_tried = (
+        not rollout.stuck and whole.versions and whole.updated + whole.failed >= whole.members
+    )
+    all_failed = (whole.failed or rollout.failed) and not whole.updated
+    success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
+    is_enough = 100 * whole.updated >= success_percent * max(whole.members, rollout.had_members)
+    if not all_tried or all_failed or not is_enough:
         return rollout
-    return rollouts.advance(rollout, now)
+    return replace(rollout, state=RolloutState.FINISHED, ended_at=now, ticked_at=now)

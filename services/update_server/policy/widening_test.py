@@ -33,7 +33,7 @@ def test_canaries_that_die_during_the_soak_prove_nothing():
     world.update(["c1"])
     world.age(gone=True)
     soak(world, ["c1"])
-    assert "stage 1 cannot succeed: 1 of 2" in world.progress().status
+    assert "stage 1 waits for 1 machine that took the update" in world.progress().status
     assert "`instance delete`" in world.progress().hint
     assert world.check("other") == "stage"
     world.delete("c2")
@@ -57,21 +57,29 @@ def test_the_successes_of_one_variant_do_not_hide_the_failures_of_another():
     world.update(IDS)
     world.age(gone=False)
     soak(world, IDS)
-    assert "2 of 2 arm64 machines stopped reporting" in world.progress().status
-    world.steer("advance")
+    assert "2 arm64 machines that took the update and fell silent" in world.progress().status
     assert (world.check("pc"), world.check("graviton", **ARM)) == (NEW, "unproven")
-    assert "only failed on arm64" in world.progress().warnings[0]
     world.reset()
-    assert world.check("graviton", **ARM) == NEW
+    world.now += 86400
+    world.age(gone=True)
+    world.check("graviton")
+    world.wait(10)
+    assert world.check("graviton") == NEW
 
 
-def test_the_stop_rules_apply_to_each_variant():
+def test_errors_hold_only_their_variant_and_only_for_a_while():
     world = with_canaries("*")
     world.update([f"pc{number}" for number in range(100)])
     assert {world.check(name, **ARM) for name in "abc"} == {NEW}
     for name in "abc":
         world.report(name, EventKind.FAILED, error_code=9)
-    assert world.progress().status.startswith("stopped: 3 of 3 arm64 updates failed")
+    world.wait(10)
+    assert world.progress().status.endswith(
+        "on hold: 3 of 3 arm64 updates failed, which is more than 5%"
+    )
+    assert (world.check("d", **ARM), world.check("pc")) == ("unproven", NEW)
+    world.wait(3600, step=3600)
+    assert world.check("d") == NEW
 
 
 def test_a_canary_that_matches_nothing_is_named():
@@ -83,7 +91,7 @@ def test_a_canary_that_matches_nothing_is_named():
 
 
 @pytest.mark.parametrize("forced", [False, True])
-def test_a_variant_that_no_stage_had_waits_for_a_pilot(forced):
+def test_a_variant_that_no_stage_had_goes_through_the_stages_alone(forced):
     world = with_canaries("c")
     world.update(["c"])
     soak(world, ["c"])
@@ -92,7 +100,8 @@ def test_a_variant_that_no_stage_had_waits_for_a_pilot(forced):
     assert [world.check(name, **ARM) for name in "ab"] == [NEW, "unproven"]
     assert world.update(["a"]) == ["a"]
     assert world.check("b") == "unproven"
-    assert "until a has run 2.0.0" in world.progress().warnings[0]
+    world.wait(10)
+    assert "has succeeded on arm64 machines, and soaks" in world.progress().warnings[0]
     if forced:
         world.steer("advance")
     else:
@@ -121,13 +130,13 @@ def test_the_stages_of_a_downgrade_count_only_machines_that_must_move():
     assert OLD in [world.check(name, NEW) for name in ("bad1", "bad2", "bad3")]
 
 
-def test_a_closed_window_lets_one_stage_soak_but_not_the_next():
+def test_a_stage_without_further_machines_needs_its_soak_but_no_window():
     world = World(Plan((Stage(50, soak=60), Stage(50.001, soak=60), Stage(100))))
     world.update(IDS)
     world.set(windows=(TimeWindow("Sat 03:00", "1h"),))
-    for _ in range(3):
+    for stage in (1, 2):
         soak(world, IDS)
-    assert world.rollout.stage == 1
+        assert world.rollout.stage == stage
 
 
 def test_a_ramp_stands_still_when_its_updated_machines_fall_silent():
@@ -147,10 +156,10 @@ def test_a_restart_does_not_forget_the_canaries_that_died():
     world.update(["c1"])
     world.age(gone=True)
     soak(world, ["c1"])
-    assert "cannot succeed: 1 of 2" in world.progress().status
+    assert "waits for 1 machine that took the update" in world.progress().status
 
 
-def test_a_short_later_stage_does_not_shorten_a_pilots_soak():
+def test_a_short_later_stage_does_not_shorten_the_soak_of_a_late_variant():
     world = with_canaries("c")
     world.start(NEW, Plan((Stage(0, soak=60), Stage(99.9, soak=0), Stage(100)), canaries=("c",)))
     world.update(["c"])
@@ -161,7 +170,7 @@ def test_a_short_later_stage_does_not_shorten_a_pilots_soak():
     assert (world.rollout.percent, world.check("b", **ARM)) == (100, "unproven")
 
 
-def test_an_early_advance_keeps_the_pilots_and_a_deleted_pilot_is_replaced():
+def test_an_early_advance_keeps_the_test_of_a_late_variant_whose_machine_can_be_deleted():
     world = with_canaries("c")
     world.update(["c"])
     for action in ("pause", "advance", "resume"):
@@ -170,6 +179,7 @@ def test_an_early_advance_keeps_the_pilots_and_a_deleted_pilot_is_replaced():
     assert world.update(IDS) == IDS
     assert [world.check(name, **ARM) for name in "ab"] == [NEW, "unproven"]
     world.delete("a")
+    world.wait(10)
     assert [world.check(name, **ARM) for name in "bd"] == [NEW, "unproven"]
 
 
@@ -190,7 +200,7 @@ def test_evidence_expires_while_a_stage_waits_for_its_confirmation():
     assert "fell silent" in world.progress().status
 
 
-def test_a_barrier_that_no_stage_took_has_a_pilot_whose_soak_is_no_jump_of_the_clock():
+def test_a_barrier_that_no_stage_took_has_a_tester_whose_soak_is_no_jump_of_the_clock():
     world = with_canaries("c")
     world.sign(NEWEST, floor=NEW)
     world.follow()
@@ -201,17 +211,20 @@ def test_a_barrier_that_no_stage_took_has_a_pilot_whose_soak_is_no_jump_of_the_c
     assert (world.check("a", NEW), world.check("a", NEWEST)) == (NEWEST, "up-to-date")
     world.now = world.state.steady_since = world.now + 7200
     assert world.update(["a", "b"]) == []
+    world.wait(10)
+    assert world.check("b") == "unproven"
     soak(world, ["a"])
     assert world.check("b") == NEW
 
 
 def test_an_advance_does_not_clear_a_variant_whose_canaries_fell_silent():
     world = with_canaries("c*")
+    world.start(NEW, Plan((Stage(0, soak=60, confirm=True), Stage(100)), canaries=("c*",)))
     world.check("c-arm", **ARM)
     world.update(["c", "c-arm"])
     soak(world, ["c"])
     world.steer("advance")
-    assert [world.check(name, **ARM) for name in "ab"] == [NEW, "unproven"]
+    assert (world.check("pc"), world.check("a", **ARM)) == (NEW, "unproven")
 
 
 def test_a_ramp_waits_for_the_machines_own_reboot_windows():
@@ -225,10 +238,54 @@ def test_a_ramp_waits_for_the_machines_own_reboot_windows():
     assert world.progress().status.endswith("put off their reboot")
 
 
-def test_a_pilot_that_switches_its_flavor_is_replaced():
+def test_a_substitute_that_switches_its_flavor_is_replaced():
     world = with_canaries("c")
     world.update(["c"])
     soak(world, ["c"])
     assert [world.check(name, board="x86_64-metal") for name in "ab"] == [NEW, "unproven"]
     world.check("a", NEW, board="x86_64-default")
+    world.wait(10)
     assert world.check("b") == NEW
+
+
+def test_a_canary_that_was_updated_by_hand_is_a_proof():
+    world = with_canaries("c")
+    world.send("c")
+    world.send("c", NEW)
+    world.now += 2 * 86400
+    world.start(NEW)
+    world.send("c", NEW)
+    world.wait(100)
+    assert world.check("other") == NEW
+
+
+def test_a_machine_that_vanishes_is_replaced_once_and_the_wait_ends_with_its_return():
+    world = World(Plan((Stage(0.001, soak=60), Stage(100))))
+    waiting, vanished = list(IDS), []
+    world.update(waiting)
+    for _ in range(4):
+        world.wait(10)
+        vanished += world.update(waiting)
+        waiting = [name for name in waiting if name not in vanished]
+        world.now += 4000
+    assert len(vanished) == 2
+    assert "waits for 2 machines that took the update and fell silent" in world.progress().status
+    world.send(vanished[0], NEW)
+    world.wait(100)
+    assert world.update(waiting) == waiting
+
+
+def test_machines_that_do_not_return_from_their_reboot_hold_the_last_stage_while_they_are_away():
+    world = World()
+    for name in "abcd":
+        world.check(name)
+        world.report(name, EventKind.INSTALLED)
+    world.now += 4000
+    world.report("d", EventKind.DEFERRED)
+    world.age(gone=False)
+    world.wait(10)
+    assert world.check("d", staged=NEW) == world.check("e") == "unproven"
+    assert (world.rollout.state, world.rollout.stalled_at) == ("running", world.now)
+    world.send("a", NEW)
+    world.wait(10)
+    assert (world.check("e"), world.rollout.stalled_at) == (NEW, None)

@@ -18,7 +18,7 @@ from services.update_server.model import OS_APP_ID, Channel, Group, Package, ver
 from services.update_server.policy.catalog import Catalog
 from services.update_server.repository import reader
 from services.update_server.repository.location import Location
-from services.update_server.store import audit, catalog, lineage, rows
+from services.update_server.store import audit, catalog, restore_history, rows
 from services.update_server.store.database import insert
 from services.update_server.store.groups import record_restore_pause
 from services.update_server.store.schema import applications, channels, groups, packages
@@ -222,7 +222,7 @@ async def _add_channels(
     seen = {*known.channels, *(name for each in known.packages.values() for name in each.offers)}
     new = [name for name in contents.channels if name not in seen]
     # A restored backup does not know what was stopped in the channels that came after it.
-    restored = (await lineage.load(conn)).pause_new_groups
+    restored = (await restore_history.load(conn)).pause_new_groups
     for name in new:
         channel = Channel(OS_APP_ID, name, source=name)
         group = Group(OS_APP_ID, name, name, name.capitalize(), paused_at=now if restored else None)
@@ -235,5 +235,5 @@ async def _add_channels(
         if restored and added.rowcount:
             await record_restore_pause(conn, group)
     if restored and not contents.left_out:
-        await lineage.change(conn, pause_new_groups=False)
+        await restore_history.change(conn, pause_new_groups=False)
     return bool(new)

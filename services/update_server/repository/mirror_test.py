@@ -17,7 +17,7 @@ from services.update_server.policy.catalog import Catalog
 from services.update_server.repository import reader
 from services.update_server.repository.location import Location
 from services.update_server.repository.mirror import Mirror
-from services.update_server.store import catalog, groups, lineage, schema
+from services.update_server.store import catalog, groups, restore_history, schema
 from services.update_server.store.database import Database
 from services.update_server.testkit import now, publish, signed_repository
 
@@ -38,11 +38,11 @@ def test_the_catalog_follows_the_repository(tmp_path):
                 return await catalog.load(conn, OS_APP_ID)
 
         async with db.write() as conn:
-            await lineage.change(conn, pause_new_groups=True)
+            await restore_history.change(conn, pause_new_groups=True)
         await mirror.start()
         async with db.read() as conn:
             assert (await groups.get(conn, OS_APP_ID, "alpha")).paused_at
-            assert not (await lineage.load(conn)).pause_new_groups
+            assert not (await restore_history.load(conn)).pause_new_groups
         assert (await refreshed()).head("alpha") == "1.0.0"
         async with db.write() as conn:
             await conn.execute(schema.groups.delete())

@@ -10,7 +10,7 @@ The parts, from top to bottom:
 
     orders        what operators do to a single machine
     rollouts      applies the policy to a rollout, and stores the result
-    census        the queries that count a rollout's evidence
+    evidence      the queries that count a rollout's evidence
     participants  what each machine has contributed to a group's rollouts
     copy          copies all rows between two databases of one schema, each of which is SQLite or
                   PostgreSQL
@@ -21,7 +21,7 @@ The parts, from top to bottom:
     catalog       applications with their packages and channels
     database      connections and transactions, with the same guarantees on SQLite and on PostgreSQL
     strays        the machines that name an unknown group, or share an ID
-    lineage       what a database knows of restores and moves
+    restore_history  what a database knows of restores and moves
     migrations    schema migrations with Alembic
     postgresql    PostgreSQL's connection URLs, as libpq defines them, for asyncpg
     prepared      statements on the path of every check, which are built once and cost little to run

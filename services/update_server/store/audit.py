@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
-from services.update_server.store.schema import audit, deliveries, lineage, webhooks
+from services.update_server.store.schema import audit, deliveries, restore_history, webhooks
 
 ACTIONS = tuple(
     f"{kind}.{verb}"
@@ -22,9 +22,9 @@ ACTIONS = tuple(
         "channel": "created updated deleted",
         "group": "created updated paused unpaused deleted",
         "rollout": "created approved paused resumed advanced reset cancelled"
-        " stage stopped finished",
+        " stage stopped stalled recovered finished",
         "machine": "updated ordered order-cancelled deleted failed rolled-back silent" " shared-id",
-        "lock": "updated released deleted",
+        "lock": "updated released expired deleted",
         "token": "created revoked",
         "user": "logged-in deleted",
         "webhook": "created deleted",
@@ -36,7 +36,10 @@ ACTIONS = tuple(
 
 _HIGHEST = sa.select(sa.func.coalesce(sa.func.max(audit.c.id), 0)).scalar_subquery()
 NEXT_ID = sa.select(
-    sa.case((lineage.c.first_audit_id > _HIGHEST, lineage.c.first_audit_id), else_=_HIGHEST + 1)
+    sa.case(
+        (restore_history.c.first_audit_id > _HIGHEST, restore_history.c.first_audit_id),
+        else_=_HIGHEST + 1,
+    )
 ).scalar_subquery()
 """An ID that no entry has had, not even one that a restore has lost."""
 
@@ -99,5 +102,9 @@ def message(entry: Mapping[str, Any]) -> str:
     """Return the body of a delivery: the entry, and in `text` a line for chat services."""
     group = f"in {entry['group_id']}" if entry["group_id"] else ""
     line = " ".join(filter(None, (entry["action"], entry["target"], group, "by", entry["actor"])))
+    if entry["action"] == "rollout.stalled":
+        details = entry["details"]
+        machines = (f"{one['alias'] or one['id']}: {one['text']}" for one in details["machines"])
+        line = "\n".join((f"{line}: {details['reason']}", *machines))
     # Chat services treat <...> as a link or a mention, and a machine chooses its own ID.
     return json.dumps({**entry, "text": html.escape(line, quote=False)})

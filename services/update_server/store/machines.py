@@ -14,7 +14,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.lib.machine.zincati import node_id
 from services.update_server.model import BUSY, Event, MachineRecord, State
-from services.update_server.policy.census import Count
+from services.update_server.policy.evidence import Count
 from services.update_server.store.database import insert
 from services.update_server.store.prepared import Prepared, Rows, one_of
 from services.update_server.store.schema import events, groups, machines, tallies
@@ -97,9 +97,21 @@ async def lock_unseen(
     return list(map(_machine, found))
 
 
+async def find(
+    conn: AsyncConnection,
+    condition: sa.ColumnElement[bool],
+    order: Iterable[sa.ColumnElement[Any]],
+    most: int,
+) -> list[MachineRecord]:
+    """Return up to `most` machines that meet a condition, without locking them."""
+    found = await conn.execute(_SELECT.where(condition).order_by(*order).limit(most))
+    return list(map(_machine, found))
+
+
 async def lock_ahead(conn: AsyncConnection, after: float, most: int) -> list[MachineRecord]:
     """Lock up to `most` machines whose records have a time that is later than `after`."""
-    times = (machines.c[name] for name in ("last_seen", "changed_at", "failed_at", "ordered_at"))
+    names = ("last_seen", "changed_at", "failed_at", "ordered_at", "updated_at")
+    times = (machines.c[name] for name in names)
     query = _SELECT.where(sa.or_(*(time > after for time in times)))
     found = await conn.execute(query.limit(most).with_for_update(skip_locked=True))
     return list(map(_machine, found))

@@ -16,7 +16,7 @@ from services.update_server.model import (
 )
 from services.update_server.policy import rollouts, shares
 from services.update_server.policy.decision import GroupState
-from services.update_server.store import catalog, census, machines, rows, samples, schema
+from services.update_server.store import catalog, evidence, machines, rows, samples, schema
 from services.update_server.store.database import Database
 from services.update_server.store.testkit import on_sqlite
 from tests.harness.postgres import postgres
@@ -55,11 +55,12 @@ async def test_the_tallies_follow_every_kind_of_change(db):
 async def test_the_database_and_the_policy_agree_on_a_share(db):
     async with db.write() as conn:
         fleet = await register(conn, "1" * 200)
-        for percent in (10, 33.3, 100):
+        for percent in (10, 33.3, 99.9):
             rollout = rollouts.new(Group("a", "g", "c"), "2", Plan((Stage(percent),)), "", NOW)
             state = GroupState(await catalog.load(conn, "a"), Group("a", "g", "c"))
-            counted = await census.of_share(conn, state, rollout, NOW)
-            assert counted.members == sum(shares.includes(percent, each.id, "2") for each in fleet)
+            counted = await evidence.snapshot(conn, state, rollout, NOW)
+            members = sum(alike.machines for alike in counted.machines if alike.in_share)
+            assert members == sum(shares.includes(percent, each.id, "2") for each in fleet)
 
 
 @on_sqlite

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update_server.errors import ConflictError, InvalidError, NotFoundError
 from services.update_server.model import Event, EventKind, MachineRecord
 from services.update_server.model.settings import format_labels, parse_labels, require_interval
-from services.update_server.policy import architecture, pilots
+from services.update_server.policy import architecture
 from services.update_server.policy.lifecycle import Change
 from services.update_server.policy.rollouts import require_version
-from services.update_server.store import catalog, groups, machines, participants, rollouts, schema
+from services.update_server.store import catalog, groups, machines, participants, rollouts
 
 
 async def order(
@@ -93,18 +92,8 @@ async def set_labels(
 
 async def forget(conn: AsyncConnection, app_id: str, machine_id: str) -> None:
     """Delete a machine and its timeline. It registers again if it sends another request."""
-    records = sa.select(schema.participants.c.group_id).filter_by(
-        app_id=app_id, machine_id=machine_id
-    )
-    group_ids: set[str] = set(await conn.scalars(records))
-    for group_id in sorted(group_ids):
-        old = await groups.lock(conn, app_id, group_id)
-        if rollout := await rollouts.current(conn, old):
-            group, rollout = pilots.dismiss(old, rollout, machine_id)
-            await groups.save(conn, old, group)
-            await rollouts.write(conn, rollout)
     await machines.delete(conn, app_id, [await _lock(conn, app_id, machine_id)])
-    await participants.remove_unless_failed(conn, app_id, machine_id)
+    await participants.forgive(conn, app_id, machine_id)
 
 
 async def _lock(conn: AsyncConnection, app_id: str, machine_id: str) -> MachineRecord:

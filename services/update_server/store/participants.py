@@ -58,12 +58,10 @@ def in_rollout(rollout: Rollout) -> sa.ColumnElement[bool]:
     )
 
 
-async def remove_unless_failed(conn: AsyncConnection, app_id: str, machine_id: str) -> None:
-    """Let no stage wait for a machine that an operator has deleted, unless it has failed."""
+async def forgive(conn: AsyncConnection, app_id: str, machine_id: str) -> None:
+    """Let no stage wait for a machine that an operator has deleted. A rollback still counts."""
     mine = _table.update().filter_by(app_id=app_id, machine_id=machine_id)
-    await conn.execute(
-        mine.where(_table.c.succeeded | (_table.c.failure == "")).values(member=False)
-    )
+    await conn.execute(mine.values(member=False))
 
 
 async def delete_old(conn: AsyncConnection, before: float, most: int) -> int:

@@ -12,14 +12,14 @@ from services.update_server.errors import ConflictError, NotFoundError
 from services.update_server.model import Group, Plan, Progress, Rollout, RolloutState
 from services.update_server.model.files import ServedFiles
 from services.update_server.policy import progress as progress_rules
+from services.update_server.policy import replacement, stalls
 from services.update_server.policy import rollouts as rules
-from services.update_server.policy import succession
-from services.update_server.policy.census import Census
 from services.update_server.policy.decision import GroupState
+from services.update_server.policy.evidence import GroupCount
 from services.update_server.store import (
     audit,
     catalog,
-    census,
+    evidence,
     groups,
     participants,
     rows,
@@ -30,6 +30,8 @@ from services.update_server.store.prepared import Prepared
 _table = schema.rollouts
 _COLUMNS = _table.columns.keys()
 _GET = Prepared(lambda _: sa.select(_table).where(_table.c.id == sa.bindparam("rollout_id")))
+_SMALL_GROUP = 20_000
+"""A larger group is searched for the machines that it waits for only if it does not move."""
 _UPDATE = _table.update().where(_table.c.id == sa.bindparam("rollout_id"))
 
 
@@ -75,7 +77,7 @@ async def create(
     """
     group = await groups.lock(conn, app_id, group_id)
     state = GroupState(await catalog.load(conn, app_id), group, await current(conn, group))
-    version = version or succession.default_version(state.catalog, group, state.rollout)
+    version = version or replacement.default_version(state.catalog, group, state.rollout)
     rules.require_version(state.catalog, group, version)
     rollout = replace(
         rules.new(group, version, plan, by, now, paused=paused), creator_subject=subject
@@ -83,7 +85,7 @@ async def create(
     await participants.clear(conn, rollout)
     previous = state.rollout
     rollout = await _start(conn, state, rollout, now)
-    await _set_group(conn, state, succession.choose(state.catalog, state.group, previous, rollout))
+    await _set_group(conn, state, replacement.choose(state.catalog, state.group, previous, rollout))
     return rollout
 
 
@@ -92,8 +94,8 @@ async def follow(conn: AsyncConnection, state: GroupState, now: float) -> None:
     version = rules.version_to_follow(state.catalog, state.group)
     if version is None:
         return
-    if state.rollout and succession.outlasts(state.group, state.rollout, version):
-        await _set_group(conn, state, succession.adopt(state.catalog, state.group, state.rollout))
+    if state.rollout and replacement.outlasts(state.group, state.rollout, version):
+        await _set_group(conn, state, replacement.adopt(state.catalog, state.group, state.rollout))
         return
     earlier = (await latest_of(conn, state.group, [version])).get(version)
     rollout = rules.follow(state.group, state.rollout, version, now, earlier)
@@ -119,14 +121,18 @@ async def resume(conn: AsyncConnection, rollout_id: int, now: float) -> Rollout:
 
 async def cancel(conn: AsyncConnection, rollout_id: int, now: float) -> Rollout:
     """End a rollout for good."""
-    return await _change(conn, rollout_id, lambda rollout: rules.cancel(rollout, now))
+    return await _change(
+        conn, rollout_id, lambda rollout: rules.cancel(rollout, now), also_earlier=True
+    )
 
 
 async def advance(
     conn: AsyncConnection, rollout_id: int, now: float, *, stage: int | None = None
 ) -> Rollout:
     """Confirm or force the next stage. With `stage`, only if the rollout is still in that one."""
-    return await _change(conn, rollout_id, lambda rollout: rules.advance(rollout, now, stage))
+    return await _change(
+        conn, rollout_id, lambda rollout: rules.advance(rollout, now, stage), also_earlier=True
+    )
 
 
 async def reset(
@@ -142,11 +148,50 @@ async def progress(
     """Return how far a rollout has come, and what it waits for."""
     group = await groups.get(conn, rollout.app_id, rollout.group_id)
     state = GroupState(await catalog.load(conn, rollout.app_id), group, rollout, files=files)
+    replaced = [version for version in group.earlier if version != rollout.version]
     if group.rollout_id == rollout.id:
-        whole = await census.of_group(conn, rollout)
-    else:
-        whole = Census(rollout.members, rollout.updated)
-    return progress_rules.describe(state, rollout, whole, now)
+        state.earlier = await latest_of(conn, group, replaced)
+        return await _describe(conn, state, rollout, now)
+    if rollout.version in group.earlier:
+        state.earlier = await latest_of(conn, group, [rollout.version])
+    return progress_rules.describe(
+        state, rollout, GroupCount(rollout.members, rollout.updated), (), now
+    )
+
+
+async def _describe(
+    conn: AsyncConnection, state: GroupState, rollout: Rollout, now: float
+) -> Progress:
+    whole = await evidence.of_group(conn, rollout)
+    is_running = rollout.state is RolloutState.RUNNING
+    found = []
+    if rollout.stalled_at or (is_running and (rollout.stuck or whole.members < _SMALL_GROUP)):
+        found = await evidence.awaited(conn, state, rollout, now, progress_rules.MAX_NAMED + 1)
+    awaited = [stalls.explain(state, rollout, machine, now) for machine in found]
+    return progress_rules.describe(state, rollout, whole, awaited, now)
+
+
+async def announce_stall(
+    conn: AsyncConnection, state: GroupState, old: Rollout, now: float
+) -> None:
+    """Record that a group's current rollout has stalled, or has recovered, if that is new."""
+    rollout = state.rollout
+    if rollout is None or (rollout.stalled_at is None) == (old.stalled_at is None):
+        return
+    if rollout.stalled_at is not None:
+        found = await _describe(conn, state, rollout, now)
+        is_finished = rollout.state is RolloutState.FINISHED
+        await _record(
+            conn,
+            "rollout.stalled",
+            rollout,
+            since=rollout.moved_at,
+            reason="; ".join(found.warnings) if is_finished else found.status,
+            hint=found.hint,
+            machines=[rows.dump(machine) for machine in found.machines],
+        )
+    elif rollout.state in rules.SERVING:
+        await _record(conn, "rollout.recovered", rollout)
 
 
 async def save(conn: AsyncConnection, old: Rollout | None, new: Rollout | None) -> None:
@@ -161,36 +206,48 @@ async def save(conn: AsyncConnection, old: Rollout | None, new: Rollout | None) 
 
 
 async def _change(
-    conn: AsyncConnection, rollout_id: int, change: Callable[[Rollout], Rollout]
+    conn: AsyncConnection,
+    rollout_id: int,
+    change: Callable[[Rollout], Rollout],
+    *,
+    also_earlier: bool = False,
 ) -> Rollout:
     unlocked = await get(conn, rollout_id)
     group = await groups.lock(conn, unlocked.app_id, unlocked.group_id)
     if group.rollout_id != rollout_id:
-        raise ConflictError(
-            f"rollout {rollout_id} is no longer in effect",
-            f"the current rollout of group {group.id} is {group.rollout_id}",
-        )
+        earlier = await latest_of(conn, group, {unlocked.version} & set(group.earlier))
+        hint = f"the current rollout of group {group.id} is {group.rollout_id}"
+        if rollout_id not in (each.id for each in earlier.values()):
+            raise ConflictError(f"rollout {rollout_id} is no longer in effect", hint)
+        if not also_earlier:
+            raise ConflictError(
+                f"rollout {rollout_id} was replaced, and can only be advanced or cancelled",
+                f"{hint}, whose pause also holds this one's stages",
+            )
     old = await get(conn, rollout_id)
     rollout = change(old)
     await write(conn, rollout)
-    await groups.save(conn, group, succession.steered(group, old, rollout))
+    await groups.save(conn, group, replacement.steered(group, old, rollout))
     if rollout.state is RolloutState.STOPPED:
         await _record(conn, "rollout.stopped", rollout)
     return rollout
 
 
 async def _start(conn: AsyncConnection, state: GroupState, rollout: Rollout, now: float) -> Rollout:
-    if state.rollout:
-        await _set_group(conn, state, succession.retire(state.group, state.rollout, now))
-        await write(conn, rules.supersede(state.rollout, now))
     rollout = rules.with_cohort(state.catalog, state.group, rollout)
-    rollout = replace(rollout, unmatched=await census.unmatched(conn, rollout))
+    if previous := state.rollout:
+        earlier = await latest_of(conn, state.group, state.group.earlier)
+        await _set_group(
+            conn, state, replacement.retire(state.group, previous, rollout, earlier, now)
+        )
+        await write(conn, rules.supersede(previous, now))
+    rollout = replace(rollout, unmatched=await evidence.unmatched(conn, rollout))
     values = rows.dump(rollout)
     del values["id"]
     added = await conn.execute(_table.insert().values(values).returning(_table.c.id))
     rollout = replace(rollout, id=added.scalar_one())
     state.rollout = rollout
-    await _set_group(conn, state, succession.adopt(state.catalog, state.group, rollout))
+    await _set_group(conn, state, replacement.adopt(state.catalog, state.group, rollout))
     return rollout
 
 
@@ -206,7 +263,7 @@ async def write(conn: AsyncConnection, rollout: Rollout) -> None:
     await conn.execute(_UPDATE, values)
 
 
-async def _record(conn: AsyncConnection, action: str, rollout: Rollout) -> None:
+async def _record(conn: AsyncConnection, action: str, rollout: Rollout, **more: object) -> None:
     details = {"rollout": rollout.id, "percent": rollout.percent, "state": rollout.state.value}
     await audit.record(
         conn,
@@ -215,5 +272,5 @@ async def _record(conn: AsyncConnection, action: str, rollout: Rollout) -> None:
         app_id=rollout.app_id,
         group_id=rollout.group_id,
         target=rollout.version,
-        details=details | ({"reason": rollout.note} if rollout.note else {}),
+        details=details | ({"reason": rollout.note} if rollout.note else {}) | more,
     )

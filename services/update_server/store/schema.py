@@ -99,7 +99,10 @@ groups = sa.Table(
     *_optional(sa.Double, "paused_at"),
     *_optional(sa.BigInteger, "rollout_id"),
     *_optional(sa.Text, "followed"),
-    *_default(sa.JSON, {}, "halts", "last_plan", "proven"),
+    *_default(sa.JSON, {}, "halts", "last_plan"),
+    *_default(sa.JSON, [], "earlier"),
+    # Only replicas from before schema 0004 use it, until they are restarted.
+    *_default(sa.JSON, {}, "proven"),
     _of_application(),
 )
 
@@ -111,7 +114,8 @@ rollouts = sa.Table(
     *_required(sa.JSON, "plan"),
     *_optional(sa.Text, "approved_by"),
     *_required(sa.Double, "created_at", "stage_started_at", "ticked_at", "retry_before"),
-    *_optional(sa.Double, "halted_at", "ended_at", "soaked_at"),
+    *_optional(sa.Double, "halted_at", "ended_at", "soaked_at", "moved_at", "stalled_at"),
+    *_required(sa.JSON, "by_variant"),
     *_required(sa.Double, "percent", "elapsed"),
     *_required(sa.Integer, "stage", "members", "updated"),
     *_required(sa.BigInteger, "granted", "succeeded", "failed", "rolled_back", "silent"),
@@ -137,6 +141,7 @@ participants = sa.Table(
     *_required(sa.Text, "failure", "detail", "strike", "variant"),
     *_optional(sa.BigInteger, "error_code"),
     *_required(sa.Integer, "resets"),
+    *_optional(sa.Double, "ran_for"),
     _of_group(),
     sa.Index(None, "version", "group_id", "failure"),
 )
@@ -163,7 +168,7 @@ machines = sa.Table(
     *_default(sa.Text, "", "labels", "granted_by", "granted_for", "boot_id", "boots", "variant"),
     *_default(sa.Text, "", "left_version"),
     *_optional(sa.Text, "installed_in"),
-    *_optional(sa.Double, "shared_at"),
+    *_optional(sa.Double, "shared_at", "updated_at"),
     *_default(sa.Integer, 0, "logged"),
     *_default(sa.Double, 0, "logged_since"),
     _of_group(),
@@ -184,8 +189,8 @@ strays = sa.Table(
 # One row, which the health check writes.
 heartbeat = sa.Table("heartbeat", metadata, _key("id", sa.Integer), *_required(sa.Double, "time"))
 
-# One row, which `store.lineage` explains.
-lineage = sa.Table(
+# One row, which `store.restore_history` explains.
+restore_history = sa.Table(
     "lineage",
     metadata,
     _key("id", sa.Integer),
@@ -239,7 +244,13 @@ samples = sa.Table(
     _of_group(),
 )
 
-lock_groups = sa.Table("lock_groups", metadata, _key("name"), *_required(sa.Integer, "slots"))
+lock_groups = sa.Table(
+    "lock_groups",
+    metadata,
+    _key("name"),
+    *_required(sa.Integer, "slots"),
+    *_optional(sa.Double, "expire_after"),
+)
 
 lock_clients = sa.Table(
     "lock_clients",

@@ -250,6 +250,20 @@ def test_search_and_order_with_the_keyboard(page):
     page.wait_for_text("main", "51 matching machines")
 
 
+def test_a_stalled_rollout_is_on_the_overview_with_links_to_its_machines(page):
+    page.api("POST", f"{page.url}/rollouts", version="2.0.0", plan={"stop_after_failures": 1})
+    assert page.machine("a").version == "2.0.0"
+    page.machine("a", Event.of(EventKind.ERROR, "2.0.0", error_code=1001, message=MARKUP))
+    page.go("", f"to {page.group} has stalled")
+    assert page.count(f'#attention a[href$="{page.group}-a"]') == 1
+    page.go(page.path, "Its update failed")
+    assert "Stalled" in page.text("#rollout h2")
+    assert (page.count("#awaited a"), page.count("#awaited img")) == (1, 0)
+    page.press("Reset")
+    page.submit("Reset the rollout")
+    page.wait_for_text("#rollout h2", "Running")
+
+
 def test_canaries_labels_strays_and_release_notes(page):
     page.machine("a")
     page.go(f"machines/{OS_APP_ID}/{page.group}-a", "Settings")

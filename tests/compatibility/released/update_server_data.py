@@ -15,7 +15,7 @@ import httpx
 from services.lib.omaha.messages import UpdateCheck
 from services.lib.omaha.wire import parse_response
 from services.lib.proc import ProgramFailed
-from tests.compatibility.released import recorded
+from tests.compatibility.released import recorded, update_server_changes
 from tests.compatibility.released.programs import get, program, server
 from tests.harness.ports import reserve_one
 from tests.harness.postgres import postgres
@@ -27,6 +27,7 @@ _KEEP_MACHINES = ("--gone-after=3650d", "--forget-after=3650d")
 def check_sqlite(archive: Path, work: Path) -> str:
     """Serve the data directory and any backup, and compare the listings and the routes."""
     sample = recorded.unpack(archive, work)
+    update_server_changes.correct(archive.parent.name, sample / "expected")
     with _serving(sample, f"--data-dir={sample / 'data'}") as url:
         summary = _compare_listings(url, sample / "expected")
         released = _routes(archive.with_name("update-server-openapi.json").read_text())

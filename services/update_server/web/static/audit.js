@@ -27,7 +27,7 @@ const KINDS = [
   "user",
   "webhook",
 ];
-const ALARMS = /\.(stopped|failed|rolled-back|silent|shared-id|withdrawn)$/;
+const ALARMS = /\.(stopped|stalled|expired|failed|rolled-back|silent|shared-id|withdrawn)$/;
 const SHORT = 90;
 
 const filters = ({ app_id, group_id, actor, action }) => ({ app_id, group_id, actor, action });

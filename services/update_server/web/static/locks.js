@@ -14,7 +14,7 @@ export const load = () => list("/locks");
 export const view = (locks) => [
   head(
     "Reboot locks",
-    "A slot never expires, so a machine that does not come back stops its group.",
+    "Unless its slot is set to expire, a machine that does not come back stops its group.",
     may("operator") && button("New lock group", () => resize()),
   ),
   locks.map(card),
@@ -56,6 +56,7 @@ function card(lock) {
           may("viewer")
             ? `${number(lock.holders.length)} of ${count(lock.slots, "slot")} in use`
             : `${count(lock.slots, "slot")}; only the machines of your groups are listed`,
+          lock.expire_after && ` · a slot expires after ${duration(lock.expire_after)}`,
         ),
       ),
       h(
@@ -126,10 +127,18 @@ function resize(lock) {
         numeric("slots", lock?.slots ?? 1, { required: true }),
         "This many machines can reboot at once. With 0, none can.",
       ),
+      field(
+        "Expiry in minutes",
+        numeric("expiry", lock?.expire_after ? Math.round(lock.expire_after / 60) : ""),
+        "A slot is free this long after its holder's last request. If empty, it never is.",
+      ),
     ],
     async submit(form) {
       const name = lock?.name ?? form.group.value.trim();
-      await send("PUT", path`/locks/${name}`, { slots: numberOf(form.slots) });
+      await send("PUT", path`/locks/${name}`, {
+        slots: numberOf(form.slots),
+        expire_after: form.expiry.value === "" ? null : 60 * numberOf(form.expiry),
+      });
       changed(`Saved the lock group ${name}.`);
     },
   });

@@ -4,7 +4,7 @@ import { get, list, may, path, send } from "./api.js";
 import { activity } from "./audit.js";
 import { ask, checkbox, field, select, text } from "./dialog.js";
 import { h } from "./dom.js";
-import { count, number, sentence, share } from "./format.js";
+import { ago, count, number, sentence, share } from "./format.js";
 import { isStale } from "./locks.js";
 import {
   FAILED,
@@ -19,7 +19,7 @@ import {
   sum,
 } from "./parts.js";
 import { planFields, readPlan } from "./plan.js";
-import { rolloutBadge, timeLeft } from "./rollout.js";
+import { awaitedLinks, isStalled, rolloutBadge, timeLeft } from "./rollout.js";
 import { historySection, loadHistory, seriesOf, versionBar } from "./versions.js";
 
 /** The application that a page shows: the one in its URL, or else the operating system. */
@@ -118,6 +118,20 @@ function attention(apps, groups, locks, strays) {
         return state === "stopped"
           ? note("bad", link, ` has stopped: ${why}.`)
           : note("warn", link, " waits for approval.");
+      }),
+    groups
+      .filter((group) => isStalled(group.rollout))
+      .map(({ app_id: app, id, rollout }) => {
+        const { status, warnings, machines } = rollout.progress;
+        const why = rollout.state === "running" ? status : (warnings[0] ?? status);
+        return note(
+          "bad",
+          h("a", { href: groupUrl(app, id) }, `The rollout of ${rollout.version} to ${id}`),
+          " has stalled, and last moved ",
+          ago(rollout.moved_at),
+          `. ${sentence(why.replace(/^no progress since .*? UTC: /, ""))}`,
+          machines.length > 0 && [" It waits for ", awaitedLinks(rollout), "."],
+        );
       }),
     strays.total > 0 &&
       note(

@@ -65,8 +65,49 @@ export const view = ({ rollout, failures, group }) => [
   failuresSection(failures, { app_id: group.app_id, group_id: group.id }, false),
 ];
 
-export const rolloutBadge = (rollout, group) =>
-  group?.paused ? badge("Group paused", "warn") : rollout && badge(...STATES[rollout.state]);
+export const isStalled = (rollout) =>
+  Boolean(rollout?.stalled_at) && ["running", "finished"].includes(rollout.state);
+
+export function rolloutBadge(rollout, group) {
+  if (group?.paused) return badge("Group paused", "warn");
+  if (isStalled(rollout)) return badge("Stalled", "bad");
+  return rollout && badge(...STATES[rollout.state]);
+}
+
+/** Links to the machines that a rollout waits for, separated by commas. */
+export const awaitedLinks = ({ app_id: app, progress }) =>
+  progress.machines.map(({ id, alias }, index) => [
+    index > 0 && ", ",
+    machineLink(app, id, alias || id.slice(0, 12)),
+  ]);
+
+function awaitedTable({ app_id: app, progress }) {
+  return h(
+    "div",
+    { id: "awaited" },
+    table(progress.machines, (row) => row.id, [
+      ["Waits for", (row) => machineLink(app, row.id, row.alias || row.id.slice(0, 12)), "name"],
+      ["State", (row) => stateBadge(row.state)],
+      ["Last seen", (row) => ago(row.last_seen)],
+      ["Detail", (row) => sentence(row.text), "name"],
+    ]),
+  );
+}
+
+const earlierLinks = (earlier) =>
+  h(
+    "p.soft",
+    { id: "earlier" },
+    "Machines that it has not reached still get ",
+    earlier
+      .slice(-3)
+      .map(({ id, version, percent: reached }, index) => [
+        index > 0 && ", ",
+        h("a", { href: `#/rollouts/${id}` }, version),
+        ` (${percent(reached)})`,
+      ]),
+    ".",
+  );
 
 export function timeLeft({ progress: { seconds_left: left } }) {
   if (left < 60) return "under 1\u00a0min";
@@ -77,7 +118,10 @@ export function timeLeft({ progress: { seconds_left: left } }) {
 export function rolloutCard(rollout, group) {
   const { state, progress, plan } = rollout;
   const current = rollout.id === group.rollout?.id;
-  const tone = { stopped: "bad", paused: "warn", pending: "warn" }[state];
+  const goesOn = !current && state === "superseded" && Boolean(progress.hint);
+  const tones = { stopped: "bad", paused: "warn", pending: "warn" };
+  const tone = isStalled(rollout) ? "bad" : tones[state];
+  const isWaiting = progress.seconds_left === null || isStalled(rollout);
   const failed = h(rollout.failed ? "span.bad" : "span", number(rollout.failed));
   const kinds = [
     rollout.rolled_back && `${number(rollout.rolled_back)} rolled back`,
@@ -102,12 +146,17 @@ export function rolloutCard(rollout, group) {
           plan.downgrade && " · downgrades",
         ),
       ),
-      h("div.actions", current && may("operator", group.app_id, group.id) && actions(rollout)),
+      h(
+        "div.actions",
+        (current || goesOn) && may("operator", group.app_id, group.id) && actions(rollout),
+      ),
     ),
     progress.status !== state &&
       h(tone ? `p.note.${tone}` : "p", { id: "status" }, sentence(progress.status)),
     current && progress.hint && h("p.soft", { id: "hint" }, withCommands(progress.hint)),
     progress.warnings.map((text) => h("p.note.warn", withCommands(text))),
+    isWaiting && progress.machines.length > 0 && awaitedTable(rollout),
+    progress.earlier.length > 0 && earlierLinks(progress.earlier),
     figures(
       current
         ? [
@@ -150,7 +199,7 @@ const withCommands = (text) =>
 function timeFigure(rollout) {
   const left = rollout.progress.seconds_left;
   if (rollout.ended_at) return ["Took", duration(rollout.ended_at - rollout.created_at)];
-  if (left === null) return ["Time left", "On hold"];
+  if (left === null) return ["Time left", "Unknown"];
   const day = left > 12 * 3600 && { weekday: "short", day: "numeric", month: "short" };
   const end = dateTime(now() + left, { ...day, hour: "2-digit", minute: "2-digit" });
   return ["Time left", capital(timeLeft(rollout)), `until about ${end}`];
@@ -201,6 +250,7 @@ function actions(rollout) {
     changed(`${past} the rollout of ${version}.`);
   };
   const next = plan.stages[rollout.stage + 1];
+  const isHeld = rollout.stuck > 0 || Object.values(rollout.by_variant).some((own) => own.hold);
   const approve = () =>
     ask({
       title: `Approve ${version} for ${rollout.group_id}?`,
@@ -219,7 +269,11 @@ function actions(rollout) {
       title: "Reset the rollout and continue?",
       action: "Reset and continue",
       body: [
-        h("p", `It stopped because ${rollout.note}. Failures are counted from zero again.`),
+        h(
+          "p",
+          rollout.note && `It stopped because ${rollout.note}. `,
+          "Failures and missing machines are counted from zero again.",
+        ),
         checkbox("retry", "Let the failed machines try again", false),
       ],
       submit: (form) => run("reset", "Reset", { retry: form.retry.checked }),
@@ -254,8 +308,9 @@ function actions(rollout) {
       button("Pause", () => run("pause", "Paused"), state === "running" ? "primary" : ""),
     state === "paused" && button("Resume", () => run("resume", "Resumed"), "primary"),
     state === "stopped" && button("Reset", reset, "primary"),
-    next && ["running", "paused"].includes(state) && button("Next stage", advance),
-    !rollout.ended_at && button("Cancel", cancel),
+    state === "running" && isHeld && button("Reset", reset),
+    next && ["running", "paused", "superseded"].includes(state) && button("Next stage", advance),
+    (!rollout.ended_at || state === "superseded") && button("Cancel", cancel),
   ];
 }
 

@@ -9,11 +9,11 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update_server.errors import ConflictError
 from services.update_server.store import rows
-from services.update_server.store.schema import lineage
+from services.update_server.store.schema import restore_history
 
 
 @dataclass(frozen=True, slots=True)
-class Lineage:
+class RestoreHistory:
     """The one row of the table `lineage`.
 
     Attributes:
@@ -34,20 +34,20 @@ class Lineage:
     lost_at: float = 0.0
 
 
-async def load(conn: AsyncConnection) -> Lineage:
+async def load(conn: AsyncConnection) -> RestoreHistory:
     """Return the row of a database with today's schema."""
-    return rows.load(Lineage, (await conn.execute(lineage.select())).one())
+    return rows.load(RestoreHistory, (await conn.execute(restore_history.select())).one())
 
 
 async def change(conn: AsyncConnection, **values: object) -> None:
     """Set some fields."""
-    await conn.execute(lineage.update().values(values))
+    await conn.execute(restore_history.update().values(values))
 
 
-async def require_current(conn: AsyncConnection, name: str) -> Lineage:
+async def require_current(conn: AsyncConnection, name: str) -> RestoreHistory:
     """Like `load`, for any schema. Raises ConflictError if the data has moved elsewhere."""
-    if not await conn.run_sync(lambda sync: sa.inspect(sync).has_table(lineage.name)):
-        return Lineage()
+    if not await conn.run_sync(lambda sync: sa.inspect(sync).has_table(restore_history.name)):
+        return RestoreHistory()
     found = await load(conn)
     if found.moved_to:
         raise ConflictError(

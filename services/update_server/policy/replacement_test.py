@@ -1,4 +1,4 @@
-"""Plans, pauses, ways back and proven versions outlast their rollouts."""
+"""Plans, pauses, ways back and earlier rollouts outlast their rollouts."""
 
 from dataclasses import replace
 
@@ -6,7 +6,7 @@ import pytest
 
 from services.update_server.errors import ConflictError
 from services.update_server.model import Plan, SlotFile, Stage
-from services.update_server.policy import rollouts, succession
+from services.update_server.policy import replacement, rollouts
 from services.update_server.policy.testkit import NEW, NEWEST, OLD, World
 
 FILE = SlotFile("root", 1, "AAAA")
@@ -110,11 +110,45 @@ def test_a_version_that_an_operator_held_is_no_fallback(how):
     assert world.check("other") == "stage"
 
 
-def test_a_variant_that_never_took_the_proven_release_has_a_pilot(world):
-    assert [world.check(name, board="arm64-usr") for name in "ab"] == [NEW, "architecture"]
-    assert "only after a has run it" in world.progress().warnings[-1]
-    assert world.update(["a", "b"]) == ["a"]
-    assert world.check("b") == NEW
+def staged_world():
+    """NEW is in the second of three stages."""
+    world = World(Plan((Stage(0, soak=0), Stage(0.001, soak=60), Stage(100)), canaries=("c",)))
+    world.sign(NEW, architectures={"arm64": FILE})
+    world.update(["c"])
+    world.wait(10)
+    assert world.rollout.stage == 1
+    return world
+
+
+def soak(world):
+    for _ in range(3):
+        world.wait(40)
+        world.send("c", NEW)
+
+
+def test_a_replaced_rollout_goes_through_its_stages_for_each_variant():
+    world = staged_world()
+    publish(world)
+    assert world.check("a") == "stage"
+    assert [(each.version, each.percent) for each in world.progress().earlier] == [(NEW, 0.001)]
+    soak(world)
+    assert world.check("a") == NEW
+    assert [world.check(name, board="arm64-usr") for name in "xy"] == [NEW, "architecture"]
+
+
+@pytest.mark.parametrize("how", ["hotfix", "paused before", "paused afterwards", "rollback"])
+def test_a_replaced_rollout_that_may_be_bad_goes_no_further(how):
+    world = staged_world()
+    world.check("a")
+    if how == "paused before":
+        world.steer("pause")
+    publish(world, cohort=NEW if how == "hotfix" else "")
+    if how == "rollback":
+        world.roll_back("c")
+    else:
+        world.steer("pause" if how == "paused afterwards" else "resume")
+    soak(world)
+    assert world.check("a") != NEW
 
 
 def test_only_the_approval_lifts_a_halt(world):
@@ -123,7 +157,7 @@ def test_only_the_approval_lifts_a_halt(world):
     world.start(NEWEST)
     assert NEWEST in world.state.group.halts
     approved = rollouts.approve(world.rollout, "second", world.now)
-    assert not succession.steered(world.state.group, world.rollout, approved).halts
+    assert not replacement.steered(world.state.group, world.rollout, approved).halts
 
 
 def test_a_way_back_ends_neither_by_accident_nor_silently_and_keeps_its_plan_to_itself():
@@ -133,7 +167,7 @@ def test_a_way_back_ends_neither_by_accident_nor_silently_and_keeps_its_plan_to_
     world.wait(10)
     assert "--version 1.0.0 --downgrade" in world.progress().warnings[0]
     with pytest.raises(ConflictError, match="is halted"):
-        succession.default_version(world.state.catalog, world.state.group, world.rollout)
+        replacement.default_version(world.state.catalog, world.state.group, world.rollout)
     publish(world)
     assert world.rollout.plan == Plan()
     assert "ended a downgrade with 1 machine on 2.0.0" in world.progress().warnings[0]
@@ -162,7 +196,7 @@ def test_the_pause_of_a_restore_does_not_cost_a_proof():
     world.restore(backup)
     world.state.group = replace(world.state.group, paused_at=world.now)
     world.follow()
-    assert NEW in world.state.group.proven
+    assert NEW in world.state.group.earlier
 
 
 def test_a_machine_that_was_ordered_back_waits_for_a_newer_release():
@@ -191,18 +225,25 @@ def test_an_inherited_pause_does_not_cost_a_proof(world):
     assert world.check("a") == NEW
 
 
-def test_the_barrier_of_a_proven_release_has_a_pilot():
-    world = World()
+def test_the_barrier_of_an_earlier_release_is_tested_by_one_machine_which_is_replaced_once():
+    world = World(Plan((Stage(0, soak=0), Stage(100)), canaries=("c",)))
+    world.steer("pause")
     publish(world, floor=NEW)
-    for name in ("one", "two"):
-        assert (world.check(name, NEW), world.check(name, NEWEST)) == (NEWEST, "up-to-date")
-    assert world.check("dead") == NEW
+    world.steer("resume")
+    assert (world.check("c", NEW), world.check("c", NEWEST)) == (NEWEST, "up-to-date")
+    world.check("a")
     world.wait(10)
     publish(world, "4.0.0", percent=0)
-    assert world.check("a") == "signed-percent"
-    assert "2.0.0 only after dead" in world.progress().warnings[0]
+    for tester in ("dead", "dead too"):
+        assert (world.check(tester), world.check("a") != NEW) == (NEW, True)
+        world.now += 4000
+        world.age(gone=False)
+        world.wait(10)
+    assert world.check("a") != NEW
     world.delete("dead")
-    assert [world.check(name) for name in "ab"] == [NEW, "signed-percent"]
-    assert world.check("a", NEW) == NEWEST
+    world.wait(10)
+    assert (world.check("a"), world.check("a", NEW)) == (NEW, NEWEST)
+    assert world.check("b") != NEW
     world.check("a", NEWEST)
+    world.wait(10)
     assert world.check("b") == NEW

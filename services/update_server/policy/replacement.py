@@ -1,65 +1,76 @@
-"""What outlasts a rollout: the group keeps its plan, its halts, its way back and what it proved."""
+"""What outlasts a rollout when another replaces it: its plan, its halts, its way back, and itself.
+
+A replaced rollout goes on, so that frequent releases keep no machine waiting. If 401 is at 10 %
+when 402 appears, 401 still goes through its stages, and a machine gets the newer of the two that
+has a place for it. It ends if an operator may have held it back, or if 402 is its hotfix.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 
 from services.update_server.errors import ConflictError, InvalidError
 from services.update_server.model import (
     Group,
     Halt,
-    Proof,
     Rollout,
     RolloutState,
     version_key,
 )
-from services.update_server.policy import halts, pilots, rollouts
+from services.update_server.policy import halts, rollouts
 from services.update_server.policy.catalog import Catalog, above
 
-_MAX_PROVEN = 50
+_MAX_OPEN = 50
+"""The most earlier rollouts that are kept after they have reached 100 %."""
+_MAX_STAGED = 200
+_MAX_UNTRIED = 5
 
 
-def retire(group: Group, rollout: Rollout, now: float) -> Group:
-    """Return a group whose current rollout is being replaced."""
+def retire(
+    group: Group, rollout: Rollout, new: Rollout, earlier: Mapping[str, Rollout], now: float
+) -> Group:
+    """Return a group whose current rollout is being replaced. `earlier` has its earlier ones."""
     group = rollouts.remember(group, rollout, now, current=False)
-    version, proven = rollout.version, dict(group.proven)
+    version, versions = rollout.version, set(group.earlier)
     if rollouts.is_paused(rollout):
         # An inherited pause was meant for another version.
         if rollout.halted_at != rollout.created_at or rollout.created_by != rollouts.AUTOMATIC:
-            proven.pop(version, None)
-    elif rollout.state in rollouts.SERVING and rollout.percent >= 100:
-        if rollout.plan.downgrade:
+            versions.discard(version)
+    elif rollout.state in rollouts.SERVING:
+        if rollout.plan.downgrade and rollout.percent >= 100:
             group = halts.recall(group, version)
         # An operator may have paused or limited the group because of this version.
         is_held = group.paused_at is not None or group.policy.percent < 100
-        worked = rollout.state is RolloutState.FINISHED or 2 * rollout.updated > rollout.members
-        if worked and not is_held and version not in group.halts:
-            proven[version] = _proof(rollout)
-    kept = sorted(proven, key=version_key)[-_MAX_PROVEN:]
-    return replace(group, proven={version: proven[version] for version in kept})
+        is_abandoned = rollout.plan.downgrade and rollout.percent < 100
+        if not is_held and not is_abandoned and version not in group.halts:
+            versions.add(version)
+    known = {**earlier, version: rollout}
+    ordered = [known[each] for each in sorted(versions & known.keys(), key=version_key)]
+    return replace(group, earlier=_still_useful(ordered, new))
 
 
-def _proof(rollout: Rollout) -> Proof:
-    tallies = sorted(rollout.variants.items())
-    updated = tuple(name for name, tally in tallies if tally.succeeded)
-    return Proof(
-        updated if rollout.cleared is None else rollout.cleared,
-        tuple(name for name, tally in tallies if tally.has_only_failed),
-        rollout.pilots,
-        pilots.soak(rollout),
-        rollout.barriers,
-    )
+def _still_useful(earlier: list[Rollout], new: Rollout) -> tuple[str, ...]:
+    opened = [rollout for rollout in earlier if rollout.percent >= 100]
+    staged = []
+    for rollout in earlier:
+        is_overtaken = bool(opened) and not above(rollout.version, opened[-1].version)
+        has_hotfix = new.cohort == (rollout.cohort or rollout.version)
+        is_tried = rollout.succeeded > 0 or rollout in earlier[-_MAX_UNTRIED:]
+        if is_tried and not is_overtaken and not has_hotfix:
+            staged.append(rollout)
+    return tuple(rollout.version for rollout in opened[-_MAX_OPEN:] + staged[-_MAX_STAGED:])
 
 
 def adopt(catalog: Catalog, group: Group, rollout: Rollout) -> Group:
-    """Return a group whose current rollout this is. Newer versions are no longer proven."""
+    """Return a group whose current rollout this is. The rollouts of newer versions end."""
     is_continued = rollout.created_by == rollouts.AUTOMATIC and rollout.plan != group.next_plan
     return replace(
         group,
         rollout_id=rollout.id,
         followed=catalog.head(group.channel, group.policy.max_version),
         last_plan=group.last_plan if rollout.plan.downgrade or is_continued else rollout.plan,
-        proven={v: proof for v, proof in group.proven.items() if not above(v, rollout.version)},
+        earlier=tuple(version for version in group.earlier if not above(version, rollout.version)),
     )
 
 
@@ -85,8 +96,7 @@ def choose(catalog: Catalog, group: Group, previous: Rollout | None, rollout: Ro
     Once approved, that allows its version again, which then has to be proven by the new plan. A
     downgrade halts the versions that it leaves.
     """
-    proven = {v: proof for v, proof in group.proven.items() if v != rollout.version}
-    group = replace(group, proven=proven)
+    group = replace(group, earlier=tuple(v for v in group.earlier if v != rollout.version))
     if rollout.state is not RolloutState.PENDING:
         group = halts.lift(group, rollout.version)
     if not rollout.plan.downgrade:
@@ -109,7 +119,7 @@ def outlasts(group: Group, rollout: Rollout, version: str) -> bool:
 
 
 def steered(group: Group, old: Rollout, new: Rollout) -> Group:
-    """Return a group whose current rollout an operator has changed."""
+    """Return a group whose rollout an operator has changed."""
     approved = new.approved_by != old.approved_by and new.created_by != rollouts.AUTOMATIC
     if new.resets != old.resets or (approved and not new.note):
         return halts.lift(group, new.version)
@@ -125,10 +135,9 @@ def restored(
         return group, None
     rollout = rollouts.under_halt(group, rollout, now)
     if (later.rollout_id or 0) > rollout.id:
-        # What the group has left since without a proof, an operator may have held or taken back.
-        known = {*group.proven, rollout.version}
-        proven = {v: proof for v, proof in later.proven.items() if v in known}
-        group = replace(group, proven=proven)
-        if rollout.state in rollouts.SERVING and rollout.version not in later.proven:
+        # What the group has ended since, an operator may have held or taken back.
+        known = {*group.earlier, rollout.version}
+        group = replace(group, earlier=tuple(v for v in later.earlier if v in known))
+        if rollout.state in rollouts.SERVING and rollout.version not in later.earlier:
             rollout = rollouts.pause(rollout, now)
     return group, rollout

@@ -1,0 +1,355 @@
+"""What a group's machines show about a release. It is counted again from their present state.
+
+A *proof* is a machine that has updated to the release, through the server or by hand, and was heard
+from after running it for the stage's soak time. It stays a proof when it is switched off later.
+
+1. A stage needs `success_percent` of its places as proofs. If fewer machines are able to update, it
+   needs all of those, and always at least one.
+2. A machine that never installed the release shows nothing, and another takes its place.
+3. A machine that may have booted the release, and is silent without being a proof, is *missing*.
+   One is replaced, unless it is a named canary. With more than the stage can spare, the stage
+   waits until they are back.
+4. Enough errors, or machines that did not return from their reboot, put a variant on hold.
+
+For example, a stage has two places and needs both. web-2 is a proof, and web-5 is missing, so web-7
+takes its place. If web-7 goes missing too, no further machine is asked.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from services.update_server.model import (
+    FAILURES,
+    UNDER_WAY,
+    Evidence,
+    Policy,
+    Reason,
+    Rollout,
+    State,
+    VariantStage,
+    VariantTally,
+    version_key,
+)
+from services.update_server.policy import rollouts, stages
+from services.update_server.policy.catalog import above
+from services.update_server.policy.decision import DEFAULT_INTERVAL, QUEUED, needs
+
+HOUR = 3600
+DAY = 24 * HOUR
+RESERVED_FOR = 8 * DAY
+"""How long a machine keeps its place without updating. That is longer than any weekly window."""
+AGES = (HOUR, DAY, RESERVED_FOR)
+EXEMPT = (Reason.OEM, Reason.PINNED, Reason.ARCHITECTURE)
+"""The reasons of the machines that a rollout is not meant for."""
+_UNABLE = (Reason.FAILED, Reason.ROLLED_BACK, Reason.NOT_SIGNED, Reason.FLOOR, Reason.MACHINE)
+
+
+class Count(NamedTuple):
+    """The number of machines with one state, version and reason."""
+
+    state: str
+    version: str
+    reason: str
+    machines: int
+
+
+@dataclass(frozen=True, slots=True)
+class GroupCount:
+    """A whole group: `members` have or need the version, and some have `updated` or `failed`.
+
+    Attributes:
+        reasons: the machines that need the version, by their reason to wait.
+        versions: all machines that are not gone, by version.
+        silent: those of the `failed` machines that have only stopped reporting.
+    """
+
+    members: int = 0
+    updated: int = 0
+    failed: int = 0
+    reasons: Counter[str] = field(default_factory=Counter)
+    versions: Counter[str] = field(default_factory=Counter)
+    silent: int = 0
+
+
+class Alike(NamedTuple):
+    """The number of machines that are alike for a rollout. A deleted one has the state `gone`.
+
+    Attributes:
+        has_record: like `succeeded`, `failure` and `strike`, from their `Participant` records.
+        forgiven: whether an operator has since reset the rollout, or deleted the machines.
+        granted: whether their last grant was this group's, on the way to the rollout's version.
+        installed: whether they have installed their last update, and not been seen to boot it.
+        ran: the longest of the plan's `soaks` that they are known to have run the version for
+            after an update, or -1 if they have not updated to it.
+        overdue: whether they have missed a check.
+        age: the longest of `AGES` for which their records have not changed, or 0.
+        tester: the ID of a machine that tests an update barrier, or empty.
+    """
+
+    variant: str
+    state: str
+    version: str
+    reason: str
+    in_group: bool
+    in_share: bool
+    is_canary: bool
+    has_record: bool
+    succeeded: bool
+    failure: str
+    strike: str
+    forgiven: bool
+    granted: bool
+    installed: bool
+    ran: float
+    overdue: bool
+    age: float
+    tester: str
+    machines: int
+
+    @property
+    def is_silent(self) -> bool:
+        """Whether the machines are not heard from at present."""
+        return self.overdue or self.state in (State.SILENT, State.GONE)
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """A count of a group's machines, and the state of the rollout just before it.
+
+    Attributes:
+        machines: all of them if `is_complete`, and otherwise those that have failed.
+    """
+
+    rollout: Rollout
+    machines: Sequence[Alike] = ()
+    unmatched: tuple[str, ...] = ()
+    is_complete: bool = True
+
+
+class Part(enum.Enum):
+    """The part that a machine has in a stage."""
+
+    PROOF = enum.auto()
+    SOAKING = enum.auto()
+    MISSING = enum.auto()
+    ROLLED_BACK = enum.auto()
+    UPDATING = enum.auto()
+    EXPECTED = enum.auto()
+    """It has a place, and is about to take it."""
+    SPARE = enum.auto()
+    """It could be a substitute."""
+    UNABLE = enum.auto()
+    EXEMPT = enum.auto()
+
+
+_HAS_PLACE = (Part.PROOF, Part.SOAKING, Part.UPDATING)
+_CANARY_GOES = (*_HAS_PLACE, Part.EXPECTED, Part.MISSING, Part.ROLLED_BACK)
+"""While a named canary has one of these parts, no other machine stands in for the canaries."""
+
+
+class Verdict(NamedTuple):
+    """The evidence of one variant, and the free places that follow from it."""
+
+    evidence: Evidence
+    places: int | None
+    substitutes: int
+    retries: int
+    has_canaries: bool
+
+
+def overdue_before(policy: Policy, now: float) -> float:
+    """Return the time before which a machine's last request means that it has missed a check."""
+    interval = policy.interval or DEFAULT_INTERVAL
+    return now - max(policy.silence_timeout, interval * 4 / 3)
+
+
+def soaks(rollout: Rollout) -> list[float]:
+    """Return the soak times of a rollout's plan, with 0, in ascending order."""
+    plan = rollout.plan
+    return sorted({0.0, stages.settings(plan, 0).soak, *(stage.soak for stage in plan.stages)})
+
+
+def of_group(rollout: Rollout, counts: Iterable[Count]) -> GroupCount:
+    """Count the machines that have or need a rollout's version."""
+    members = updated = failed = silent = 0
+    versions: Counter[str] = Counter()
+    reasons: Counter[str] = Counter()
+    for count in counts:
+        if count.state == State.GONE:
+            continue
+        versions[count.version] += count.machines
+        if _runs(rollout, count.version):
+            members += count.machines
+            updated += count.machines
+        elif needs(rollout, count.version):
+            reasons[count.reason] += count.machines
+            if count.reason not in EXEMPT:
+                members += count.machines
+                failed += count.machines if count.state in FAILURES else 0
+                silent += count.machines if count.state == State.SILENT else 0
+    return GroupCount(members, updated, failed, reasons, versions, silent)
+
+
+def needs_complete_count(rollout: Rollout, whole: GroupCount) -> bool:
+    """Return whether some machines may still wait for proofs, so that all have to be counted."""
+    is_waiting = whole.reasons[Reason.STAGE] or whole.reasons[Reason.UNPROVEN]
+    is_behind = any(own.percent < 100 for own in rollout.by_variant.values())
+    return rollout.percent < 100 or is_behind or bool(is_waiting)
+
+
+def part_of(rollout: Rollout, alike: Alike, soak: float, waited: float) -> Part:
+    """Return the part of some machines in a stage that has waited for so many seconds."""
+    if alike.strike == State.ROLLED_BACK and not alike.succeeded:
+        return Part.ROLLED_BACK
+    # The success of one clone says nothing about the clone that failed.
+    has_run = alike.ran >= 0 and (alike.succeeded or not alike.failure)
+    if has_run and alike.ran >= soak:
+        return Part.PROOF
+    is_running = has_run and _runs(rollout, alike.version)
+    if is_running and not alike.is_silent:
+        return Part.SOAKING
+    may_run = is_running or alike.strike == State.SILENT or (alike.granted and alike.installed)
+    if may_run and alike.is_silent and not alike.forgiven:
+        return Part.MISSING
+    is_present = alike.in_group and alike.state != State.GONE
+    if not is_present or alike.reason in EXEMPT or not needs(rollout, alike.version):
+        return Part.EXEMPT
+    return _part_before_update(rollout, alike, waited)
+
+
+def _part_before_update(rollout: Rollout, alike: Alike, waited: float) -> Part:
+    is_between_steps = alike.state == State.COMPLETE and not alike.succeeded
+    if alike.granted and (alike.state in UNDER_WAY or is_between_steps) and not alike.is_silent:
+        return Part.UPDATING if min(alike.age, waited) < RESERVED_FOR else Part.UNABLE
+    if alike.is_canary and waited < DAY:
+        return Part.EXPECTED
+    if alike.state in UNDER_WAY and not alike.granted:
+        # The machine takes a newer release, or is about to give up an older one.
+        if rollout.ended_at is not None:
+            return Part.EXEMPT
+    elif alike.failure == State.FAILED or alike.reason in _UNABLE:
+        return Part.UNABLE
+    if waited >= RESERVED_FOR and (alike.in_share or alike.is_silent):
+        return Part.UNABLE
+    is_invited = alike.in_share or alike.has_record
+    return Part.EXPECTED if is_invited and not alike.is_silent else Part.SPARE
+
+
+def judge(rollout: Rollout, own: VariantStage, machines: Sequence[Alike], waited: float) -> Verdict:
+    """Weigh the machines of one variant, in a stage that has waited for so many seconds."""
+    stage = stages.settings(rollout.plan, own.stage)
+    parts = {alike: part_of(rollout, alike, stage.soak, waited) for alike in machines}
+    if _have_vanished(rollout, parts):
+        for alike in machines:
+            if parts[alike] is Part.PROOF and alike.is_silent and _runs(rollout, alike.version):
+                parts[alike] = Part.EXEMPT if alike.forgiven else Part.MISSING
+    is_for_canaries = own.percent == 0
+    if is_for_canaries and any(a.is_canary and p in _CANARY_GOES for a, p in parts.items()):
+        parts = {alike: part for alike, part in parts.items() if alike.is_canary}
+    total = _count(parts, parts)
+    share = _count(parts, (alike for alike in parts if alike.in_share))
+    size = share.total() - share[Part.EXEMPT]
+    taken = sum(total[part] for part in _HAS_PLACE)
+    able = taken + total[Part.EXPECTED] + (0 if is_for_canaries else total[Part.SPARE])
+    wanted = max(math.ceil(size * stage.success_percent / 100), 1)
+    needed = max(min(wanted, able), 1)
+
+    spare = size // 10 if rollout.plan.ramp else max(size - wanted, 0)
+    against = total[Part.MISSING] + total[Part.ROLLED_BACK]
+    irreplaceable = total[Part.ROLLED_BACK] + (share[Part.MISSING] if is_for_canaries else 0)
+    is_stuck = irreplaceable > spare or against > max(spare, 1)
+
+    updating = [alike for alike, part in parts.items() if part is Part.UPDATING]
+    deferring = [alike for alike in updating if alike.reason == Reason.MACHINE]
+    # All of them may be waiting for the same window, so only one is replaced early.
+    is_one_late = not against and any(min(alike.age, waited) >= DAY for alike in deferring)
+    free = max(size, 1) - taken + is_one_late
+    substitutes = max(needed - taken - total[Part.EXPECTED] + is_one_late, 0)
+    has_substitutes = substitutes or taken > sum(share[part] for part in _HAS_PLACE)
+    # Machines that have not failed go first. Otherwise, they and the retries would share a place.
+    untried = _count(parts, (a for a in parts if not a.has_record and not a.is_silent))
+    promised = untried[Part.EXPECTED] + (
+        min(substitutes, untried[Part.SPARE]) if waited < DAY else 0
+    )
+    if is_stuck:
+        free = substitutes = 0
+    booted = [a for a, part in parts.items() if part in (Part.PROOF, Part.SOAKING)]
+    queued = [a for a, part in parts.items() if part in (Part.EXPECTED, Part.UPDATING)]
+    cause = State.ROLLED_BACK if total[Part.ROLLED_BACK] else State.SILENT
+    evidence = Evidence(
+        members=max(size, taken + against),
+        updated=_machines(booted),
+        confirmed=total[Part.PROOF] if own.elapsed >= stage.soak else 0,
+        overdue=_machines(alike for alike in booted if alike.is_silent),
+        queued=_machines(alike for alike in queued if alike.reason in QUEUED),
+        deferred=_machines(deferring),
+        lost=total[Part.MISSING],
+        stuck=against if is_stuck else 0,
+        stuck_reason=cause.value if is_stuck else "",
+        needed=needed,
+        proofs=total[Part.PROOF],
+    )
+    return Verdict(
+        evidence,
+        places=max(free, 0) if has_substitutes and not rollout.plan.ramp else None,
+        substitutes=substitutes,
+        retries=max(free - promised, 0),
+        has_canaries=is_for_canaries and any(share[part] for part in _CANARY_GOES),
+    )
+
+
+def _have_vanished(rollout: Rollout, parts: dict[Alike, Part]) -> bool:
+    """Return whether silence singles out the updated machines, whose proofs then do not count."""
+    updated = [a for a in parts if a.ran >= 0 and _runs(rollout, a.version) and not a.forgiven]
+    others = [a for a in parts if a.in_group and not _runs(rollout, a.version)]
+
+    def silent_share(some: list[Alike]) -> float:
+        return _machines(alike for alike in some if alike.is_silent) / max(_machines(some), 1)
+
+    return silent_share(updated) == 1 or silent_share(updated) > 0.5 > silent_share(others)
+
+
+def hold(rollout: Rollout, variant: str, machines: Sequence[Alike]) -> tuple[str, bool]:
+    """Return why a variant is on hold, or "", and whether silent machines are a cause."""
+    # Without the operator's own threshold, a few full disks must not keep everyone waiting.
+    lasts = HOUR if rollouts.has_default_rules(rollout.plan) else math.inf
+    failed = [alike for alike in machines if not alike.succeeded and not alike.forgiven]
+    silent = _machines(a for a in failed if a.strike == State.SILENT and a.is_silent)
+    present = [a for a in failed if a.in_group and a.state != State.GONE]
+    failing = [a for a in present if needs(rollout, a.version) and a.reason not in EXEMPT]
+    errors = _machines(a for a in failing if a.strike == State.FAILED and a.age < lasts)
+    if not silent and not errors:
+        return "", False
+    tally = rollout.variants.get(variant, VariantTally())
+    noun = f"{variant} update" if len(rollout.variants) > 1 else "update"
+    verb = "failed" if errors or tally.rolled_back else "ended in silence"
+    failures = silent + errors + tally.rolled_back
+    text = rollouts.over_threshold(rollout.plan, failures, tally.granted, noun, verb)
+    return text, bool(text and silent)
+
+
+def is_wanted(rollout: Rollout, whole: GroupCount) -> bool:
+    """Return whether a rollout that has ended can still give its version to a machine."""
+    is_needed = any(above(rollout.version, running) for running in whole.versions)
+    return (is_needed or rollout.plan.downgrade) and whole.members > whole.updated
+
+
+def _count(parts: dict[Alike, Part], chosen: Iterable[Alike]) -> Counter[Part]:
+    found: Counter[Part] = Counter()
+    for alike in chosen:
+        found[parts[alike]] += alike.machines
+    return found
+
+
+def _machines(some: Iterable[Alike]) -> int:
+    return sum(alike.machines for alike in some)
+
+
+def _runs(rollout: Rollout, version: str) -> bool:
+    return version_key(version) == version_key(rollout.version)

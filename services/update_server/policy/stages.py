@@ -1,0 +1,189 @@
+"""Which machines a stage lets in. Each variant of a rollout is in a stage of its own.
+
+A stage has as many *places* as its share has machines of the variant, and at least one.
+
+1. The machines of the share, and the named canaries, take the places first.
+2. The place of one that does not update goes to a *substitute*, which is any machine that checks.
+3. A machine keeps its place while it updates. After an error, it needs a free one to try again.
+4. An update barrier that no stage has tested goes to one machine first.
+
+For example, a 25 % stage has web-2 and web-5. The disk of web-2 is full, so web-7 updates in its
+place. When web-2 asks again, both places are taken, and it waits for the next stage.
+
+`widening` counts the free places, and each grant takes one under the group's lock.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from services.update_server.model import (
+    UNDER_WAY,
+    BarrierTrial,
+    MachineRecord,
+    Participant,
+    Plan,
+    Ramp,
+    Reason,
+    Rollout,
+    Stage,
+    State,
+    VariantStage,
+)
+from services.update_server.policy import architecture, shares
+from services.update_server.policy.waits import Wait
+
+MAX_VARIANTS = 32
+"""Machines can send any text as an architecture."""
+_EVERYONE = Stage(100, success_percent=0, soak=0)
+
+
+def settings(plan: Plan, index: int) -> Stage:
+    """Return a stage of a plan. A ramp is one stage, which needs one proof of one frame."""
+    if plan.ramp:
+        return replace(_EVERYONE, soak=plan.ramp.frame)
+    return plan.stages[index] if plan.stages else _EVERYONE
+
+
+def first_percent(plan: Plan) -> float:
+    """Return the share with which a plan starts."""
+    return ramp_percent(plan.ramp, 0) if plan.ramp else settings(plan, 0).percent
+
+
+def ramp_percent(ramp: Ramp, elapsed: float) -> float:
+    """Return the share that a ramp has reached after running for `elapsed` seconds."""
+    frames = elapsed // ramp.frame + 1
+    return min(round(100 * frames * ramp.frame / ramp.duration, 4), 100.0)
+
+
+def of_variant(rollout: Rollout, variant: str) -> VariantStage:
+    """Return how far a variant has come. One that appears late starts in the first stage."""
+    if variant in rollout.by_variant:
+        return rollout.by_variant[variant]
+    if rollout.cleared is None or variant in rollout.cleared:
+        elapsed = rollout.elapsed if rollout.plan.ramp else 0
+        return VariantStage(rollout.stage, rollout.percent, elapsed)
+    is_tracked = len(rollout.by_variant) < MAX_VARIANTS
+    return VariantStage(percent=first_percent(rollout.plan), substitutes=int(is_tracked))
+
+
+def of_machine(rollout: Rollout, machine: MachineRecord) -> VariantStage:
+    """Return how far a machine's variant has come."""
+    return of_variant(rollout, architecture.counted_as(machine.variant))
+
+
+def needs_proofs(plan: Plan, own: VariantStage) -> bool:
+    """Return whether the plan goes on to more machines of a variant."""
+    return own.percent < 100 if plan.ramp else own.stage + 1 < len(plan.stages)
+
+
+def enter(plan: Plan, own: VariantStage, index: int) -> VariantStage:
+    """Return a variant at the start of a stage, whose places have yet to be counted."""
+    return replace(
+        own,
+        stage=index,
+        percent=plan.stages[index].percent,
+        elapsed=0.0,
+        since=None,
+        places=None if own.places is None else 0,
+        substitutes=0,
+        retries=0,
+    )
+
+
+def longest_soak(rollout: Rollout) -> float:
+    """Return the longest soak of the stages that a rollout has passed."""
+    if rollout.plan.ramp:
+        return rollout.plan.ramp.frame
+    return max((stage.soak for stage in rollout.plan.stages[: rollout.stage]), default=0)
+
+
+def end_of_soak(rollout: Rollout, machine: MachineRecord) -> float | None:
+    """Return when a machine that runs the version becomes a proof, if its stage needs proofs."""
+    own = of_machine(rollout, machine)
+    if machine.updated_at is None or not needs_proofs(rollout.plan, own):
+        return None
+    return machine.updated_at + settings(rollout.plan, own.stage).soak
+
+
+def admits(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> bool:
+    """Return whether the stage of a machine's variant has a place for it."""
+    own = of_machine(rollout, machine)
+    if own.percent >= 100 or _has_place(rollout, machine) or shares.is_canary(rollout, machine):
+        return True
+    in_share = shares.includes(own.percent, machine.id, rollout.cohort or rollout.version)
+    if in_share and (own.places is None or not needs_proofs(rollout.plan, own)):
+        return True
+    if record:
+        return own.retries > 0
+    if in_share and own.places:
+        return True
+    # While a fleet registers, the share's own machines may yet arrive.
+    may_substitute = machine.first_seen < machine.last_seen or rollout.cleared is not None
+    return may_substitute and own.substitutes > 0
+
+
+def _has_place(rollout: Rollout, machine: MachineRecord) -> bool:
+    if (machine.granted_by, machine.granted_for) != (rollout.group_id, rollout.version):
+        return False
+    has_passed_barrier = machine.state is State.COMPLETE and machine.target != rollout.version
+    return machine.state in UNDER_WAY or has_passed_barrier
+
+
+def take_place(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> Rollout:
+    """Return a rollout after its grant to a machine."""
+    variant = architecture.counted_as(machine.variant)
+    own = of_variant(rollout, variant)
+    is_tracked = variant in rollout.by_variant or len(rollout.by_variant) < MAX_VARIANTS
+    if own.percent >= 100 or _has_place(rollout, machine) or not is_tracked:
+        return rollout
+    if record:
+        own = replace(own, retries=max(own.retries - 1, 0))
+    else:
+        places = own.places and own.places - 1
+        own = replace(own, places=places, substitutes=max(own.substitutes - 1, 0))
+    own = replace(own, grants=own.grants + 1)
+    return replace(rollout, by_variant=rollout.by_variant | {variant: own})
+
+
+def end_retry(rollout: Rollout, machine: MachineRecord) -> Rollout:
+    """Free the place of a machine that has failed again, so that it keeps no other one out."""
+    variant = architecture.counted_as(machine.variant)
+    own = rollout.by_variant.get(variant)
+    if own is None or own.percent >= 100:
+        return rollout
+    own = replace(own, retries=max(own.retries, 1))
+    return replace(rollout, by_variant=rollout.by_variant | {variant: own})
+
+
+def hold_wait(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> Wait | None:
+    """Return the hold of a machine's variant. The machines that caused it may go on, and end it."""
+    own = of_machine(rollout, machine)
+    if not own.hold or (record and (record.failure or not own.holds_reboots)):
+        return None
+    return Wait(Reason.UNPROVEN, f"the rollout of {rollout.version} is on hold: {own.hold}")
+
+
+def barrier_wait(rollout: Rollout, machine: MachineRecord, barrier: str) -> Wait | None:
+    """Return the wait for the machine that tests an update barrier, after the first stage."""
+    trials = _trials(rollout, machine, barrier)
+    if rollout.cleared is None or any(t.passed or t.pilot == machine.id for t in trials):
+        return None
+    if len(trials) < 2 and all(trial.missing for trial in trials):
+        return None
+    variant = architecture.counted_as(machine.variant)
+    return Wait(Reason.UNPROVEN, f"another {variant} machine tries the barrier {barrier} first")
+
+
+def try_barrier(rollout: Rollout, machine: MachineRecord, barrier: str) -> Rollout:
+    """Return a rollout after its grant of an update barrier that is not proven."""
+    trials = _trials(rollout, machine, barrier)
+    if len(trials) >= 2 or any(not t.missing or t.pilot == machine.id for t in trials):
+        return rollout
+    trial = BarrierTrial(barrier, architecture.counted_as(machine.variant), machine.id)
+    return replace(rollout, barriers=(*rollout.barriers, trial))
+
+
+def _trials(rollout: Rollout, machine: MachineRecord, barrier: str) -> list[BarrierTrial]:
+    key = barrier, architecture.counted_as(machine.variant)
+    return [trial for trial in rollout.barriers if (trial.version, trial.variant) == key]

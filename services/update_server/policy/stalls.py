@@ -1,0 +1,83 @@
+"""When a rollout has stalled, and what the machines that it waits for are doing.
+
+A rollout *moves* when a machine updates, a stage soaks or a share grows. It has *stalled* while it
+is on hold, or after a day without a move. A wait for the group's next window is no stall.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from services.update_server.model import (
+    AwaitedMachine,
+    MachineRecord,
+    Policy,
+    Reason,
+    Rollout,
+    RolloutState,
+    State,
+)
+from services.update_server.policy import evidence, limits, rollouts
+from services.update_server.policy.decision import GroupState
+from services.update_server.policy.evidence import DAY, HOUR, GroupCount
+from services.update_server.policy.waits import moment
+
+_WINDOW_GRACE = 6 * HOUR
+"""The time that machines get to update after a window has opened."""
+
+
+def watch(state: GroupState, rollout: Rollout, whole: GroupCount, now: float) -> Rollout:
+    """Return a group's current rollout with `stalled_at` set or cleared."""
+    if rollout.state not in rollouts.SERVING:
+        return replace(rollout, stalled_at=None) if rollout.stalled_at else rollout
+    moved_at = rollout.moved_at
+    if not _has_work(rollout, whole):
+        moved_at = None
+    else:
+        earlier = (each.moved_at or 0 for each in state.earlier.values())
+        moved_at = max((moved_at or now, *earlier))
+    is_overdue = moved_at is not None and _is_overdue(state.group.policy, moved_at, now)
+    is_stalled = is_overdue or (moved_at is not None and bool(rollouts.held(rollout)))
+    stalled_at = (rollout.stalled_at or now) if is_stalled else None
+    return replace(rollout, moved_at=moved_at, stalled_at=stalled_at)
+
+
+def _has_work(rollout: Rollout, whole: GroupCount) -> bool:
+    if rollout.state is RolloutState.FINISHED:
+        return whole.reasons[Reason.UNPROVEN] > 0
+    if rollout.plan.stages and rollouts.is_last_stage(rollout) and rollout.percent < 100:
+        return rollout.updated < rollout.members
+    # Machines that are gone leave the count, but a rollout that they have left has not ended.
+    return whole.updated < whole.members or (rollout.had_members and not whole.versions)
+
+
+def _is_overdue(policy: Policy, moved_at: float, now: float) -> bool:
+    pace = policy.period + HOUR if policy.max_per_period else 0
+    if now < moved_at + max(DAY, pace):
+        return False
+    # Find the first window that opened after the one of the last move.
+    for minutes in range(0, 24 * 60, 15):
+        if closed := limits.window_wait(policy, moved_at + 60 * minutes):
+            return now >= (closed.until or 0) + _WINDOW_GRACE
+    return True
+
+
+def explain(
+    state: GroupState, rollout: Rollout, machine: MachineRecord, now: float
+) -> AwaitedMachine:
+    """Say what a machine that a rollout waits for is doing."""
+    is_granted = machine.granted_for == rollout.version
+    is_overdue = machine.last_seen < evidence.overdue_before(state.group.policy, now)
+    if is_overdue or machine.state in (State.SILENT, State.GONE):
+        text = f"not seen since {moment(machine.last_seen)}"
+        if state.catalog.runs(machine.version, rollout.version):
+            text = f"updated, and {text}"
+        elif is_granted and machine.installed_in is not None:
+            text = f"installed {machine.target}, and {text}"
+    elif is_granted and machine.failed_version == machine.target:
+        text = f"its update failed: {machine.error_text}"
+    else:
+        text = machine.reason_text
+        if not text or machine.reason == Reason.UP_TO_DATE:
+            text = f"{machine.state} since {moment(machine.changed_at)}"
+    return AwaitedMachine(machine.id, machine.alias, machine.state, machine.last_seen, text)

@@ -1,0 +1,243 @@
+"""Random fleets that get good releases for weeks, without an operator, and what must happen.
+
+The machines behave as Strake's agent does: they check, download, ask again, and reboot. They are
+off at night or for the weekend, wait for windows of their own, and have bad luck.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+from unittest import mock
+
+from services.update_server.model import Event, EventKind, Plan, Ramp, SlotFile, Stage, TimeWindow
+from services.update_server.policy import shares, widening
+from services.update_server.policy.testkit import MONDAY_NOON, OLD, World
+
+RULES = {
+    "arrives": "every able machine gets a good release, or a newer one, in a bounded time",
+    "no stop": "only evidence against a release halts it",
+    "contained": "a release that kills its machines reaches only the first stage, and one more",
+    "says so": "a rollout that has not moved for days is reported, and shows no estimate",
+}
+HOUR = 3600
+DAY = 24 * HOUR
+WEEK = 7 * DAY
+SATURDAY_NIGHT = (TimeWindow("Sat 22:00", "2h"),)
+_FILE = SlotFile("root", 1, "AAAA")
+_Schedule = Callable[[float], bool]
+
+
+def hour_of_week(now: float) -> float:
+    """Return the hours since Monday 00:00."""
+    return ((now - MONDAY_NOON) / HOUR + 12) % 168
+
+
+def always(_now: float) -> bool:
+    return True
+
+
+def never(_now: float) -> bool:
+    return False
+
+
+def by_day(now: float) -> bool:
+    return 8 <= hour_of_week(now) % 24 < 18
+
+
+def on_workdays(now: float) -> bool:
+    return by_day(now) and hour_of_week(now) < 5 * 24
+
+
+def on_thursday_night(now: float) -> bool:
+    return 3 * 24 + 22 <= hour_of_week(now) < 4 * 24
+
+
+@dataclass
+class Host:
+    """A machine. It boots what it has staged whenever it is switched on."""
+
+    id: str
+    is_on: _Schedule = always
+    may_reboot: _Schedule = always
+    board: str = "x86_64-default"
+    has_full_disk: bool = False
+    version: str = OLD
+    staged: str = ""
+    was_off: bool = False
+    is_dead: bool = False
+    is_unlucky: bool = False
+    """Nobody can expect it to update."""
+
+
+class Fleet:
+    """A group whose machines check once per `step`."""
+
+    def __init__(self, hosts: list[Host], plan: Plan, step: int = HOUR, **policy: Any) -> None:
+        self.hosts, self.step = hosts, step
+        self.world = World(plan, interval=step, silence_timeout=max(step, HOUR), **policy)
+        self.published: dict[str, float] = {}
+        self.deadly: set[str] = set()
+        self.outage_until = 0.0
+        self.updated_at = self.world.now
+        self.world.sign("2.0.0", architectures={"arm64": _FILE}, flavors={"metal": _FILE})
+        self.published["2.0.0"] = self.world.now
+        for host in hosts:
+            self.world.send(host.id, host.version, board=host.board)
+
+    def publish(self) -> str:
+        version = f"{len(self.published) + 2}.0.0"
+        self.published[version] = self.world.now
+        self.world.sign(version, architectures={"arm64": _FILE}, flavors={"metal": _FILE})
+        self.world.follow()
+        return version
+
+    def run(self, seconds: float) -> None:
+        world = self.world
+        with mock.patch.object(widening, "MAX_TICK", self.step):
+            for _ in range(int(seconds // self.step)):
+                world.age(gone=False)
+                world.age(gone=True, after=DAY)
+                world.wait(self.step, self.step)
+                for host in self.hosts:
+                    self._live(host)
+                world.events.clear()
+
+    def lacking(self, version: str) -> list[str]:
+        """Return the machines that could have a version or a newer one, and do not."""
+        able = (host for host in self.hosts if not host.is_unlucky)
+        return [host.id for host in able if _number(host.version) < _number(version)]
+
+    def _live(self, host: Host) -> None:
+        now = self.world.now
+        if host.is_dead or not host.is_on(now):
+            host.was_off = True
+            return
+        if host.was_off and host.staged:
+            self._boot(host)
+        host.was_off = False
+        if not host.is_dead:
+            self._check(host)
+
+    def _check(self, host: Host) -> None:
+        now = self.world.now
+        own_wait = "its own window is closed" if host.staged and not host.may_reboot(now) else ""
+        decision = self._send(host, check=True, wait_reason=own_wait)
+        offered = decision.package.version if decision.package else ""
+        if host.staged and offered != host.staged:
+            cancelled, host.staged = host.staged, ""
+            if not offered:
+                self._send(host, Event(EventKind.DECLINED, target=cancelled))
+        if offered and not host.staged:
+            self._send(host, Event(EventKind.DOWNLOAD_STARTED))
+            if host.has_full_disk or now < self.outage_until:
+                self._send(host, Event(EventKind.FAILED, error_code=9))
+                return
+            host.staged = offered
+            self._send(host, Event(EventKind.INSTALLED))
+        if host.staged and not decision.wait:
+            if host.may_reboot(now):
+                self._boot(host)
+            elif not own_wait:
+                self._send(host, Event(EventKind.DEFERRED))
+
+    def _boot(self, host: Host) -> None:
+        host.version, host.staged = host.staged, ""
+        host.is_dead = host.version in self.deadly
+        if not host.is_dead:
+            self.updated_at = self.world.now
+            self._send(host, Event(EventKind.REBOOTED))
+
+    def _send(self, host: Host, *events: Event, **facts: Any) -> Any:
+        facts |= {"board": host.board, "channel": "alpha", "staged": host.staged}
+        return self.world.send(host.id, host.version, events=events, **facts).decision
+
+
+def _number(version: str) -> int:
+    return int(version.partition(".")[0])
+
+
+_PLANS = (
+    Plan(),
+    Plan((Stage(1, soak=2 * HOUR), Stage(10, soak=2 * HOUR), Stage(100))),
+    Plan((Stage(1, soak=4 * HOUR), Stage(10, soak=1800), Stage(100))),
+    Plan((Stage(25), Stage(50), Stage(100))),
+    Plan((Stage(0, soak=4 * HOUR), Stage(50, 100), Stage(100)), canaries=("m0",)),
+    Plan(ramp=Ramp(4 * HOUR, HOUR)),
+)
+_HABITS: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
+    "servers": ({}, {}),
+    "group window": ({}, {"windows": SATURDAY_NIGHT}),
+    "early download": ({}, {"windows": SATURDAY_NIGHT, "download_early": True}),
+    "own window": ({"may_reboot": on_thursday_night}, {}),
+    "one at a time": ({}, {"max_concurrent": 1}),
+    "off at night": ({"is_on": by_day}, {}),
+    "laptops": ({"is_on": on_workdays, "may_reboot": never}, {}),
+}
+"""What the machines of a fleet do, and their group's policy."""
+_MISHAPS = ("full disk", "switched off", "never reboots", "lone arm64", "outage", "deadly release")
+OPERATIONS = (*_HABITS, *_MISHAPS, "daily releases")
+
+
+def _strike(fleet: Fleet, mishap: str, host: Host) -> None:
+    if mishap == "outage":
+        fleet.outage_until = fleet.world.now + 3 * HOUR
+        return
+    host.is_unlucky = True
+    if mishap == "full disk":
+        host.has_full_disk = True
+    elif mishap == "switched off":
+        host.is_on = never
+    else:
+        host.may_reboot = never
+        if mishap == "lone arm64":
+            host.board = "aarch64-metal"
+
+
+def live_through(seed: int, counts: Counter[str]) -> None:
+    """Run one seeded fleet. `counts` gains what happened, and the rules that were applied."""
+    rng = random.Random(seed)
+    habit, mishap, plan = rng.choice(list(_HABITS)), rng.choice(_MISHAPS), rng.choice(_PLANS)
+    behavior, policy = _HABITS[habit]
+    hosts = [Host(f"m{number}", **behavior) for number in range(rng.choice((3, 6, 8)))]
+    fleet = Fleet(hosts, plan, 2 * HOUR, **policy)
+
+    def expect(rule: str, holds: object) -> None:
+        counts[rule] += 1
+        about = f"fleet {seed} ({habit}, {mishap}, {plan})"
+        assert holds, f"{about}: {RULES[rule]}\n{hosts}\n{fleet.world.rollout}"
+
+    counts[habit] += 1
+    if mishap == "deadly release" and plan.stages:
+        counts[mishap] += 1
+        fleet.deadly.add("2.0.0")
+        fleet.run(3 * WEEK)
+        first = sum(shares.includes(plan.stages[0].percent, host.id, "2.0.0") for host in hosts)
+        most = 1 if plan.canaries else max(first, 1) + 1
+        expect("contained", sum(host.is_dead for host in hosts) <= most)
+        expect("says so", fleet.world.rollout.stalled_at)
+        return
+    between = rng.choice((WEEK, WEEK, DAY))
+    counts["daily releases"] += between == DAY
+    # Each stage may have to wait for a weekly window, and for a machine that never updates.
+    is_weekly = bool(policy.get("windows")) or habit in ("own window", "laptops")
+    bound = (4 if plan.ramp else len(plan.stages)) * WEEK + 2 * WEEK if is_weekly else 2 * WEEK
+    strikes_on = rng.choice((0, 0, 1, 2))
+    for day in range(bound // DAY):
+        if day == strikes_on and mishap != "deadly release":
+            counts[mishap] += 1
+            _strike(fleet, mishap, rng.choice(hosts))
+        if day and day * DAY % between == 0:
+            fleet.publish()
+        fleet.run(DAY)
+        world = fleet.world
+        expect("no stop", world.rollout.state != "stopped" and not world.state.group.halts)
+        if not fleet.lacking("2.0.0"):
+            break
+        quiet_for = world.now - max(fleet.updated_at, world.rollout.created_at)
+        if quiet_for >= 3 * DAY and not policy.get("windows"):
+            expect("says so", world.rollout.stalled_at and world.progress().seconds_left is None)
+    expect("arrives", not fleet.lacking("2.0.0"))

@@ -1,0 +1,186 @@
+"""The queries behind `policy.evidence`, and for the machines that a rollout waits for."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any
+
+import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import AsyncConnection
+
+from services.lib.release import flavors
+from services.update_server.model import MachineRecord, Reason, Rollout, State, same_version
+from services.update_server.model.settings import REPORTED_LABELS
+from services.update_server.policy import evidence as rules
+from services.update_server.policy import shares, stages
+from services.update_server.policy.decision import GroupState, needs
+from services.update_server.store import machines, participants, schema
+from services.update_server.store.database import sha256
+
+_machine = schema.machines.c
+_record = schema.participants.c
+_SAME_MACHINE = (_machine.app_id == _record.app_id) & (_machine.id == _record.machine_id)
+_Condition = sa.ColumnElement[bool]
+
+
+async def of_group(conn: AsyncConnection, rollout: Rollout) -> rules.GroupCount:
+    """Count all machines of a rollout's group, without reading them."""
+    return rules.of_group(rollout, await machines.counts(conn, rollout.app_id, rollout.group_id))
+
+
+async def snapshot(
+    conn: AsyncConnection, state: GroupState, rollout: Rollout, now: float
+) -> rules.Snapshot:
+    """Count a rollout's machines. Once none waits for proofs, only those that failed are read."""
+    counts = await machines.counts(conn, rollout.app_id, rollout.group_id)
+    is_complete = rules.needs_complete_count(rollout, rules.of_group(rollout, counts))
+    facts = sa.select(*_facts(conn, state, rollout, counts, now))
+    recorded = facts.select_from(schema.participants.outerjoin(schema.machines, _SAME_MACHINE))
+    recorded = recorded.where(participants.in_rollout(rollout))
+    if is_complete:
+        own_record = _SAME_MACHINE & participants.in_rollout(rollout)
+        present = facts.select_from(schema.machines.outerjoin(schema.participants, own_record))
+        left = recorded.where(_machine.group_id.is_distinct_from(rollout.group_id))
+        rows = present.where(_in_group(rollout)).union_all(left).subquery()
+    else:
+        rows = recorded.where(_record.failure > "").subquery()
+    found = await conn.execute(sa.select(rows, sa.func.count()).group_by(*rows.c))
+    names = await unmatched(conn, rollout) if is_complete else ()
+    return rules.Snapshot(rollout, [rules.Alike._make(row) for row in found], names, is_complete)
+
+
+async def unmatched(conn: AsyncConnection, rollout: Rollout) -> tuple[str, ...]:
+    """Return the entries of the canaries that match no machine of the group."""
+    if not (canaries := rollout.plan.canaries):
+        return ()
+    known = sa.exists().where(_in_group(rollout))
+    found = await conn.execute(sa.select(*(known.where(_selected(name)) for name in canaries)))
+    return tuple(name for name, matches in zip(canaries, found.one(), strict=True) if not matches)
+
+
+async def awaited(
+    conn: AsyncConnection, state: GroupState, rollout: Rollout, now: float, most: int
+) -> list[MachineRecord]:
+    """Return some machines that a rollout waits for, of the kind that is likeliest to hold it."""
+    counts = await machines.counts(conn, rollout.app_id, rollout.group_id)
+    older = sorted({count.version for count in counts if needs(rollout, count.version)})
+    lacks = _machine.version.in_(older) & _machine.reason.not_in(rules.EXEMPT)
+    overdue = _machine.last_seen < rules.overdue_before(state.group.policy, now)
+    is_present = _machine.state != State.GONE.value
+    has_place: _Condition = _machine.reason.not_in((Reason.STAGE, Reason.UNPROVEN))
+    if rollout.percent < 100 or rollout.evidence:
+        has_place &= _in_share(conn, rollout, _counted_as(_machine.variant))
+    is_granted = lacks & _granted(rollout)
+    has_vanished = _has_updated(rollout, counts) & overdue
+    if rollout.stuck or any(own.holds_reboots for own in rollout.by_variant.values()):
+        has_failed = _machine.failed_version == _machine.target
+        may_run = is_granted & (overdue | has_failed | (_machine.state == State.SILENT.value))
+        kinds = [may_run | has_vanished if rollout.stuck else may_run]
+    else:
+        kinds = [(is_granted | (lacks & has_place)) & is_present]
+        if any(found.updated > found.proofs for found in rollout.evidence.values()):
+            kinds.append(has_vanished)
+    for kind in (*kinds, lacks & overdue):
+        order = (sa.case((_granted(rollout), 0), else_=1), _machine.alias, _machine.id)
+        if found := await machines.find(conn, _in_group(rollout) & kind, order, most):
+            return found
+    return []
+
+
+def is_canary(rollout: Rollout) -> _Condition:
+    """Return the condition of `shares.is_canary`."""
+    return sa.or_(sa.false(), *map(_selected, rollout.plan.canaries))
+
+
+def _facts(
+    conn: AsyncConnection,
+    state: GroupState,
+    rollout: Rollout,
+    counts: Sequence[rules.Count],
+    now: float,
+) -> list[sa.ColumnElement[Any]]:
+    """Return the fields of an `Alike` for a machine and its record. Either may be missing."""
+
+    def flag(name: str, *conditions: _Condition) -> _Condition:
+        return sa.func.coalesce(sa.and_(*conditions), sa.false(), type_=sa.Boolean).label(name)
+
+    def longest(seconds: Any, steps: Sequence[float], default: float) -> sa.ColumnElement[Any]:
+        cases = ((seconds >= step, float(step)) for step in reversed(steps))
+        return sa.cast(sa.case(*cases, else_=float(default)), sa.Double)
+
+    variant = _counted_as(sa.func.coalesce(_machine.variant, _record.variant))
+    running_for = _machine.last_seen - _machine.updated_at
+    ran = sa.case((_has_updated(rollout, counts), running_for), else_=_record.ran_for)
+    is_of_this_round = sa.func.coalesce(_record.resets, 0) == rollout.resets
+    is_deleted = _machine.id.is_(None) & ~_record.member
+    testers = [trial.pilot for trial in rollout.barriers if not trial.passed]
+    return [
+        variant.label("variant"),
+        sa.func.coalesce(_machine.state, State.GONE.value).label("state"),
+        sa.func.coalesce(_machine.version, "").label("version"),
+        sa.func.coalesce(_machine.reason, "").label("reason"),
+        flag("in_group", _in_group(rollout)),
+        flag("in_share", _in_group(rollout), _in_share(conn, rollout, variant)),
+        flag("is_canary", _in_group(rollout), is_canary(rollout)),
+        flag("has_record", _record.machine_id.is_not(None)),
+        flag("succeeded", _record.succeeded),
+        sa.func.coalesce(_record.failure, "").label("failure"),
+        sa.func.coalesce(sa.case((is_of_this_round, _record.strike)), "").label("strike"),
+        flag("forgiven", ~is_of_this_round | is_deleted),
+        flag("granted", _granted(rollout)),
+        flag("installed", _machine.installed_in.is_not(None)),
+        longest(ran, rules.soaks(rollout), -1).label("ran"),
+        flag("overdue", _machine.last_seen < rules.overdue_before(state.group.policy, now)),
+        longest(now - _record.changed_at, rules.AGES, 0).label("age"),
+        sa.case((_machine.id.in_(testers), _machine.id), else_="").label("tester"),
+    ]
+
+
+def _in_group(rollout: Rollout) -> _Condition:
+    return (_machine.app_id == rollout.app_id) & (_machine.group_id == rollout.group_id)
+
+
+def _granted(rollout: Rollout) -> _Condition:
+    return (_machine.granted_by == rollout.group_id) & (_machine.granted_for == rollout.version)
+
+
+def _has_updated(rollout: Rollout, counts: Sequence[rules.Count]) -> _Condition:
+    spellings = {c.version for c in counts if same_version(c.version, rollout.version)}
+    # An earlier update to the version says nothing about the way back to it.
+    earliest = rollout.created_at if rollout.plan.downgrade else 0
+    runs = _machine.version.in_(sorted({rollout.version, *spellings}))
+    return runs & (_machine.updated_at >= earliest)
+
+
+def _counted_as(variant: sa.ColumnElement[str]) -> sa.ColumnElement[str]:
+    return sa.func.coalesce(sa.func.nullif(variant, ""), flavors.DEFAULT)
+
+
+def _in_share(
+    conn: AsyncConnection, rollout: Rollout, variant: sa.ColumnElement[str]
+) -> _Condition:
+    """Return the condition that the share of a machine's variant includes it."""
+    place = sha256(conn, _machine.id + f" {rollout.cohort or rollout.version}")
+
+    def ranked(name: str) -> _Condition:
+        bound = shares.bound(stages.of_variant(rollout, name).percent)
+        if bound >= shares.PLACES:
+            return sa.true()
+        return place < bound.to_bytes(4, "big") if bound else sa.false()
+
+    known = sorted({*rollout.by_variant, *(rollout.cleared or ())})
+    own = (sa.and_(variant == name, ranked(name)) for name in known)
+    return sa.or_(sa.and_(variant.not_in(known), ranked("")), *own, is_canary(rollout))
+
+
+def _selected(canary: str) -> sa.ColumnElement[bool]:
+    def like(text: sa.ColumnElement[str], pattern: str) -> sa.ColumnElement[bool]:
+        return text.ilike(re.sub(r"[%_!]", r"!\g<0>", pattern).replace("*", "%"), escape="!")
+
+    key, is_label, value = canary.partition("=")
+    if not is_label:
+        return like(_machine.id, canary) | like(_machine.alias, canary)
+    if key.lower() in REPORTED_LABELS:
+        return like(_machine[key.lower()], value)
+    return like("," + _machine.labels + ",", f"*,{canary},*")

@@ -1,0 +1,77 @@
+"""The recorded outputs of released update servers that were wrong, and what is right instead."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+_VARIES = object()
+"""Stands for a value that follows the clock, so it is not compared."""
+_NOT_STUCK = {"stuck": 0, "stuck_reason": ""}
+_ROLLOUTS: dict[tuple[str, str, str], dict[str, Any]] = {
+    # It had stopped for silence, which is no evidence. It is on hold while the machines are away.
+    ("9cd8feb", "kiosk", "402.0.0"): {
+        "state": "running",
+        "note": "",
+        **_NOT_STUCK,
+        "progress": {
+            "status": "no progress since 2027-01-04 03:21 UTC: on hold: 3 of 3 updates ended in"
+            " silence, which is more than 5%",
+            "hint": "look at kiosk-3, kiosk-4, kiosk-5 with `instance show`; the rollout goes on"
+            " when they work again, or after `instance delete` for retired ones, or after"
+            " `rollout reset`",
+        },
+    },
+    # Its stage waited for a machine that an operator had ordered back.
+    ("9cd8feb", "batch", "402.0.0"): {
+        "members": 1,
+        **_NOT_STUCK,
+        "evidence": {"default": {"members": 1, "lost": 0, **_NOT_STUCK}},
+        "progress": {"needed": 1, "status": _VARIES, "hint": "the rollout goes on by itself"},
+    },
+    # Its hint named no machine.
+    ("9cd8feb", "web", "402.0.0"): {
+        "progress": {
+            "hint": "look at web-arm-12, web-arm-3, web-x86-11, web-x86-13, web-x86-16 and others"
+            " with `instance show`"
+        }
+    },
+}
+_GROUPS: dict[tuple[str, str], dict[str, Any]] = {("9cd8feb", "kiosk"): {"halts": {}}}
+
+
+def correct(sample: str, expected: Path) -> None:
+    """Correct the recorded outputs in the unpacked copy of a sample."""
+    for file in expected.glob("*.json"):
+        file.write_text(json.dumps(_corrected(sample, json.loads(file.read_bytes()))))
+    for file in expected.glob("next-checks.jsonl"):
+        checks = [json.loads(line) for line in file.read_text().splitlines()]
+        for check in checks:
+            if check["machine"].startswith("kiosk-") and check["reason"] == "stopped":
+                check["reason"] = "unproven"
+        file.write_text("\n".join(map(json.dumps, checks)))
+
+
+def _corrected(sample: str, recorded: Any) -> Any:
+    """Return a recorded JSON value of a sample, with the corrections to its rollouts and groups."""
+    if isinstance(recorded, list):
+        return [_corrected(sample, item) for item in recorded]
+    if not isinstance(recorded, dict):
+        return recorded
+    found = {name: _corrected(sample, value) for name, value in recorded.items()}
+    if "created_by" in found and "plan" in found:
+        return _merged(found, _ROLLOUTS.get((sample, found["group_id"], found["version"]), {}))
+    if "halts" in found:
+        return found | _GROUPS.get((sample, found["id"]), {})
+    return found
+
+
+def _merged(old: dict[str, Any], changes: dict[str, Any]) -> dict[str, Any]:
+    new = dict(old)
+    for name, value in changes.items():
+        if value is _VARIES:
+            new.pop(name, None)
+        else:
+            new[name] = _merged(old[name], value) if isinstance(value, dict) else value
+    return new
