@@ -73,7 +73,7 @@ class Plan:
 
     If neither threshold is set, the first rollback stops the rollout, and it is on hold while at
     least three and more than 5 % of a variant's updates have an error or have ended in silence.
-    Rollbacks that reach a threshold stop the rollout. Other failures only put it on hold.
+    With a threshold, only a rollback stops the rollout. Other failures only put it on hold.
 
     Attributes:
         stop_after_failures: the rollout stops when this many updates have failed.

@@ -271,6 +271,8 @@ def judge(rollout: Rollout, own: VariantStage, machines: Sequence[Alike], waited
     is_one_late = not against and any(min(alike.age, waited) >= DAY for alike in deferring)
     free = max(size, 1) - taken + is_one_late
     substitutes = max(needed - taken - total[Part.EXPECTED] + is_one_late, 0)
+    if size and not stages.needs_proofs(rollout.plan, own):
+        substitutes = 0
     has_substitutes = substitutes or taken > sum(share[part] for part in _HAS_PLACE)
     # Machines that have not failed go first. Otherwise, they and the retries would share a place.
     untried = _count(parts, (a for a in parts if not a.has_record and not a.is_silent))

@@ -336,11 +336,14 @@ def has_default_rules(plan: Plan) -> bool:
 
 
 def excess(rollout: Rollout) -> str:
-    """Return how a rollout's rollbacks exceed its thresholds, or "" if they do not."""
+    """Return why a rollout has to stop, or "". That needs a rollback, which errors can add to."""
     plan, rollbacks = rollout.plan, rollout.brake_rolled_back
-    if has_default_rules(plan) and rollbacks:
+    if not rollbacks:
+        return ""
+    if has_default_rules(plan):
         return f"{counted(rollbacks, 'machine')} rolled back"
-    notes = [over_threshold(plan, rollbacks, rollout.brake_granted, "update")]
+    failures = max(rollout.brake_failed - rollout.silent, rollbacks)
+    notes = [over_threshold(plan, failures, rollout.brake_granted, "update")]
     for variant, tally in rollout.variants.items():
         if tally.rolled_back >= _DEFAULT_STOP_FAILURES:
             notes.append(
