@@ -161,6 +161,8 @@ class Verdict(NamedTuple):
     substitutes: int
     retries: int
     has_canaries: bool
+    running: int
+    """The machines that have updated and run the version, including the missing ones."""
 
 
 def overdue_before(policy: Policy, now: float) -> float:
@@ -302,6 +304,7 @@ def judge(rollout: Rollout, own: VariantStage, machines: Sequence[Alike], waited
         places=max(free, 0) if has_substitutes and not rollout.plan.ramp else None,
         substitutes=substitutes,
         retries=max(free - promised, 0),
+        running=_machines(a for a in parts if a.ran >= 0 and _runs(rollout, a.version)),
         has_canaries=is_for_canaries and any(share[part] for part in _CANARY_GOES),
     )
 

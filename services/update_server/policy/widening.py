@@ -58,7 +58,7 @@ def tick(
     members, updated = whole.members, whole.updated
     if rollout.percent < 100:
         members = sum(verdict.evidence.members for verdict in verdicts.values())
-        updated = sum(verdict.evidence.updated for verdict in verdicts.values())
+        updated = sum(verdict.running for verdict in verdicts.values())
     if rollout.ended_at is None:
         had_members = rollout.had_members or members > 0
         rollout = replace(rollout, members=members, updated=updated, had_members=had_members)
