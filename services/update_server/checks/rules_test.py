@@ -297,6 +297,7 @@ class History(RuleBasedStateMachine):
         done = self.write(lambda conn: step(conn, rollout.id, self.now + self.ahead, **options))
         if done and action == "reset":
             self.allow(name, rollout.version)
+            self.unhealed[name, rollout.version].clear()
         self.observe()
 
     @rule(name=names, version=versions)
