@@ -12,6 +12,7 @@ The parts, from top to bottom:
     exposure      which machines have a vulnerability, and what keeps the fix from them
     replacement   what outlasts a rollout: its plan, its halts, its way back, and itself
     rollouts      what operators and failures do to a rollout
+    tally         how a grant or an outcome counts, once for each machine
     stages        which machines a stage lets in
     architecture  gives a machine only the releases of its architecture, and only the files of its
                   variant
@@ -19,7 +20,6 @@ The parts, from top to bottom:
     limits        what a group's limits still allow
     halts         the stops and cancellations that a group remembers
     shares        which machines a percentage includes, and which are canaries
-    tally         how a grant or an outcome counts, once for each machine
     clones        the signs that several machines share an ID
     clock         what becomes of times that a wrong clock put into the future
     waits         a reason to wait, and the wording that its sentences share
