@@ -27,6 +27,9 @@ from tools.debian.package_list import PackageList, PackageSet
 _HOST = "archive.invalid"
 _COMPONENT = "main"
 """apt sees the packages of all components as one index."""
+_CPU_TABLE = "amd64 x86_64 (amd64|x86_64) 64 little\narm64 aarch64 aarch64 64 little\n"
+_TUPLE_TABLE = "base-gnu-linux-<cpu> <cpu>\n"
+"""apt would read these two tables of architectures from the host's dpkg, which most hosts lack."""
 _INSTALL = re.compile(r"Inst (\S+?)(?::\S+)? (?:\[\S+\] )?\((\S+) ")
 _REMOVE = re.compile(r"(?:Remv|Purg) (\S+)")
 
@@ -210,12 +213,16 @@ def _write_root(root: Path, indices: Sequence[SuiteIndex]) -> None:
         text = f"{index.packages}\n" if index.packages else ""
         (lists / f"{stem}_{_COMPONENT}_binary-{architecture}_Packages").write_text(text, "utf-8")
     (root / "sources.list").write_text("\n".join(sources) + "\n", "utf-8")
+    (root / "cputable").write_text(_CPU_TABLE, "utf-8")
+    (root / "tupletable").write_text(_TUPLE_TABLE, "utf-8")
     (root / "apt.conf").write_text(_config(root, architecture), "utf-8")
 
 
 def _config(root: Path, architecture: str) -> str:
     settings = {
         "Dir": root,
+        "Dir::dpkg::cputable": root / "cputable",
+        "Dir::dpkg::tupletable": root / "tupletable",
         "Dir::State": root,
         "Dir::State::lists": f"{root}/lists/",
         "Dir::State::status": f"{root}/status",
