@@ -247,7 +247,8 @@ def resolve_lock(
     """
     controls = catalogue.controls(held)
     indices = hold.indices_holding(catalogue.indices, controls) if controls else catalogue.indices
-    with tempfile.TemporaryDirectory(prefix="strake-apt-") as name:
+    # apt runs a script from this directory, which a /tmp with `noexec` would forbid.
+    with tempfile.TemporaryDirectory(prefix=".apt-", dir=catalogue.store) as name:
         packages = resolve.resolve(
             wanted, indices, Path(name), apt_get=catalogue.apt_get, note=catalogue.note
         )

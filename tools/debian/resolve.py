@@ -30,6 +30,8 @@ _COMPONENT = "main"
 _CPU_TABLE = "amd64 x86_64 (amd64|x86_64) 64 little\narm64 aarch64 aarch64 64 little\n"
 _TUPLE_TABLE = "base-gnu-linux-<cpu> <cpu>\n"
 """apt would read these two tables of architectures from the host's dpkg, which most hosts lack."""
+_METHOD = "#!/bin/sh\nprintf '100 Capabilities\\nVersion: 1.0\\n\\n'\nwhile read -r _; do :; done\n"
+"""Even in a simulation, apt starts a download method and reads its greeting."""
 _INSTALL = re.compile(r"Inst (\S+?)(?::\S+)? (?:\[\S+\] )?\((\S+) ")
 _REMOVE = re.compile(r"(?:Remv|Purg) (\S+)")
 
@@ -215,6 +217,8 @@ def _write_root(root: Path, indices: Sequence[SuiteIndex]) -> None:
     (root / "sources.list").write_text("\n".join(sources) + "\n", "utf-8")
     (root / "cputable").write_text(_CPU_TABLE, "utf-8")
     (root / "tupletable").write_text(_TUPLE_TABLE, "utf-8")
+    (root / "method").write_text(_METHOD, "utf-8")
+    (root / "method").chmod(0o755)
     (root / "apt.conf").write_text(_config(root, architecture), "utf-8")
 
 
@@ -237,6 +241,7 @@ def _config(root: Path, architecture: str) -> str:
         "Dir::Etc::preferencesparts": f"{root}/parts/",
         "Dir::Log": f"{root}/log",
         "Dir::Bin::dpkg": "/bin/false",
+        "Dir::Bin::Methods::http": root / "method",
         "APT::Architecture": architecture,
         "APT::Architectures": architecture,
         "APT::Install-Recommends": "false",
