@@ -102,6 +102,7 @@ class Hub:
                     self._contexts.client,
                     self._hooks.unreachable,
                     self._hooks.self_removed,
+                    self.receive,
                 )
         for receiver in self._receivers:
             if receiver.sender not in members and self._hooks.removed(receiver.sender):
@@ -235,10 +236,17 @@ class Hub:
         return receiver
 
     def reverify(self) -> None:
-        """Close the incoming connections if the CA that vouched for them may be gone."""
+        """Close the connections if the CA that vouched for them may be gone."""
         if self._contexts.lost_a_ca is not None and self._contexts.lost_a_ca():
             for receiver in list(self._receivers):
                 receiver.close()
+            for sender in self._senders.values():
+                sender.reconnect()
+
+    def offer_way_back(self, member: int, transport: asyncio.WriteTransport) -> None:
+        """Note a connection that a member has dialed, for when the member cannot be dialed."""
+        if sender := self._senders.get(member):
+            sender.way_back = transport
 
     def connection_closed(self, receiver: Receiver) -> None:
         """Forget a receiver whose connection was closed."""

@@ -2,6 +2,9 @@
 
 Messages are sent in order or dropped, and raft retransmits as needed. The peer is reported as
 unreachable once per broken connection, so that raft stops streaming entries to it.
+
+While the peer cannot be dialed, for example because its name does not resolve, messages go back
+over the connection that it has dialed. A peer of an older release ignores them there.
 """
 
 from __future__ import annotations
@@ -18,7 +21,9 @@ from dataclasses import dataclass
 from services.etcd.daemon.errors import PeerError, RemovedError
 from services.etcd.peers.rpc_client import RpcClient
 from services.etcd.peers.stream import Stream, dial
-from services.etcd.peers.wire import ConnectionPurpose, FrameKind, Hello, frame
+from services.etcd.peers.wire import ConnectionPurpose, FrameKind, Hello, decode_message, frame
+from services.etcd.raft.model import Message
+from services.etcd.storage.errors import StorageError
 from services.lib.runtime.retry import Backoff
 
 log = logging.getLogger("strake.etcd.peers")
@@ -56,9 +61,13 @@ class Sender:
         context: ssl.SSLContext | None,
         unreachable: Callable[[int], None],
         self_removed: Callable[[], None],
+        receive: Callable[[list[Message], int], None],
     ) -> None:
         self.member, self.urls = member, urls
         self.stats = PeerStats()
+        self.way_back: asyncio.WriteTransport | None = None
+        """The latest connection for raft messages that the peer has dialed."""
+        self._receive = receive
         self._hello = Hello(ConnectionPurpose.MESSAGES, cluster, own, member)
         self._context = context
         self._unreachable, self._self_removed = unreachable, self_removed
@@ -69,7 +78,7 @@ class Sender:
 
     def send(self, kind: FrameKind, body: bytes) -> bool:
         """Send a frame. Return False if it was dropped."""
-        transport = self._transport
+        transport = self._transport or self.way_back
         if (
             transport is None
             or transport.is_closing()
@@ -107,6 +116,11 @@ class Sender:
             except (PeerError, OSError, TimeoutError) as error:
                 problem = error
         raise problem
+
+    def reconnect(self) -> None:
+        """Close the connection for raft messages, so that the peer is verified again."""
+        if self._transport is not None:
+            self._transport.close()
 
     async def stop(self) -> None:
         """Close all connections."""
@@ -147,9 +161,10 @@ class Sender:
         self._transport, self._reported_unreachable = stream.writer.transport, False
         self.stats.active_since = time.monotonic()
         try:
-            async for _ in stream.frames():
-                continue  # the peer sends nothing; reading only detects the disconnect
-        except (PeerError, OSError) as error:
+            async for kind, body in stream.frames():
+                if kind is FrameKind.MESSAGE:
+                    self._receive([decode_message(body)], len(body))
+        except (PeerError, StorageError, OSError) as error:
             log.warning("connection to member %x failed: %s", self.member, error)
 
     def _disconnected(self, stream: Stream) -> None:
