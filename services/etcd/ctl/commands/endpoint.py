@@ -24,7 +24,8 @@ PROBED_KEY = b"health"
 async def health(ctx: CommandContext) -> None:
     """Check all endpoints concurrently, with a linearizable read and a query for alarms."""
     endpoints = await selected_endpoints(ctx)
-    rows = await asyncio.gather(*(_health(ctx, endpoint) for endpoint in endpoints))
+    checked = await asyncio.gather(*(_health(ctx, endpoint) for endpoint in endpoints))
+    rows = [row for row, _ in checked]
     if ctx.is_simple:
         for row in rows:
             if row.error:
@@ -32,9 +33,14 @@ async def health(ctx: CommandContext) -> None:
     ctx.show(HealthList(tuple(rows)))
     if any(row.error for row in rows):
         raise CtlError("unhealthy cluster")
+    # Members that were restored differently each form a healthy cluster of their own.
+    if ctx.invocation.get_bool("cluster") and len({cluster for _, cluster in checked}) > 1:
+        found = ", ".join(f"{row.endpoint} is in {cluster:x}" for row, cluster in checked)
+        raise CtlError(f"unhealthy cluster: the members have different cluster IDs: {found}")
 
 
-async def _health(ctx: CommandContext, endpoint: str) -> Health:
+async def _health(ctx: CommandContext, endpoint: str) -> tuple[Health, int]:
+    """Return an endpoint's health, and the ID of its cluster if it is healthy."""
     async with ctx.client(ctx.config((endpoint,))) as client:
         started = time.monotonic()
         try:
@@ -47,20 +53,19 @@ async def _health(ctx: CommandContext, endpoint: str) -> Health:
         else:
             failure = ""
         took = format_duration(time.monotonic() - started)
-        failure = failure or await _alarms(client)
-    return Health(endpoint, not failure, took, failure)
+        failure, cluster = (failure, 0) if failure else await _alarms(client)
+    return Health(endpoint, not failure, took, failure), cluster
 
 
-async def _alarms(client: Client) -> str:
+async def _alarms(client: Client) -> tuple[str, int]:
+    """Return the problem with the alarms, if there is one, and the cluster ID."""
     request = pb.AlarmRequest(action=pb.AlarmRequest.GET)
     try:
         response = await client.call(methods.ALARM_LIST, request)
     except EtcdError:
-        return "Unable to fetch the alarm list"
-    if not response.alarms:
-        return ""
+        return "Unable to fetch the alarm list", 0
     names = "".join(f"{pb.AlarmType.Name(alarm.alarm)} " for alarm in response.alarms)
-    return f"Active Alarm(s): {names}"
+    return f"Active Alarm(s): {names}" if names else "", response.header.cluster_id
 
 
 async def status(ctx: CommandContext) -> int:
