@@ -1,7 +1,22 @@
-"""The rules by which the registry's machines, assignments and states become records. No I/O.
+"""Which DNS records the registry's machines, assignments and states call for. There is no I/O.
 
-A machine reports its units' states itself, so a state proves nothing. A unit gets a record only
-while its machine is registered and the engine has assigned the unit to that machine.
+A *copy* is one unit on one machine. A machine reports its copies itself, and an intruder on a
+worker could claim any name that way. So a report is not enough:
+
+1. A copy has a record while its machine is registered and reports it as healthy, and the engine has
+   assigned the unit to that machine.
+2. A registry that was emptied or restored lacks assignments, and the machines *keep* such units
+   running. A kept copy goes on having a record if it had one before the loss.
+3. After a restore, no member may remember the earlier records. The first list of kept units from
+   each machine is then trusted, except for units that are assigned to another machine.
+4. A unit that a machine has dropped from its list of kept units cannot come back by rule 2 or 3.
+5. Different names can give the same DNS label. `dns_names.owner` chooses which assigned unit
+   gets it, and the others get a label with a suffix.
+
+For example, `web@1.service` moves from A to B. B is assigned the unit, but its copy gets the record
+`1.web` only when its health check passes. A and B then both have one. When the engine tells A to
+release the unit, A's record goes, although A still reports its copy as healthy. If etcd is now
+emptied, B lists the unit as kept, and its record stays. Were C to list it too, C would get none.
 """
 
 from __future__ import annotations
@@ -39,20 +54,21 @@ class _Machine(NamedTuple):
 class Catalog:
     """What the publisher knows. `changed` collects the copies whose record may have changed."""
 
-    def __init__(self, vouched: Iterable[Copy] = ()) -> None:
-        """`vouched` had records before the registry was lost, so their machines may keep them."""
+    def __init__(self, had_record: Iterable[Copy] = ()) -> None:
+        """`had_record` has the copies with records before the registry was lost; see rule 2."""
         self.changed: set[Copy] = set()
-        self._vouched = set(vouched)
+        self._had_record = set(had_record)
         self.is_restored = False
-        """While this is set, each machine is believed once about the units that it has kept."""
-        self._believed: dict[str, set[str]] = {}
+        """Whether rule 3 applies."""
+        self._trusted: dict[str, set[str]] = {}
+        """For each machine, what is left of its first list of kept units."""
         self._machines: dict[str, _Machine] = {}
         self._serving: dict[str, dict[str, tuple[str, tuple[Port, ...]]]] = {}
         """The address and ports of the healthy units, by machine and unit."""
         self._assigned: dict[Copy, bool] = {}
         """Whether each assignment is in force, as opposed to being withdrawn."""
         self._claims: Counter[tuple[str, str]] = Counter()
-        """The number of assignments by scope and spelling; see `_parts`."""
+        """The number of assignments for each part of a name; see `_parts`."""
         self._spellings: dict[tuple[str, str], tuple[str, ...]] = {}
         """The spellings that compete for each scope and label."""
 
@@ -71,20 +87,21 @@ class Catalog:
         serving = self._serving.get(machine_id, {}).get(unit)
         if machine is None or serving is None:
             return None
-        kept = not self._assigned.get(copy)
-        if kept and not (unit in machine.kept and self._may_keep(copy)):
+        is_assigned = self._assigned.get(copy, False)
+        is_kept = not is_assigned and unit in machine.kept and self._may_keep(copy)
+        if not (is_assigned or is_kept):
             return None
         address, ports = serving[0] or machine.address, serving[1]
         name = ".".join(self._label(*part) for part in reversed(list(_parts(unit))))
-        return Record(unit, machine_id, name, address, ports, kept) if address else None
+        return Record(unit, machine_id, name, address, ports, is_kept) if address else None
 
     def _may_keep(self, copy: Copy) -> bool:
         unit, machine_id = copy
-        if copy in self._vouched:
+        if copy in self._had_record:
             return True
-        return unit in self._believed.get(machine_id, ()) and not any(
-            self._assigned.get((unit, other)) for other in self._machines
-        )
+        if unit not in self._trusted.get(machine_id, ()):
+            return False
+        return not any(self._assigned.get((unit, other)) for other in self._machines)
 
     def _apply(self, key: str, value: bytes | None) -> None:
         kind, _, rest = key.partition("/")
@@ -106,12 +123,12 @@ class Catalog:
             found = changes.decode_machine(machine_id, value, None)
             address = records.address(found.address) if is_ip(found.address) else ""
             self._machines[machine_id] = _Machine(address, frozenset(found.kept))
-            if machine_id in self._believed:
-                self._believed[machine_id] &= set(found.kept)
+            if machine_id in self._trusted:
+                self._trusted[machine_id] &= set(found.kept)
             elif self.is_restored and found.kept:
-                self._believed[machine_id] = set(found.kept)
-            if before:  # A machine cannot take back a unit that it has stopped keeping.
-                self._vouched -= {(unit, machine_id) for unit in before.kept - set(found.kept)}
+                self._trusted[machine_id] = set(found.kept)
+            if before:  # Rule 4.
+                self._had_record -= {(unit, machine_id) for unit in before.kept - set(found.kept)}
 
     def _set_state(self, copy: Copy, value: bytes | None) -> None:
         unit, machine_id = copy
@@ -133,9 +150,9 @@ class Catalog:
         else:
             self._assigned[copy] = changes.decode_assignment(value).desired is not JobState.INACTIVE
             if self._assigned[copy]:
-                self._vouched.discard(copy)
+                self._had_record.discard(copy)
         self.changed.add(copy)
-        self.changed.update((copy[0], m) for m, kept in self._believed.items() if copy[0] in kept)
+        self.changed.update((copy[0], m) for m, kept in self._trusted.items() if copy[0] in kept)
         if existed != (value is not None):
             for scope, spelling in _parts(copy[0]):
                 self._claim(scope, spelling, -1 if existed else 1)
@@ -166,7 +183,10 @@ class Catalog:
 
 
 def _parts(unit: str) -> Iterator[tuple[str, str]]:
-    """Yield the parts of a unit's name that become labels, each after the scope of its label."""
+    """Yield the scope and the spelling of each part of a unit's name that becomes a label.
+
+    Labels compete only within a scope. `My_Db@1.service` has ("", "My_Db") and ("My_Db", "1").
+    """
     name = Name(unit)
     yield "", sys.intern(name.prefix)
     if name.instance:
