@@ -30,6 +30,14 @@ GRACE = Flag(
 )
 COMMANDS = (
     Command(
+        "drill",
+        "FILE|-",
+        "Prove that a backup can be restored, without starting a unit or changing anything",
+        "recovery:drill",
+        (_DECRYPT,),
+        needs_api=False,
+    ),
+    Command(
         "restore",
         "FILE|-",
         "Bring the cluster back from a backup; run it as root on each new member",
@@ -61,6 +69,7 @@ COMMANDS = (
             _ENCRYPT,
             Flag("credentials-file", "File with the destination's NAME=VALUE lines", default=""),
             Flag("off", "End the schedule, and keep its backups", boolean),
+            Flag("resume", "Go on with the schedule that a restore has paused", boolean),
         ),
     ),
     Command(
@@ -110,6 +119,13 @@ def schedule(client: Client, flags: Arguments) -> int:
     from services.fleet.cluster.backup import settings
     from services.fleet.cluster.backup.status import Schedule
 
+    if flags.resume:
+        if flags.off:
+            raise UsageError("--resume cannot be used with --off")
+        arguments.expect(flags)
+        destination = calls.call(client, "POST", "backup/resume", {})["destination"]
+        print(f"The members save backups to {destination} again, and replace the oldest there")
+        return 0
     if flags.off:
         arguments.expect(flags)
         calls.call(client, "DELETE", "backup/schedule")

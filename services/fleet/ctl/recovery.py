@@ -1,4 +1,4 @@
-"""`fleetctl backup restore`, `member recover` and `member rejoin`, which run on a member.
+"""`fleetctl backup restore` and `drill`, `member recover` and `member rejoin`, which need no API.
 
 Each first checks that it takes no working cluster's quorum, and changes nothing before that.
 """
@@ -6,6 +6,7 @@ Each first checks that it takes no working cluster's quorum, and changes nothing
 from __future__ import annotations
 
 import sys
+import tempfile
 import time
 from collections.abc import Sequence
 from dataclasses import replace
@@ -13,7 +14,8 @@ from pathlib import Path
 
 from services.fleet import interfaces
 from services.fleet.addresses import AddressError
-from services.fleet.cluster.backup import archive, restoring
+from services.fleet.cluster.backup import archive, restoring, status
+from services.fleet.cluster.backup import drill as drills
 from services.fleet.cluster.backup.archive import BackupError, Manifest
 from services.fleet.cluster.backup.restored_registry import RestoredCluster
 from services.fleet.cluster.ca.seed import MemberSeed
@@ -22,12 +24,14 @@ from services.fleet.cluster.setup.etcd_api import LOOPBACK
 from services.fleet.ctl import arguments, backups, local
 from services.fleet.ctl.flags import Arguments, UsageError
 from services.fleet.ctl.local import say
+from services.fleet.model import JobState
 from services.lib.machine import identity
 from services.lib.machine.identity import MEMBER_SEED, PATHS
 from services.lib.systemd import systemctl
 
 _QUORUM_CHECKS, _QUORUM_PAUSE_S = 3, 2.0
 """An election is not the loss of the quorum."""
+_DRILL = "to test the backup without any risk, use `fleetctl backup drill`"
 
 
 def restore(flags: Arguments) -> int:
@@ -43,7 +47,7 @@ def restore(flags: Arguments) -> int:
                     f"this machine is a {own.role} of the cluster {own.name}"
                     if own
                     else "this machine has etcd data",
-                    "pass --force to replace that; the earlier data is set aside, not deleted",
+                    f"{_DRILL}. Pass --force to replace that data, which is set aside, not deleted",
                 )
             address, found = _place(found, members)
             network = not restoring.local_seed()  # Otherwise a config has decided that.
@@ -57,7 +61,16 @@ def restore(flags: Arguments) -> int:
                 found, (*found.members, *members, *(own.members if own else ())), address
             )
             say(f"Restoring the cluster {found.name}, with {address} as its first member")
-            findings = restoring.restore(snapshot, work, found, address, network, grace, say)
+            findings = restoring.restore(
+                snapshot,
+                work,
+                found,
+                address,
+                network=network,
+                grace=grace,
+                pause_backups=True,
+                say=say,
+            )
     since = backups.timestamp(manifest.time) if manifest else "the snapshot"
     say(f"The cluster {found.name} is running. Everything written after {since} is lost.")
     say("Evict the machines, and revoke the users, tokens and grants, that you had removed since")
@@ -71,14 +84,41 @@ def restore(flags: Arguments) -> int:
     return 0
 
 
+def drill(flags: Arguments) -> int:
+    name = arguments.expect(flags, "file")
+    with (
+        local.reporting("restore the backup"),
+        tempfile.TemporaryDirectory(prefix="drill-", dir="/var/tmp") as directory,
+    ):
+        snapshot = Path(directory, archive.SNAPSHOT)
+        try:
+            unpacked = _unpack(flags, name, snapshot)
+            found, saved_at = unpacked.seed, backups.timestamp(unpacked.time)
+        except archive.PlainSnapshot:
+            local.require_root("a member, which has the CA that a snapshot lacks")
+            snapshot, _, found = _read(flags, name, Path(directory))
+            saved_at = "unknown"
+        say(f"Restoring the cluster {found.name} into a temporary etcd")
+        contents = drills.run(snapshot, found, system.registry_prefix(), Path(directory))
+    launched = sum(unit.desired is JobState.LAUNCHED for unit in contents.units)
+    print(f"Time:      {saved_at}")
+    print(f"Keys:      {contents.keys}")
+    print(f"Machines:  {', '.join(sorted(machine.address for machine in contents.machines))}")
+    print(f"Units:     {len(contents.units)}, of which {launched} are launched")
+    print("The backup can be restored. The drill has started no unit and changed nothing.")
+    return 0
+
+
+def _unpack(flags: Arguments, name: str, snapshot: Path) -> Manifest:
+    with backups.opened(name) as file, snapshot.open("wb") as copy:
+        return archive.read(file, name, lambda: backups.passphrase_of(flags, name), copy.write)[0]
+
+
 def _read(flags: Arguments, name: str, work: Path) -> tuple[Path, Manifest | None, MemberSeed]:
     """Verify a backup, and return its snapshot, its manifest and the seed for this machine."""
     snapshot, own = work / archive.SNAPSHOT, restoring.local_seed()
     try:
-        with backups.opened(name) as file, snapshot.open("wb") as copy:
-            manifest, _ = archive.read(
-                file, name, lambda: backups.passphrase_of(flags, name), copy.write
-            )
+        manifest = _unpack(flags, name, snapshot)
     except archive.PlainSnapshot:
         if own is None or name == "-":
             raise
@@ -112,7 +152,16 @@ def recover(flags: Arguments) -> int:
             say(f"Recovering {found.name} from {data}, with {address} as its only member")
             snapshot = restoring.snapshot_of(data.absolute(), wal, work)
             network = bool(flags.data_dir) and not MEMBER_SEED.exists()
-            findings = restoring.restore(snapshot, work, found, address, network, grace, say)
+            findings = restoring.restore(
+                snapshot,
+                work,
+                found,
+                address,
+                network=network,
+                grace=grace,
+                pause_backups=bool(flags.data_dir),
+                say=say,
+            )
     say(f"The cluster {found.name} is running. Writes that had not reached this member are lost.")
     if others := alive or findings.other_members:
         say(f"Do not start etcd with its old data on {', '.join(others)}")
@@ -203,7 +252,7 @@ def _require_silence(found: MemberSeed, hosts: Sequence[str], address: str) -> N
     if seen.running:
         raise BackupError(
             f"etcd is still running on {', '.join(seen.running)}, so there would be two clusters",
-            "on every member, first run",
+            f"{_DRILL}. To replace the cluster for good, first run this on every member",
             command="sudo systemctl stop etcd",
         )
 
@@ -237,9 +286,8 @@ def _advise(findings: RestoredCluster, address: str, grace: str) -> None:
     if address not in findings.trust.members:
         say(f"With your own credentials, run: fleetctl member refresh {address}")
     say("`fleetctl recover` lists the units that keep running although the data lacks them")
-    if findings.backups_to:
-        say(f"Scheduled backups to {findings.backups_to} go on, and replace the oldest there")
-        say("If this is only a drill, end them now: fleetctl backup schedule --off")
+    if findings.paused_backups_to:
+        say(f"Scheduled backups to {findings.paused_backups_to} are paused: {status.RESUME_HINT}")
     if findings.other_members:
         print(
             f"WARNING: the earlier members {', '.join(findings.other_members)} have the CA's key."

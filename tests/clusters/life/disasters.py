@@ -64,11 +64,14 @@ def roll_back(site: Site) -> None:
     _fetch(site, "by-hand", site.members)
     site.admin(f"rm {programs.BACKUP_DIRECTORY}/by-hand")
     fail(site.members[0], _restore(site), reason="--force")
+    drill = f"fleetctl backup drill --passphrase-file {PASSPHRASE_FILE} {_FILE}"
+    expect_in("can be restored", succeed(site.members[0], drill))
     for member in site.members:
         succeed(member, "systemctl stop etcd")
     site.forgiven |= site.acknowledged() - certain
     for member in site.members:
         succeed(member, f"{_restore(site)} --force")
+    _resume_backups(site)
     _adopt_newer_units(site)
 
 
@@ -90,7 +93,16 @@ def lose_all(site: Site) -> None:
         succeed(member, _restore(site))
     site.backed_up = None
     _point_at(site, site.members[0])
+    expect(_resume_backups(site), "the restored cluster has not paused its backups")
     _adopt_newer_units(site)
+
+
+def _resume_backups(site: Site) -> bool:
+    """Return whether the restore had paused a schedule."""
+    is_paused = "paused since a restore" in output(site.members[0], "fleetctl backup status")
+    if is_paused:
+        succeed(site.members[0], "fleetctl backup schedule --resume")
+    return is_paused
 
 
 def _fetch(site: Site, name: str, machines: list[System]) -> None:

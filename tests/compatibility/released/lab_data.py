@@ -19,7 +19,7 @@ from tools.lab import System
 _SAMPLE = "/var/tmp/sample"
 _OF_THE_HOST = ("since", "room", "hostname", "problem")
 _OF_THE_RESTORE = ("machineID", "last", "lastGood", "next")
-"""A restored schedule makes an overdue backup at once, and plans the next from then."""
+"""A resumed schedule makes an overdue backup at once, and plans the next from then."""
 _OF_RUNNING_CONTAINERS = (
     "ActiveState", "SubState", "Pid", "Health", "HealthReason", "Warnings",
     "Up", "Address", "Reason",
@@ -54,8 +54,12 @@ def check_encrypted_cluster_backup(archive: Path, system: System, work: Path) ->
 
 def _restore_cluster(archive: Path, system: System, work: Path, file: str, flags: str = "") -> str:
     _unpack(archive, system)
+    expect_in(
+        "1 are launched", succeed(system, f"cd {_SAMPLE} && fleetctl backup drill {file} {flags}")
+    )
     system.run("mkdir -p /var/backups/cluster")  # The restored schedule writes there.
     system.run(f"cd {_SAMPLE} && fleetctl backup restore {file} {flags} --members {system.address}")
+    system.run("fleetctl backup schedule --resume")
 
     def unit_runs() -> bool:
         return system.run("systemctl is-active idle@1.service", check=False).returncode == 0

@@ -170,6 +170,10 @@ def test_a_refused_certificate_is_not_blamed_on_the_destination(backed_up, tmp_p
     assert "check the certificates" in stored.problem(report, "", 0).hint
 
 
+def prepare(store):
+    return restored_registry.prepare(store, MEMBER_ID, "192.0.2.9", 900, pause_backups=True)
+
+
 def test_workers_that_do_not_know_the_new_address_keep_their_registration(backed_up):
     worker, store = backed_up.join(backed_up.token()), backed_up.store
     key, marker, lease = (
@@ -178,7 +182,7 @@ def test_workers_that_do_not_know_the_new_address_keep_their_registration(backed
         backed_up.run(store.grant(600)),
     )
     backed_up.run(store.commit([Change(puts=((key, b"{}"), (marker, b"x 1")), lease=lease)]))
-    found = backed_up.run(restored_registry.prepare(store, MEMBER_ID, "192.0.2.9", 900))
+    found = backed_up.run(prepare(store))
     assert len(found.stranded) == 1 and not backed_up.run(store.get([marker]))
     backed_up.run(backed_up.etcd.call("lease/revoke", {"ID": str(lease)}))
     assert backed_up.run(store.get([key]))
@@ -189,9 +193,24 @@ def test_a_worker_with_a_newer_key_takes_the_place_that_a_restore_keeps_for_it(b
     backed_up.register(worker.id)
     with pytest.raises(JoinError, match="running machine"):
         backed_up.join(text, worker.id)
-    backed_up.run(restored_registry.prepare(store, MEMBER_ID, "192.0.2.9", 900))
+    backed_up.run(prepare(store))
     state, given = backed_up.run(records.read(store)), token.parse(text)
     state.apply(backed_up.run(store.get([f"machines/{worker.id}"])).values())
     with pytest.raises(RequestError, match="waits for this machine's ID at"):
         admission.check_join(state, worker.id, given.id, given.secret, "", 0, "192.0.2.66")
     backed_up.join(text, worker.id)
+
+
+def test_a_restored_cluster_uploads_nothing_until_it_is_told_to(backed_up, tmp_path):
+    store, scheduler = backed_up.store, backed_up.scheduler
+    schedule = stored.Schedule(str(tmp_path))
+    backed_up.run(store.commit([Change(puts=((stored.SCHEDULE, schedule.encode()),))]))
+    assert backed_up.run(prepare(store)).paused_backups_to == str(tmp_path)
+    backed_up.run(scheduler.run_if_due())
+    with pytest.raises(RequestError, match="paused"):
+        backed_up.run(scheduler.run_now())
+    assert "--resume" in stored.problem(backed_up.run(scheduler.report()), "", 0).hint
+    assert not list(tmp_path.iterdir())
+    assert backed_up.run(scheduler.resume_schedule()) == schedule
+    backed_up.run(scheduler.run_if_due())
+    assert len(list(tmp_path.iterdir())) == 1

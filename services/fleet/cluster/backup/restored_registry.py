@@ -24,12 +24,16 @@ class RestoredCluster:
     """The addresses of the earlier members, apart from this machine."""
     stranded: tuple[str, ...]
     """The addresses of the workers that were up, if they do not know this member's address."""
-    backups_to: str
-    """The destination of the scheduled backups, which go on, or ""."""
+    paused_backups_to: str
+    """The destination of the scheduled backups if they are paused, or ""."""
 
 
-async def prepare(store: Store, machine_id: str, address: str, grace: int) -> RestoredCluster:
+async def prepare(
+    store: Store, machine_id: str, address: str, grace: int, *, pause_backups: bool
+) -> RestoredCluster:
     """`grace` is the time in seconds for which stranded workers count as up. Raises StoreError."""
+    if pause_backups and (schedule := (await status.read(store)).schedule):
+        await store.commit([Change((), ((status.PAUSED, schedule.encode()),), (status.SCHEDULE,))])
     state = await records.read(store)
     active = {key: each for key, each in state.machines.items() if not each.revoked}
     stranded = []
@@ -56,8 +60,8 @@ async def prepare(store: Store, machine_id: str, address: str, grace: int) -> Re
         for key, each in active.items()
         if each.role == MEMBER and key != machine_id and each.address in state.trust.members
     )
-    schedule = (await status.read(store)).schedule
-    destination = schedule.destination if schedule else ""
+    paused = (await status.read(store)).paused
+    destination = paused.destination if paused else ""
     return RestoredCluster(
         state.trust, tuple(sorted(set(others))), tuple(sorted(stranded)), destination
     )

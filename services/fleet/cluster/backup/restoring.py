@@ -89,7 +89,7 @@ def workspace() -> Iterator[Path]:
 def snapshot_of(data: Path, wal: Path | None, work: Path) -> Path:
     """Save a data directory as a snapshot in `work`."""
     snapshot, options = work / "snapshot.db", ("--wal-dir", str(wal)) if wal else ()
-    _etcdutl("snapshot", "save", str(snapshot), "--data-dir", str(data), *options)
+    etcdutl("snapshot", "save", str(snapshot), "--data-dir", str(data), *options)
     return snapshot
 
 
@@ -101,16 +101,25 @@ def revision_bump(revision: int, now: float) -> int:
 
 
 def restore(
-    snapshot: Path, work: Path, found: MemberSeed, address: str, network: bool, grace: int, say: Say
+    snapshot: Path,
+    work: Path,
+    found: MemberSeed,
+    address: str,
+    *,
+    network: bool,
+    grace: int,
+    pause_backups: bool,
+    say: Say,
 ) -> RestoredCluster:
     """Run the cluster from a snapshot, with this machine as its only member.
 
-    `network` is whether to enable flanneld if the cluster has a container network.
+    `network` is whether to enable flanneld if the cluster has a container network. `pause_backups`
+    is for data that may be older than the newest backup, or a copy of a cluster that still runs.
     """
     machine_id, peer_url, new = read_machine_id(), member_url(address, PEER_PORT), work / "data"
-    status = json.loads(_etcdutl("snapshot", "status", str(snapshot), "--write-out", "json"))
+    status = json.loads(etcdutl("snapshot", "status", str(snapshot), "--write-out", "json"))
     bump = revision_bump(status["revision"], time.time())
-    _etcdutl(
+    etcdutl(
         *("snapshot", "restore", str(snapshot), "--data-dir", str(new), "--name", address),
         *("--initial-cluster", f"{address}={peer_url}", "--initial-advertise-peer-urls", peer_url),
         *("--initial-cluster-token", secrets.token_hex(8)),
@@ -130,7 +139,7 @@ def restore(
     etcd, prefix = Etcd(LOOPBACK, PATHS), system.registry_prefix()
     system.start_etcd()
     _wait(lambda: bool(etcd.members()), "etcd has not started", "journalctl -u etcd")
-    findings = asyncio.run(_prepare_registry(prefix, machine_id, address, grace))
+    findings = asyncio.run(_prepare_registry(prefix, machine_id, address, grace, pause_backups))
     if found.ca_fingerprint in findings.trust.retired:
         system.stop(system.ETCD)
         raise BackupError(
@@ -206,14 +215,14 @@ def _install_data(new: Path) -> None:
 
 
 async def _prepare_registry(
-    prefix: str, machine_id: str, address: str, grace: int
+    prefix: str, machine_id: str, address: str, grace: int, pause_backups: bool
 ) -> RestoredCluster:
     tls = str(PATHS.ca), str(PATHS.root_certificate), str(PATHS.key)
     config = GatewayConfig((member_url(LOOPBACK, CLIENT_PORT),), 60.0, *tls)
     with closing(GatewayClient(config)) as etcd:
         try:
             return await restored_registry.prepare(
-                GatewayStore(etcd, prefix), machine_id, address, grace
+                GatewayStore(etcd, prefix), machine_id, address, grace, pause_backups=pause_backups
             )
         except StoreError as error:
             if "space exceeded" not in error.message:
@@ -235,7 +244,8 @@ def _start_fleet(network: bool) -> None:
         system.start_skipped()
 
 
-def _etcdutl(*arguments: str) -> bytes:
+def etcdutl(*arguments: str) -> bytes:
+    """Run etcdutl, and return its output."""
     done = proc.run(["etcdutl", *arguments], check=False)
     if done.returncode:
         lines = done.stderr.decode(errors="replace").splitlines() or ["etcdutl has failed"]

@@ -42,6 +42,7 @@ class Backups:
             Route("POST", "cluster/backup/contents", Role.ADMIN, self._contents),
             Route("POST", "cluster/backup/saved", Role.ADMIN, self._saved),
             Route("POST", "cluster/backup/run", Role.ADMIN, self._run),
+            Route("POST", "cluster/backup/resume", Role.ADMIN, self._resume),
             Route("PUT", "cluster/backup/schedule", Role.ADMIN, self._set_schedule),
             Route("DELETE", "cluster/backup/schedule", Role.ADMIN, self._remove_schedule),
         )
@@ -112,6 +113,10 @@ class Backups:
     async def _run(self, request: Request) -> HttpResponse:
         request.require_json()
         return self._reply(await self._scheduler.run_now())
+
+    async def _resume(self, request: Request) -> HttpResponse:
+        request.require_json()
+        return reply({"destination": (await self._scheduler.resume_schedule()).destination})
 
     async def _set_schedule(self, request: Request) -> HttpResponse:
         try:

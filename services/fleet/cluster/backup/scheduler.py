@@ -106,6 +106,10 @@ class Scheduler:
         """Make a backup ahead of the schedule. Raises RequestError."""
         async with self._turn(await self.own_etcd()):
             report = await self.report()
+            if report.paused:
+                raise RequestError(
+                    409, "the schedule is paused since a restore", status.RESUME_HINT
+                )
             if report.schedule is None:
                 hint = "set one with `fleetctl backup schedule`, or use `fleetctl backup save`"
                 raise RequestError(409, "the cluster has no schedule for backups", hint)
@@ -121,6 +125,7 @@ class Scheduler:
                 await self._put(report.schedule)
             else:
                 await self._put(replace(schedule, mounted=outcome.mounted))
+                await self._store.commit([Change(deletes=(status.PAUSED,))])
                 await self._record(schedule, outcome, report)
                 if (old := report.stored) and old.names and not old.at(schedule.destination):
                     left = f"the schedule no longer deletes its backups in {old.destination}"
@@ -129,7 +134,19 @@ class Scheduler:
 
     async def remove_schedule(self) -> None:
         async with self._turn(await self.own_etcd()):
-            await self._put(None)
+            await self._store.commit([Change(deletes=(status.SCHEDULE, status.PAUSED))])
+
+    async def resume_schedule(self) -> Schedule:
+        """Go on with the schedule that a restore has paused. Raises RequestError."""
+        async with self._locked():
+            report = await self.report()
+            if report.paused:
+                puts = ((status.SCHEDULE, report.paused.encode()),)
+                await self._store.commit([Change((), puts, (status.PAUSED,))])
+            if schedule := report.paused or report.schedule:
+                return schedule
+        hint = "set one with `fleetctl backup schedule DESTINATION`"
+        raise RequestError(409, "the cluster has no schedule for backups", hint)
 
     async def _due(self) -> Report | None:
         report = await self.report()

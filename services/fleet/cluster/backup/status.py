@@ -1,6 +1,7 @@
 """What a cluster stores about its backups, under the registry's prefix. Workers cannot read it.
 
 backup/schedule    `Schedule`
+backup/paused      the `Schedule` of a restored cluster, until it is told to resume
 backup/last        the last `Attempt`
 backup/last-good   the last `Attempt` that succeeded
 backup/scheduled   the last scheduled `Attempt`
@@ -24,8 +25,10 @@ FORMAT = 1
 PREFIX = "backup/"
 SCHEDULE, LAST, LAST_GOOD = "backup/schedule", "backup/last", "backup/last-good"
 SCHEDULED, STORED, RUNNING = "backup/scheduled", "backup/stored", "backup/running"
+PAUSED = "backup/paused"
 SOURCE_FAILED, PROCESS_FAILED = "cannot read the cluster's data", "its process has failed"
 """How the errors begin that are not the destination's."""
+RESUME_HINT = "unless this cluster is a rehearsal, run `fleetctl backup schedule --resume`"
 RETRY_S = 300.0
 """A scheduled backup that has failed is tried again after this time, or after its interval."""
 MAX_SKEW_S = 60.0
@@ -103,6 +106,7 @@ class Report:
     last_good: Attempt | None = None
     scheduled: Attempt | None = None
     stored: Stored | None = None
+    paused: Schedule | None = None
 
 
 class Problem(NamedTuple):
@@ -124,7 +128,10 @@ async def read(store: Store) -> Report:
 
     attempts = (decode(Attempt, key) for key in (LAST, LAST_GOOD, SCHEDULED))
     last, last_good, scheduled = attempts
-    return Report(decode(Schedule, SCHEDULE), last, last_good, scheduled, decode(Stored, STORED))
+    schedule = decode(Schedule, SCHEDULE)
+    # A member of an older release leaves the paused schedule in place when it sets a new one.
+    paused = None if schedule else decode(Schedule, PAUSED)
+    return Report(schedule, last, last_good, scheduled, decode(Stored, STORED), paused)
 
 
 def recording(attempt: Attempt) -> Change:
@@ -160,6 +167,9 @@ def problem(report: Report, issuer: str, now: float, is_full: bool = False) -> P
     if schedule and last and last.error and last.schedule == schedule.created:
         message = f"the scheduled backup of {_when(last.time)} failed: {last.error}"
         return Problem(message, f"{_remedy(last)}, then run `fleetctl backup run`", True)
+    if report.paused:
+        message = f"the scheduled backups to {report.paused.destination} are paused since a restore"
+        return Problem(message, RESUME_HINT, False)
     when = due(report, issuer, now)
     if is_full and when is not None:
         message = (
