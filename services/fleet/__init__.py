@@ -15,7 +15,8 @@ The parts, from top to bottom:
     registry       the cluster's state in etcd
     unit           unit files, including their `[X-Fleet]` section
     architecture   the metadata by which a unit asks for x86-64 or arm64
-    model, events  the data types, and the engine's input
+    events, goals  the engine's input; drains, updates and rebalancing, and their progress
+    model          the data types
     interfaces, addresses, reachability
                    this machine's IP addresses; those of members; whether a port responds
     scoped_tasks   work that runs only while a leadership or a lease lasts

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from services.fleet.goals import Goal
 from services.fleet.model import Assignment, FleetMachine, Unit, UnitState
 
 
@@ -13,6 +14,7 @@ class UnitSet:
     """A unit was created, or its contents or desired state changed."""
 
     unit: Unit
+    revision: int = field(default=0, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +80,30 @@ class HealthTimerFired:
 
 
 @dataclass(frozen=True, slots=True)
+class GoalSet:
+    """A goal was stated, or its progress was stored."""
+
+    goal: Goal
+
+
+@dataclass(frozen=True, slots=True)
+class GoalGone:
+    """A goal was deleted."""
+
+    goal_id: str
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class DeadlinePassed:
+    """The time for one stage of a move or of a goal is up. No two instances are equal."""
+
+    subject: str
+    """A unit's name, or a goal's ID."""
+    stage: object
+    seconds: float
+
+
+@dataclass(frozen=True, slots=True)
 class Ready:
     """The initial snapshot is complete, so the engine may start making decisions."""
 
@@ -91,5 +117,8 @@ Event = (
     | UnitReleased
     | StateSet
     | HealthTimerFired
+    | GoalSet
+    | GoalGone
+    | DeadlinePassed
     | Ready
 )

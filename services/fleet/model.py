@@ -158,6 +158,8 @@ class Unit:
     """
     finished: bool = False
     """Whether a `RunOnce=` unit has ended successfully since it was last started or changed."""
+    last_run: float = 0.0
+    """For a timer, the latest `UnitState.last_run` of all machines that it has been on."""
 
     @cached_property
     def hash(self) -> str:
@@ -165,6 +167,17 @@ class Unit:
         import hashlib
 
         return hashlib.sha1(self.contents.encode(), usedforsecurity=False).hexdigest()
+
+
+@dataclass(frozen=True, slots=True)
+class Drain:
+    """The goal of moving all units but the global ones off a cordoned machine."""
+
+    id: str
+    """It differs for each request, so that a repeated drain tries failed moves again."""
+    force: bool = False
+    """Whether to stop the units that no other machine can take, and jobs that are running."""
+    keep_single_writers: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,6 +196,7 @@ class FleetMachine:
     """Whether /var is full. The machine then gets only the units that fit nowhere else."""
     kept: tuple[str, ...] = ()
     """The units that the machine keeps although the registry disagrees; see `agent.continuity`."""
+    drain: Drain | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,6 +223,8 @@ class UnitState:
     """The IP address at which the unit serves clients. If it is empty, that is the machine's."""
     ports: tuple[str, ...] = ()
     """The ports at that address, such as `http:80/tcp` and `7000/udp`."""
+    last_run: float = 0.0
+    """For a calendar timer, the Unix time up to which each due time has had a completed run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -223,6 +239,8 @@ class Assignment:
     restarted: float = 0.0
     exclusive: bool = False
     """Whether the unit file with this hash forbids running two copies at the same time."""
+    graceful: bool = False
+    """Whether a release waits for the end of a timer's run, and for clients to turn away."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -254,3 +272,5 @@ class Removal:
     """Whether the machine is down. Its assignment is then deleted instead of set to `INACTIVE`."""
     is_holder: bool = False
     """Whether the machine is the unit's holder."""
+    graceful: bool = False
+    """Whether the unit is moving; see `Assignment.graceful`."""

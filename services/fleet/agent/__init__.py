@@ -6,6 +6,7 @@ The parts, from top to bottom:
                           unit states
     unit_manager          performs the actions through systemd's D-Bus API
     unit_states           tracks the states of units
+    timer_runs            lets a timer go on from its last run on another machine
     ownership             keeps fleet away from the machine's own units
     stopping, containers  end a unit together with its containers
     diagnosis, outcomes   find the cause of a problem

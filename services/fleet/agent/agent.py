@@ -19,7 +19,9 @@ from services.fleet.agent.containers import ContainerError
 from services.fleet.agent.continuity import PersistentStorage, RegistryLossGuard
 from services.fleet.agent.last_address import LastAddress
 from services.fleet.agent.reconcile import (
+    LINGER_S,
     STOP_FRACTION,
+    Linger,
     Load,
     LocalUnit,
     Session,
@@ -31,9 +33,10 @@ from services.fleet.agent.reconcile import (
 )
 from services.fleet.agent.unit_files import now
 from services.fleet.model import CutOff, FleetMachine, JobState, Outcome, Unit, UnitState
-from services.fleet.registry import Registry, StoreError, changes
+from services.fleet.registry import Registry, StoreError, changes, delegation
 from services.fleet.registry.retry import Retry, is_denial
 from services.fleet.scoped_tasks import TaskScope
+from services.fleet.unit import timers
 from services.lib.runtime.tasks import until_first_error
 from services.lib.systemd.manager import SystemdError
 
@@ -67,7 +70,9 @@ class LocalUnits(Protocol):
     async def load(self, unit: Unit, stop_request: float = 0.0) -> None:
         """Install a unit file and load it into systemd."""
 
-    async def start(self, name: str, not_before: float = 0.0, *, finished: bool = False) -> None:
+    async def start(
+        self, name: str, not_before: float = 0.0, *, finished: bool = False, last_run: float = 0.0
+    ) -> None:
         """Start or restart a unit, and record a start time of at least `not_before`."""
 
     async def stop(self, name: str, deadline: float | None = None) -> None:
@@ -157,6 +162,16 @@ class Agent:
             await until_first_error(*(self._run_steps(name, steps) for name in names))
             if not names:
                 await asyncio.sleep(RETRY_DELAY_S)
+
+    async def keep_lease(self) -> None:
+        """After `run` has ended, renew the lease until cancelled, so that units can stop."""
+        while self._lease:
+            sent = now()
+            with suppress(StoreError):
+                if not await self._store.renew(self._lease):
+                    return
+                self._record.lease = sent + self._ttl
+            await asyncio.sleep(min(self._ttl / 6, _MACHINE_POLL_S))
 
     async def _wait(self) -> None:
         """Wait for a change, or until the `CutOff=stop` units must be stopped.
@@ -313,6 +328,8 @@ class Agent:
                         await self._units.load(unit, stop_request)
                     case Start():
                         await self._start(name)
+                    case Linger():
+                        await asyncio.sleep(LINGER_S)
                     case Stop(deadline):
                         log.info("stopping %s: %s", name, self._stop_reason(name, deadline))
                         await self._units.stop(name, deadline)
@@ -330,17 +347,21 @@ class Agent:
         assigned = self._assigned.get(name)
         if assigned is None:
             return
-        requirements, finished = assigned.unit.requirements, False
-        if requirements.run_once:
-            stored = await self._registry.unit(name)
-            finished = stored is not None and stored.finished
+        requirements, history = assigned.unit.requirements, Unit(name, "")
+        if requirements.run_once or timers.is_timer(name):
+            history = await self._registry.unit(name) or history
         if requirements.cut_off is not CutOff.KEEP:
             # Earlier steps may have taken so long that the machine has been cut off since.
             allowed = await self._continuity.may_start_exclusive(name)
             if not (allowed and self._current and self._time_to_cut_off() > 0):
                 await asyncio.sleep(RETRY_DELAY_S)
                 return
-        await self._units.start(name, assigned.assignment.restarted, finished=finished)
+        await self._units.start(
+            name,
+            assigned.assignment.restarted,
+            finished=history.finished,
+            last_run=history.last_run,
+        )
 
     def _stop_reason(self, name: str, deadline: float | None) -> str:
         assigned = self._assigned.get(name)
@@ -359,6 +380,14 @@ class Agent:
         run_once = assigned is not None and assigned.unit.requirements.run_once
         return run_once and state.outcome is Outcome.FINISHED
 
+    async def _record_run(self, state: UnitState) -> None:
+        try:
+            await self._registry.record_run(state)
+        except StoreError as error:
+            # A member of an older release does not record the runs of a worker's timers.
+            if delegation.REFUSAL not in error.message:
+                raise
+
     async def _report(self, reports: Sequence[UnitState], releases: Mapping[str, int]) -> None:
         """Write unit states to the registry, and release the units that have been unloaded."""
         lease = self._lease
@@ -366,7 +395,8 @@ class Agent:
             if reports:
                 kept = self._continuity.kept
                 await until_first_error(
-                    *map(self._registry.finish, filter(self._has_finished, reports))
+                    *map(self._registry.finish, filter(self._has_finished, reports)),
+                    *(self._record_run(state) for state in reports if state.last_run),
                 )
                 await self._store.commit(
                     [changes.report(state, lease, state.name in kept) for state in reports]

@@ -5,6 +5,9 @@ It is stateless, so a restarted agent continues from the current state of the ma
 While a machine cannot confirm that its assignments are current, it neither starts nor releases
 units. It stops `CutOff.STOP` units early enough that they have exited when its lease expires,
 because another machine may then start them.
+
+A planned change does not cut a timer's run short. A timer that moves is stopped at once, but it and
+its job are released only when the run has ended and has been reported.
 """
 
 from __future__ import annotations
@@ -20,6 +23,8 @@ STOP_FRACTION = 1 / 3
 The lease is renewed after the first third. The second third allows failing over from an
 unresponsive etcd member.
 """
+LINGER_S = 2.0
+"""A service that has moved goes on for this long, until its DNS record is gone on all machines."""
 
 RUNNING = frozenset({"active", "activating", "reloading", "refreshing", "deactivating"})
 """The systemd active states in which a unit may have processes."""
@@ -49,6 +54,10 @@ class LocalUnit:
     stop_request: float = 0.0
     """The assignment's `restarted` when the unit was loaded. It is negative during a stop."""
     contents: str = ""
+    job: str = ""
+    """For a timer, the name of the unit that it starts."""
+    is_triggered: bool = False
+    """Whether that unit is in the middle of a run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +88,11 @@ class Start:
 
 
 @dataclass(frozen=True, slots=True)
+class Linger:
+    """Let the unit serve for `LINGER_S`."""
+
+
+@dataclass(frozen=True, slots=True)
 class Stop:
     """Stop the unit and its containers. If `deadline` is set, nothing may remain by then."""
 
@@ -90,7 +104,7 @@ class Unload:
     """Remove the unit's file."""
 
 
-Step = Load | Start | Stop | Unload
+Step = Load | Start | Linger | Stop | Unload
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +152,8 @@ def reconcile(
         return plan
     for name in sorted(local.keys() - assigned.keys() - busy - cut_off_units - kept):
         plan.steps[name] = [Stop(), Unload()]
-    for name in sorted(assigned.keys() - busy - cut_off_units - kept):
+    held = _held_by_timers(assigned, local, reported)
+    for name in sorted(assigned.keys() - busy - cut_off_units - kept - held):
         entry, installed = assigned[name], local.get(name)
         if installed is None and entry.assignment.desired is JobState.INACTIVE:
             plan.releases[name] = entry.revision
@@ -167,10 +182,47 @@ def agrees(assigned: AssignedUnit | None, state: UnitState) -> bool:
     return desired is JobState.LAUNCHED or (desired is JobState.LOADED and not state.since)
 
 
+def _held_by_timers(
+    assigned: Mapping[str, AssignedUnit],
+    local: Mapping[str, LocalUnit],
+    reported: Mapping[str, UnitState],
+) -> set[str]:
+    """Return the timers and the jobs whose next steps have to wait for each other."""
+    held = set()
+    for name, timer in local.items():
+        if not timer.job or name not in assigned:
+            continue
+        is_leaving, job = assigned[name].assignment.graceful, assigned.get(timer.job)
+        is_finishing = timer.is_triggered or reported.get(name) != timer.state
+        if is_leaving and _is_stopped(timer) and is_finishing:
+            held.add(name)
+        if job is None or timer.job not in local:
+            continue
+        is_replaced = job.assignment.hash not in ("", local[timer.job].state.hash)
+        follows_timer = job.assignment.graceful and is_leaving
+        if follows_timer or (timer.is_triggered and (job.assignment.graceful or is_replaced)):
+            held.add(timer.job)
+    return held
+
+
+def _is_stopped(local: LocalUnit) -> bool:
+    return not local.state.since and local.state.active not in RUNNING
+
+
+def _steps_to_release(assignment: Assignment, local: LocalUnit) -> list[Step]:
+    if not assignment.graceful:
+        return [Stop(), Unload()]
+    if local.job:
+        return [Unload()] if _is_stopped(local) else [Stop()]
+    # A single writer does not linger, because its next copy is waiting.
+    is_serving = local.state.active == "active" and local.cut_off is CutOff.KEEP
+    return [Linger(), Stop(), Unload()] if is_serving else [Stop(), Unload()]
+
+
 def _steps_for(assigned: AssignedUnit, local: LocalUnit | None) -> list[Step]:
     unit, assignment = assigned.unit, assigned.assignment
     if local is not None and assignment.desired is JobState.INACTIVE:
-        return [Stop(), Unload()]
+        return _steps_to_release(assignment, local)
     if unit.hash != assignment.hash:
         return []  # The contents have not been fetched yet.
     launched = assignment.desired is JobState.LAUNCHED

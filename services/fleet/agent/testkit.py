@@ -47,7 +47,9 @@ class LocalUnits:
         )
         self.set(unit.name, "load")
 
-    async def start(self, name: str, not_before: float = 0.0, *, finished: bool = False) -> None:
+    async def start(
+        self, name: str, not_before: float = 0.0, *, finished: bool = False, last_run: float = 0.0
+    ) -> None:
         self.set(name, "start", active="active", sub="running", since=max(1.0, not_before))
 
     async def stop(self, name: str, deadline: float | None = None) -> None:

@@ -11,6 +11,7 @@ from functools import partial
 
 from services.fleet import unit as units
 from services.fleet.agent import containers as container_support
+from services.fleet.agent import timer_runs
 from services.fleet.agent.containers import ContainerError, Containers
 from services.fleet.agent.outcomes import RunHistory
 from services.fleet.agent.ownership import Ownership
@@ -19,7 +20,7 @@ from services.fleet.agent.stopping import REFUSED_BY_UNIT, Stopper
 from services.fleet.agent.unit_files import UnitFiles
 from services.fleet.agent.unit_states import Entry, UnitStates
 from services.fleet.model import CANNOT_STOP, CutOff, Option, Outcome, Unit, UnitState
-from services.fleet.unit import fleet_section, service
+from services.fleet.unit import fleet_section, service, timers
 from services.lib.runtime.tasks import Owner, until_first_error
 from services.lib.systemd.manager import Systemd, SystemdError
 
@@ -108,7 +109,9 @@ class UnitManager:
         if entry.refusal:
             log.warning("not loading %s: %s", name, entry.refusal)
             await self._uninstall(name)
-        self._entries[name] = entry
+        if entry.timer and before and before.timer and entry.timer.settings.catches_up:
+            entry.timer.last_run = before.timer.last_run
+        self._states.add(entry)
         await self._states.refresh([name])
         for other in self._dependents(name):
             if f"Unit {name} " in other.run.cause:  # systemd could not find or load this unit.
@@ -116,16 +119,24 @@ class UnitManager:
         if before and before.was_pulled_in and before.unit.contents != unit.contents:
             self._revive_dependents(name)  # Only they would start the new version.
 
-    async def start(self, name: str, not_before: float = 0.0, *, finished: bool = False) -> None:
+    async def start(
+        self, name: str, not_before: float = 0.0, *, finished: bool = False, last_run: float = 0.0
+    ) -> None:
         """Start or restart a unit, and record a start time of at least `not_before`.
 
-        If the unit has already `finished`, on whichever machine, only record that.
+        If the unit has already `finished`, on whichever machine, only record that. A timer goes on
+        from its `last_run`.
         """
         await self._states.subscribed.wait()
         entry = self._entries[name]
         if entry.refusal:  # The conflict may have been resolved.
             await self.load(entry.unit, entry.stop_request)
             entry = self._entries[name]
+        if entry.timer and not entry.refusal:
+            try:
+                entry.timer.resume(last_run)
+            except OSError as error:
+                log.warning("%s may miss or repeat a run: %s", name, error)
         if not (entry.refusal or finished):
             await self._start(entry)
         entry.since = max(time.time(), not_before)
@@ -140,6 +151,8 @@ class UnitManager:
         if not entry.stopping:
             entry.was_pulled_in = not entry.since and entry.status.active in RUNNING
         entry.since = 0.0
+        if entry.status.active in RUNNING:
+            self._states.interrupt_runs(name)
         if not (entry.refusal or await self._ownership.displaced(name)):
             entry.stopping = True
             with suppress(OSError):  # Let the next agent resume the stop if this one is killed.
@@ -180,7 +193,7 @@ class UnitManager:
         name, before = unit.name, self._entries.get(unit.name)
         changed = before is None or bool(before.refusal) or before.unit.contents != unit.contents
         self._files.write(name, unit.contents)
-        self._files.write_drop_in(name, container_support.drop_in(unit, options))
+        self._files.write_drop_in(name, _drop_in(unit, options))
         # systemd may already have loaded the units that `[Install]` adds dependencies to.
         links = units.links(name, unit.contents) if changed else ()
         adds_dependencies = any(not link.startswith(_BOOT_TARGET) for link in links)
@@ -293,7 +306,26 @@ def _entry(unit: Unit, options: tuple[Option, ...]) -> Entry:
         for key in _STRONG_DEPENDENCIES
         for other in fleet_section.dependencies(name, options, key)
     )
-    return Entry(unit, unit.requirements.run_once or service.is_oneshot(options), required)
+    return Entry(
+        unit,
+        ends=unit.requirements.run_once or service.is_oneshot(options),
+        required=required,
+        restarts_always=service.setting(options, "Restart") == "always",
+        timer=_timer(unit),
+    )
+
+
+def _timer(unit: Unit) -> timer_runs.TimerRuns | None:
+    """A global timer never moves, and has its own runs on each machine."""
+    if not timers.is_timer(unit.name) or unit.requirements.is_global:
+        return None
+    return timer_runs.TimerRuns(unit.name, timers.read(unit.name, unit.contents))
+
+
+def _drop_in(unit: Unit, options: tuple[Option, ...]) -> str:
+    if (timer := _timer(unit)) and timer.settings.catches_up:
+        return timer_runs.DROP_IN
+    return container_support.drop_in(unit, options)
 
 
 def _is_up(state: UnitState) -> bool:

@@ -12,6 +12,7 @@ from services.fleet.agent import diagnosis
 from services.fleet.agent.outcomes import DEPENDENCY_FAILED, RunHistory
 from services.fleet.agent.ownership import Ownership
 from services.fleet.agent.reconcile import RUNNING, LocalUnit
+from services.fleet.agent.timer_runs import TimerRuns
 from services.fleet.agent.unit_files import UnitFiles, now
 from services.fleet.agent.usage import UsageMeter
 from services.fleet.model import NEVER_RAN, Outcome, Resources, Unit, UnitState
@@ -33,6 +34,8 @@ class Entry:
     """Whether the unit's program is meant to end."""
     required: frozenset[str] = frozenset()
     """The units whose failure or stop keeps this unit from running."""
+    restarts_always: bool = False
+    timer: TimerRuns | None = None
     since: float = 0.0
     stop_request: float = 0.0
     run: RunHistory = field(default_factory=RunHistory)
@@ -69,6 +72,7 @@ class UnitStates:
         self._machine_id, self._files = machine_id, files
         self._systemd, self._ownership = systemd, ownership
         self._dirty: set[str] = set()
+        self._timers: dict[str, TimerRuns] = {}
         self._readings = 0
         self._wakeup, self._refreshed = asyncio.Event(), asyncio.Event()
 
@@ -78,13 +82,29 @@ class UnitStates:
         entry.saved = saved = self._files.run(name)
         entry.since, entry.stopping = self._files.started(name), self._files.stopping(name)
         entry.stop_request = saved.get("stop_request", 0.0)
+        if entry.timer:
+            entry.timer.last_run = saved.get("last_run", 0.0)
         with suppress(ValueError):
             entry.run = RunHistory(Outcome(saved.get("outcome", "")), saved.get("cause", ""))
-        self.entries[name] = entry
+        self.add(entry)
+
+    def add(self, entry: Entry) -> None:
+        self.entries[entry.unit.name] = entry
+        if entry.timer:
+            self._timers[entry.unit.name] = entry.timer
 
     def forget(self, name: str) -> None:
+        self._timers.pop(name, None)
         del self.entries[name]
         self.local.pop(name, None)
+
+    def interrupt_runs(self, job: str) -> None:
+        """Note that a unit which timers may have started is being stopped before its end."""
+        for timer in self._timers_of(job):
+            timer.was_interrupted |= timer.is_triggered
+
+    def _timers_of(self, job: str) -> list[TimerRuns]:
+        return [timer for timer in self._timers.values() if timer.settings.job == job]
 
     async def monitor(self) -> None:
         """Track state changes and resource usage until cancelled."""
@@ -151,10 +171,24 @@ class UnitStates:
         if status.active == "active" and entry.unchecked:
             entry.unchecked = False
             entry.override = await self._ownership.overridden(name)
+        if entry.timer:
+            await self._follow_runs(entry, entry.timer, status)
         return ""
 
+    async def _follow_runs(self, entry: Entry, timer: TimerRuns, status: UnitStatus) -> None:
+        # systemd sets the stamp after it has queued the job, so this order misses no run.
+        stamp, name = timer.stamp(), timer.settings.job
+        found = (await self._systemd.status([name])).get(name, _NOT_LOADED)
+        is_running = found.active in RUNNING and found.sub != "exited"
+        job = self.entries.get(name)
+        may_end = job is not None and (job.ends or not (job.since or job.restarts_always))
+        timer.is_triggered = is_running and may_end
+        is_shutting_down = bool(entry.since) and status.active != "active"
+        if not (is_running or is_shutting_down):
+            timer.on_idle(stamp, is_waiting=status.active == "active" and not entry.stopping)
+
     def _publish(self, entry: Entry, status: UnitStatus, displaced: str) -> None:
-        unit, run = entry.unit, entry.run
+        unit, run, timer = entry.unit, entry.run, entry.timer
         run.was_up |= status.active == "active"
         run.settle(status, now())
         outcome, cause = run.verdict(status, bool(entry.since), entry.ends)
@@ -173,10 +207,13 @@ class UnitStates:
             outcome=outcome,
             cause=cause,
             restarts=run.restarts,
+            last_run=timer.last_run if timer else 0.0,
         )
         request = -1.0 if entry.stopping else entry.stop_request
         local = LocalUnit(
-            self.amend(unit, state), unit.requirements.cut_off, request, unit.contents
+            *(self.amend(unit, state), unit.requirements.cut_off, request, unit.contents),
+            job=timer.settings.job if timer else "",
+            is_triggered=timer is not None and timer.is_triggered,
         )
         self._save(entry)
         if local != known:
@@ -186,6 +223,7 @@ class UnitStates:
     def _save(self, entry: Entry) -> None:
         run = entry.run
         fields = {"outcome": run.outcome, "cause": run.cause, "stop_request": entry.stop_request}
+        fields["last_run"] = entry.timer.last_run if entry.timer else 0.0
         fields = {key: value for key, value in fields.items() if value}
         if fields != entry.saved and not entry.refusal:
             with suppress(OSError):  # The state is still correct as long as this agent runs.
@@ -201,7 +239,11 @@ class UnitStates:
         if entry is not None and not entry.refusal:
             entry.run.observe(signal, now())
             entry.unchecked |= isinstance(signal, JobEnded)
-            self.refresh_soon([signal.name])
+            if isinstance(signal, JobEnded) and signal.result == "canceled":
+                self.interrupt_runs(signal.name)
+            self.refresh_soon(
+                [signal.name, *(timer.name for timer in self._timers_of(signal.name))]
+            )
 
     async def _measure(self) -> None:
         meter = UsageMeter()

@@ -11,8 +11,8 @@ The parts, from top to bottom:
     router                         dispatches requests to handlers
     discovery, pagination, schema  the wire format
     registry_backend               the production backend
-    events, journal_relay, moves   its event stream; journals from other machines; plans for drains
-                                   and rebalancing
+    goal_backend                   its part that states drains, updates and rebalancing
+    events, journal_relay          its event stream; journals from other machines
     memory_backend                 a fake backend. `python -m services.fleet.api` serves it for
                                    trying clients
     inprocess, server              run a server in a background thread; open the sockets

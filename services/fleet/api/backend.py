@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from services.fleet.model import FleetMachine, JobState, Removal, Unit, UnitState
+from services.fleet.goals import DrainReport, PlannedMove, UnitUpdate, Update
+from services.fleet.model import FleetMachine, JobState, Unit, UnitState
 from services.fleet.registry.members import MemberHealth
 from services.lib.errors import StrakeError
 
 
 class Unavailable(StrakeError):
     """The registry is unreachable. The API responds with status 503."""
+
+
+class NoGoals(StrakeError):
+    """The cluster cannot carry out an update by itself. The API responds with status 501."""
 
 
 class MachineTimeout(StrakeError):
@@ -126,12 +131,24 @@ class Backend(Protocol):
 
     async def drain(
         self, machine: str, *, force: bool = False, keep_single_writers: bool = False
-    ) -> Mapping[str, str]:
-        """Cordon a machine and reschedule its non-global units.
+    ) -> DrainReport:
+        """Cordon a machine, have its non-global units moved, and return the first report.
 
-        Return the units that stay, each with the reason. Unless `force` is set, a unit stays if no
-        other machine fits it.
+        Unless `force` is set, a unit stays if no other machine fits it. If the report names no
+        request, no further reports follow.
         """
+
+    async def drain_report(self, machine: str) -> DrainReport | None:
+        """Return the latest report on a machine's drain, or None if there is none."""
+
+    async def update(self, units: Sequence[UnitUpdate], timeout: float) -> Update:
+        """Have existing units replaced, one at a time. Raises NoGoals."""
+
+    async def find_update(self, update_id: str) -> Update | None:
+        """Return an update with its progress, or None if it is unknown."""
+
+    async def obstacle(self) -> str:
+        """Return why drains and updates make no progress now, or an empty string."""
 
     async def recover(
         self, names: Collection[str], discard: bool, trust_workers: bool = False
@@ -144,8 +161,8 @@ class Backend(Protocol):
     async def global_targets(self, name: str) -> Sequence[str]:
         """Return the IDs of the machines that have a global unit, or are about to get it."""
 
-    async def rebalance(self) -> Sequence[Removal]:
-        """Move units from heavily to lightly loaded machines, and return the evictions."""
+    async def rebalance(self) -> Sequence[PlannedMove]:
+        """Have the units spread evenly, and return the moves that are to be made."""
 
     async def explain(self, name: str) -> Sequence[str]:
         """Return the reasons for a unit's placement, or for why it is pending."""

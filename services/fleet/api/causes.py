@@ -8,22 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from services.fleet.engine.failures import cause
 from services.fleet.engine.state import SHORT_ID_LENGTH
-from services.fleet.model import FleetMachine, Health, UnitState
-
-_HEALTH = {
-    Health.STARTING: "it is waiting for its container to run, or for its health check to pass",
-    Health.UNHEALTHY: "its health check fails",
-}
-
-
-def cause(state: UnitState) -> str:
-    """Return a state's cause. An older fleetd sends none, so a general one is supplied."""
-    if state.cause:
-        return state.cause
-    if "auto-restart" in state.sub:
-        return "its program ended, and systemd will restart it"
-    return "it failed" if state.active == "failed" else _HEALTH.get(state.health, "")
+from services.fleet.model import FleetMachine, UnitState
 
 
 def reasons(

@@ -31,6 +31,7 @@ class MachineRoutes:
             Route("POST", "machines/*/cordon", Role.ADMIN, self._cordon, machines=True),
             Route("POST", "machines/*/uncordon", Role.ADMIN, self._uncordon, machines=True),
             Route("POST", "machines/*/drain", Role.ADMIN, self._drain, machines=True),
+            Route("GET", "machines/*/drain", Role.VIEWER, self._show_drain, machines=True),
             Route("POST", "rebalance", Role.ADMIN, self._rebalance),
         )
 
@@ -62,13 +63,22 @@ class MachineRoutes:
 
     async def _drain(self, request: Request) -> HttpResponse:
         request.require_json()
-        staying = await self._cluster.drain(
+        report = await self._cluster.drain(
             await self._require_machine(request),
             force=schema.read_switch(request.body, "force"),
             keep_single_writers=schema.read_switch(request.body, "keepSingleWriters"),
         )
-        rows = [{"name": unit_name, "reason": reason} for unit_name, reason in staying.items()]
-        return reply({"staying": rows}) if rows else no_content()
+        body = schema.drain_json(report)
+        # Clients of earlier releases expect no body unless a unit stays.
+        if schema.read_switch(request.body, "report"):
+            return reply(body)
+        return reply({"staying": body["staying"]}) if "staying" in body else no_content()
+
+    async def _show_drain(self, request: Request) -> HttpResponse:
+        report = await self._cluster.drain_report(request.name)
+        if report is None:
+            raise RequestError(404, "the machine is not being drained")
+        return reply(schema.drain_json(report, await self._cluster.obstacle()))
 
     async def _recover(self, request: Request) -> HttpResponse:
         request.require_json()
@@ -88,7 +98,7 @@ class MachineRoutes:
     async def _rebalance(self, request: Request) -> HttpResponse:
         request.require_json()
         moves = await self._cluster.rebalance()
-        rows = [{"name": m.unit, "machineID": m.machine, "reason": m.reason} for m in moves]
+        rows = [{"name": m.name, "machineID": m.source, "reason": m.reason} for m in moves]
         return reply({"moves": rows})
 
     async def _require_machine(self, request: Request) -> str:

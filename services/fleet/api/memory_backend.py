@@ -8,11 +8,26 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 
-from services.fleet.api.backend import Event, MetadataChange, QueryResult, ScheduledUnit, UnitQuery
-from services.fleet.model import CutOff, FleetMachine, JobState, Removal, Unit, UnitState
+from services.fleet.api.backend import (
+    Event,
+    MetadataChange,
+    NoGoals,
+    QueryResult,
+    ScheduledUnit,
+    UnitQuery,
+)
+from services.fleet.goals import (
+    DrainReport,
+    PlannedMove,
+    Progress,
+    RemainingUnit,
+    UnitUpdate,
+    Update,
+)
+from services.fleet.model import CutOff, FleetMachine, JobState, Unit, UnitState
 from services.fleet.registry.members import MemberHealth
 
 _MAX_BACKLOG = 10_000
@@ -104,7 +119,7 @@ class MemoryBackend:
 
     async def drain(
         self, machine: str, *, force: bool = False, keep_single_writers: bool = False
-    ) -> Mapping[str, str]:
+    ) -> DrainReport:
         await self.cordon(machine, True)
         staying = {}
         for name, scheduled in list(self._units.items()):
@@ -116,7 +131,20 @@ class MemoryBackend:
                 self._reconcile(replace(scheduled, machine=""))
             else:
                 staying[name] = f"no other machine fits {name}"
-        return staying
+        units = (RemainingUnit(name, Progress.STAYING, why) for name, why in staying.items())
+        return DrainReport(machine, "", tuple(units))
+
+    async def drain_report(self, machine: str) -> DrainReport | None:
+        return None  # A drain has ended by the time that it returns.
+
+    async def update(self, units: Sequence[UnitUpdate], timeout: float) -> Update:
+        raise NoGoals("a simulated cluster has no scheduler", "replace the units one at a time")
+
+    async def find_update(self, update_id: str) -> Update | None:
+        return None
+
+    async def obstacle(self) -> str:
+        return ""
 
     async def recover(
         self, names: Collection[str], discard: bool, trust_workers: bool = False
@@ -131,16 +159,13 @@ class MemoryBackend:
     async def global_targets(self, name: str) -> Sequence[str]:
         return [state.machine for state in await self.states(name)]
 
-    async def rebalance(self) -> Sequence[Removal]:
-        moves: list[Removal] = []
+    async def rebalance(self) -> Sequence[PlannedMove]:
+        moves: list[PlannedMove] = []
         for scheduled in sorted(self._units.values(), key=lambda scheduled: scheduled.unit.name):
             target = self._choose(scheduled.unit) if scheduled.machine else ""
             if target and self._load(target) + 1 < self._load(scheduled.machine):
-                moves.append(
-                    Removal(
-                        scheduled.unit.name, scheduled.machine, "other machines have fewer units"
-                    )
-                )
+                reason = "other machines have fewer units"
+                moves.append(PlannedMove(scheduled.unit.name, scheduled.machine, target, reason))
                 self._reconcile(replace(scheduled, machine=target))
         return moves
 

@@ -1,8 +1,7 @@
 """The API backend that reads and writes the registry.
 
 Every machine can serve it, whether or not its engine is the leader. It only writes the desired
-state, which the engine and the agents then act on. To move a unit, it removes the unit's
-assignment, and the engine reschedules the unit.
+state and the goals, which the engine and the agents then act on.
 """
 
 from __future__ import annotations
@@ -15,13 +14,12 @@ from collections.abc import (
     Callable,
     Collection,
     Iterator,
-    Mapping,
     Sequence,
 )
 from contextlib import contextmanager
 
 from services.fleet import architecture
-from services.fleet.api import journal_relay, moves
+from services.fleet.api import journal_relay
 from services.fleet.api.backend import (
     Event,
     MachineTimeout,
@@ -32,9 +30,11 @@ from services.fleet.api.backend import (
     UnitQuery,
 )
 from services.fleet.api.events import EventTranslator, as_scheduled, holder_keys
+from services.fleet.api.goal_backend import NO_LEADER, GoalBackend
 from services.fleet.engine import ClusterState, explain, step
 from services.fleet.engine.explain import global_targets
 from services.fleet.events import Ready
+from services.fleet.goals import DrainReport, PlannedMove, UnitUpdate, Update
 from services.fleet.model import FleetMachine, JobState, Removal, Unit, UnitState
 from services.fleet.registry import (
     Change,
@@ -73,6 +73,7 @@ class RegistryBackend:
     def __init__(self, registry: Registry, health: HealthCheck | None = None) -> None:
         self._registry, self._health = registry, health
         self._view: ClusterState | None = None
+        self._goals = GoalBackend(registry, self._read_snapshot)
 
     # --- queries
 
@@ -165,11 +166,13 @@ class RegistryBackend:
             machine = known.machine if known else ""
             key, alive = f"placed/{machine}/{name}", f"machines/{machine}"
             found = await self._registry.get(key, alive, "engine")
-            leaderless = () if "engine" in found else ("no machine is running the scheduler",)
+            notes = await self._goals.explain(name)
+            if "engine" not in found:
+                notes.append(NO_LEADER)
             fields = changes.load(found[key].value or b"") if key in found else {}
             if alive in found and fields.get("desired", JobState.INACTIVE) != JobState.INACTIVE:
-                return (f"{name} is on {machine[:8]}: {fields['reason']}", *leaderless)
-            return (*explain(await self._recent_snapshot(name), name), *leaderless)
+                return (f"{name} is on {machine[:8]}: {fields['reason']}", *notes)
+            return (*explain(await self._recent_snapshot(name), name), *notes)
 
     async def global_targets(self, name: str) -> Sequence[str]:
         with _translate_errors():
@@ -218,25 +221,36 @@ class RegistryBackend:
         with _translate_errors():
             await self._registry.change_machine(machine, cordoned=cordoned)
 
+    # --- goals
+
     async def drain(
         self, machine: str, *, force: bool = False, keep_single_writers: bool = False
-    ) -> Mapping[str, str]:
-        await self.cordon(machine, True)
-        names = [known.unit.name for known in await self.units() if known.machine == machine]
+    ) -> DrainReport:
         with _translate_errors():
-            view = await self._read_snapshot()
-            staying = {} if force else moves.staying(view, machine, keep_single_writers)
-            reason = "its machine is being drained"
-            await self._registry.write(
-                [Removal(name, machine, reason) for name in names if name not in staying]
+            return await self._goals.drain(
+                machine, force=force, keep_single_writers=keep_single_writers
             )
-        return staying
 
-    async def rebalance(self) -> Sequence[Removal]:
+    async def drain_report(self, machine: str) -> DrainReport | None:
         with _translate_errors():
-            evictions = moves.rebalance(await self._read_snapshot())
-            await self._registry.write(evictions)
-        return evictions
+            return await self._goals.drain_report(machine)
+
+    async def rebalance(self) -> Sequence[PlannedMove]:
+        with _translate_errors():
+            return await self._goals.rebalance()
+
+    async def update(self, units: Sequence[UnitUpdate], timeout: float) -> Update:
+        with _translate_errors():
+            return await self._goals.update(units, timeout)
+
+    async def find_update(self, update_id: str) -> Update | None:
+        with _translate_errors():
+            goal = await self._goals.goal(update_id)
+        return goal if isinstance(goal, Update) else None
+
+    async def obstacle(self) -> str:
+        with _translate_errors():
+            return await self._goals.obstacle()
 
     # --- the registry itself
 

@@ -101,13 +101,13 @@ def test_rebalance():
                 await wait_for_state(cluster, name, JobState.LAUNCHED, TWO.id)
             await cluster.cordon(ONE.id, False)
             moves = await cluster.rebalance()
-            assert [(move.unit, move.machine) for move in moves] == [
+            assert [(move.name, move.source) for move in moves] == [
                 ("a.service", TWO.id),
                 ("b.service", TWO.id),
             ]
             await wait_for_state(cluster, "a.service", JobState.LAUNCHED, ONE.id)
             await wait_for_state(cluster, "b.service", JobState.LAUNCHED, ONE.id)
-            assert await cluster.rebalance() == []
+            assert not await cluster.rebalance()
 
     tasks.run(body())
 

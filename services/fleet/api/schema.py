@@ -7,13 +7,16 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
-from services.fleet.api import causes
 from services.fleet.api.backend import Event, ScheduledUnit
+from services.fleet.engine import failures
+from services.fleet.goals import DrainReport, Failure, Progress, Update
 from services.fleet.model import FleetMachine, JobState, Option, Resources, UnitState
 from services.fleet.unit import parse
 from services.lib.errors import StrakeError
 
 Json = dict[str, Any]
+
+_MAX_TIMEOUT_S = 1e9
 
 
 class BodyError(StrakeError):
@@ -84,9 +87,52 @@ def state_json(state: UnitState) -> Json:
         systemdSubState=state.sub,
         used=resources_json(state.used),
         outcome=state.outcome,
-        cause=causes.cause(state),
+        cause=failures.cause(state),
         restarts=state.restarts,
         health=state.health,
+    )
+
+
+def drain_json(report: DrainReport, obstacle: str = "") -> Json:
+    """Encode a drain's report. `staying` repeats a part of `units`, for earlier releases."""
+    units = [
+        {"name": unit.name, "progress": unit.progress, "reason": unit.reason}
+        for unit in report.units
+    ]
+    staying = [
+        {"name": unit.name, "reason": unit.reason}
+        for unit in report.units
+        if unit.progress is Progress.STAYING
+    ]
+    return _without_empty(
+        id=report.request,
+        units=units,
+        staying=staying,
+        interruptions=report.interruptions,
+        obstacle=obstacle,
+    )
+
+
+def update_json(update: Update, obstacle: str = "") -> Json:
+    """Encode the progress of an update, without its unit files."""
+    units = [
+        _without_empty(
+            name=unit.name,
+            phase=unit.phase,
+            interruption=unit.interruption,
+            failure=_failure_json(unit.failure),
+            restoreFailure=_failure_json(unit.restore_failure),
+        )
+        for unit in update.units
+    ]
+    return _without_empty(id=update.id, units=units, done=update.done, obstacle=obstacle)
+
+
+def _failure_json(failure: Failure | None) -> Json:
+    if failure is None:
+        return {}
+    return _without_empty(
+        what=failure.what, machineID=failure.machine, cause=failure.cause, hasRun=failure.has_run
     )
 
 
@@ -134,7 +180,27 @@ def read_recovery(body: bytes) -> tuple[list[str], bool]:
 
 def read_unit(body: bytes) -> tuple[str, tuple[Option, ...], JobState | None]:
     """Decode the name, options and desired state of a PUT. Each is optional. Raises BodyError."""
-    found = _object(read_json(body), "a unit")
+    return _unit(read_json(body))
+
+
+def read_update(body: bytes) -> tuple[list[tuple[str, tuple[Option, ...], JobState]], float]:
+    """Decode the units of an update, and its timeout in seconds. Raises BodyError."""
+    found = _object(read_json(body), "the body")
+    rows, timeout = found.get("units"), found.get("timeout", 0)
+    if not (isinstance(rows, list) and rows):
+        raise BodyError("unable to decode body: units is not a list of units")
+    if not (isinstance(timeout, int | float) and 0 <= timeout <= _MAX_TIMEOUT_S):
+        raise BodyError("unable to decode body: timeout is not a number of seconds")
+    units = {}
+    for name, options, desired in map(_unit, rows):
+        if name in units or desired is None:
+            raise BodyError(f'unit "{name}" must be listed once, with a desiredState')
+        units[name] = name, options, desired
+    return list(units.values()), timeout
+
+
+def _unit(value: object) -> tuple[str, tuple[Option, ...], JobState | None]:
+    found = _object(value, "a unit")
     name, desired = _text(found, "name"), _text(found, "desiredstate")
     rows = found.get("options") or []
     if not isinstance(rows, list):

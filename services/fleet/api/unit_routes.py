@@ -1,4 +1,4 @@
-"""The routes for units, their states and their journals."""
+"""The routes for units, their updates, their states and their journals."""
 
 from __future__ import annotations
 
@@ -8,12 +8,14 @@ from services.fleet.api import causes, schema
 from services.fleet.api.access import Role
 from services.fleet.api.backend import (
     Backend,
+    NoGoals,
     ScheduledUnit,
     UnitQuery,
 )
 from services.fleet.api.pagination import page
 from services.fleet.api.routes import Request, RequestError, Route, no_content, reply
 from services.fleet.api.schema import BodyError, Json
+from services.fleet.goals import UnitUpdate, Version
 from services.fleet.model import JobState, Outcome, Unit
 from services.fleet.unit import check_name, dump, parse, unit, wants
 from services.lib.transport.http import HttpResponse
@@ -28,7 +30,7 @@ OUTPUTS = (
 
 
 class UnitRoutes:
-    """The handlers of `units` and `state`."""
+    """The handlers of `units`, `updates` and `state`."""
 
     def __init__(self, cluster: Backend) -> None:
         self._cluster = cluster
@@ -45,6 +47,8 @@ class UnitRoutes:
             Route("POST", "units/*/restart", Role.OPERATOR, self._restart_unit),
             Route("POST", "units/*/start", Role.OPERATOR, self._revive_unit),
             Route("POST", "units/*/stop", Role.OPERATOR, self._stop_unit),
+            Route("POST", "updates", Role.OPERATOR, self._begin_update),
+            Route("GET", "updates/*", Role.VIEWER, self._get_update),
         )
 
     async def _list_units(self, request: Request) -> HttpResponse:
@@ -67,6 +71,8 @@ class UnitRoutes:
             raise RequestError(409, "unit does not exist and options field empty")
         if options and (scheduled is None or dump(parse(dump(options))) != scheduled.unit.contents):
             new = unit(name, dump(options), desired or JobState.INACTIVE)
+            if scheduled is not None and scheduled.unit.desired is new.desired:
+                new = replace(new, last_run=scheduled.unit.last_run)
             await self._launch_wants(new)
             await self._cluster.put(new)
             return HttpResponse(201)
@@ -78,6 +84,27 @@ class UnitRoutes:
             await self._launch_wants(replace(scheduled.unit, desired=desired))
         await self._cluster.set_desired(name, desired, scheduled)
         return no_content()
+
+    async def _begin_update(self, request: Request) -> HttpResponse:
+        request.require_json()
+        rows, timeout = schema.read_update(request.body)
+        units = [unit(name, dump(options), desired) for name, options, desired in rows]
+        for new in units:
+            if await self._cluster.unit(new.name) is None:
+                raise RequestError(409, f"unit {new.name} does not exist", "submit it instead")
+        versions = [UnitUpdate(new.name, Version(new.contents, new.desired)) for new in units]
+        for new in units:
+            await self._launch_wants(new)
+        try:
+            return reply(schema.update_json(await self._cluster.update(versions, timeout)), 202)
+        except NoGoals as error:
+            raise RequestError(501, error.message, error.hint) from error
+
+    async def _get_update(self, request: Request) -> HttpResponse:
+        found = await self._cluster.find_update(request.name)
+        if found is None:
+            raise RequestError(404, "update does not exist")
+        return reply(schema.update_json(found, await self._cluster.obstacle()))
 
     async def _launch_wants(self, first: Unit) -> None:
         """When `first` is launched, also launch the submitted units in its transitive `Wants=`."""

@@ -4,8 +4,10 @@ The parts, from top to bottom:
 
     deployment                      starts and destroys units, for a program that has unit files in
                                     memory
-    drain                           moves the units off the local machine
-    lifecycle, submission, waiting  change units, and wait for the result
+    drain                           follows a drain; drains the local machine before a reboot
+    lifecycle, submission           change units
+    updates, older_servers          follow an update; do without goals where a server has none
+    waiting                         waits for the result of a change
     units, verdicts                 interpret the API's objects
     endpoint                        connects the client as its options say
     api                             the calls of the HTTP API

@@ -25,6 +25,8 @@ _REQUESTS_PER_CONNECTION = 4
 """A bulk operation opens one connection for every this many requests."""
 _RELAY_TIMEOUT_S = 10.0
 """The minimum timeout for requests that the server relays to another machine."""
+GOAL_TIMEOUT_S = 30.0
+"""The minimum timeout for requests that wait for the scheduler, which may have to be elected."""
 
 
 class Client:
@@ -148,11 +150,10 @@ class Client:
         ]
         self._round_trip("PATCH", "machines", patch)
 
-    def drain(self, machine_id: str, force: bool, keep_single_writers: bool) -> dict[str, str]:
-        """Cordon a machine and begin to move its units. Return those that stay, with the reason."""
-        request = {"force": force, "keepSingleWriters": keep_single_writers}
-        reply = self.call("POST", f"machines/{machine_id}/drain", request)
-        return {row["name"]: row["reason"] for row in reply.get("staying") or ()}
+    def drain(self, machine_id: str, *, force: bool, keep_single_writers: bool) -> Json:
+        """Cordon a machine and have its units moved. Return the first report."""
+        request = {"force": force, "keepSingleWriters": keep_single_writers, "report": True}
+        return self.call("POST", f"machines/{machine_id}/drain", request, wait=GOAL_TIMEOUT_S)
 
     def query_machine(self, path: str, machine_id: str, **query: object) -> tuple[str, str]:
         """Fetch a unit's journal or status from a machine through the API. Raises ApiError.

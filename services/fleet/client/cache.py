@@ -54,7 +54,7 @@ class Cache:
         if self._stream is None and self._has_stream:
             self._stream = self._client.stream("events")
             self._has_stream = self._stream is not None
-            self._invalidate()
+            self.invalidate()
 
     def units(self, names: Collection[str]) -> Mapping[str, Json | None]:
         """Return units by name. The value is None for a unit that does not exist."""
@@ -85,7 +85,7 @@ class Cache:
             self.subscribe()
             if self._stream is None:
                 time.sleep(seconds)
-                self._invalidate()
+                self.invalidate()
             return
         if len(self._units) > MAX_SINGLE_FETCHES:
             time.sleep(_BATCH_DELAY_S)
@@ -96,9 +96,9 @@ class Cache:
             self._stream.close()
             self._stream = None
             time.sleep(seconds)  # Avoid a busy loop if the stream keeps failing.
-            self._invalidate()
+            self.invalidate()
         if time.monotonic() > self._invalidated_at + _MAX_AGE_S:
-            self._invalidate()
+            self.invalidate()
 
     def put_unit(self, unit: Json) -> None:
         """Cache a unit that this client has just written."""
@@ -107,14 +107,15 @@ class Cache:
     def before_write(self) -> None:
         """Invalidate the cache before a write, unless the event stream will report the change."""
         if self._stream is None:
-            self._invalidate()
+            self.invalidate()
 
     def close(self) -> None:
         """Close the event stream."""
         if self._stream is not None:
             self._stream.close()
 
-    def _invalidate(self) -> None:
+    def invalidate(self) -> None:
+        """Forget everything, so that it is fetched again."""
         self._invalidated_at = time.monotonic()
         self._units.clear()
         self._states.clear()

@@ -1,25 +1,75 @@
-"""Moving the units off the local machine before it reboots, and letting it take units again."""
+"""Following a drain, and draining the local machine before it reboots."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from services.fleet.client import older_servers, waiting
 from services.fleet.client.api import Client, Json
 from services.fleet.client.endpoint import connect
-from services.fleet.client.errors import FleetError
+from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.options import Options
+from services.fleet.goals import Progress
 
 SOCKET = Path("/run/fleet.sock")
 DRAIN_TIMEOUT_S = 120.0
 
 _REQUEST_TIMEOUT_S = 30.0
-_PLACEMENT_S = 5.0
-"""A unit that is not scheduled elsewhere within this time has nowhere to go."""
 _POLL_S = 0.5
+
+
+class StillMovingError(FleetError):
+    """A drain has not ended in time."""
+
+
+class MachineDrain:
+    """A drain that has been stated. `units` has those that were last known to be on the machine."""
+
+    def __init__(
+        self, client: Client, machine_id: str, *, force: bool, keep_single_writers: bool
+    ) -> None:
+        """State the drain. This and `refresh` raise FleetError."""
+        self._client, self._machine_id = client, machine_id
+        self._first = client.drain(machine_id, force=force, keep_single_writers=keep_single_writers)
+        self._leader = waiting.LeaderWatch()
+        self.interruptions: Json = self._first.get("interruptions", {})
+        """Why a healthy unit is down during its move, by name."""
+        self.units: list[Json] = self._first.get("units", [])
+        if "id" not in self._first:
+            self.units = self._work_out()
+
+    @property
+    def under_way(self) -> list[Json]:
+        """The units that are still expected to leave."""
+        return [unit for unit in self.units if unit["progress"] != Progress.STAYING]
+
+    def refresh(self) -> None:
+        if "id" not in self._first:
+            self.units = self._work_out()
+            return
+        try:
+            report = self._client.call("GET", f"machines/{self._machine_id}/drain")
+        except ApiError as error:
+            if error.code != 404:
+                raise
+            # Someone has uncordoned the machine, or an older member responds.
+            machines = (row for row in self._client.machines() if row["id"] == self._machine_id)
+            if not any(machine.get("cordoned") for machine in machines):
+                raise FleetError("The drain has ended early: the machine was uncordoned") from None
+            self.units = self._work_out()
+        else:
+            self._leader.check(report)
+            self.units = report.get("units", [])
+            self.interruptions = report.get("interruptions", {})
+
+    def _work_out(self) -> list[Json]:
+        units, states = self._client.units(), self._client.states()
+        staying = self._first.get("staying") or ()
+        return older_servers.remaining(self._machine_id, units, states, staying)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,21 +86,22 @@ class LocalMachine:
         return None if machine is None else bool(machine.get("cordoned"))
 
     def drain(self, timeout: float = DRAIN_TIMEOUT_S) -> list[str]:
-        """Cordon the machine and wait for its units to move. Return those that have not moved."""
+        """Cordon the machine and wait for its units to move. Return those that cannot move.
+
+        Raises StillMovingError if a unit is on its way after `timeout`, because stopping the
+        machine could take a service's last healthy copy away, or cut a job short.
+        """
         with self._connected() as client:
-            names = {u["name"] for u in client.units() if u.get("machineID") == self.machine_id}
             # A unit whose data is on this machine is better off waiting for the reboot.
-            staying = set(client.drain(self.machine_id, force=False, keep_single_writers=True))
-            names -= staying
-            start = time.monotonic()
-            while names:
-                units = [unit for unit in client.units() if unit["name"] in names]
-                moving, unplaced = progress(self.machine_id, units, client.states())
-                elapsed = time.monotonic() - start
-                if not (moving or (unplaced and elapsed < _PLACEMENT_S)) or elapsed >= timeout:
-                    return sorted(staying | moving | unplaced)
+            drain = MachineDrain(client, self.machine_id, force=False, keep_single_writers=True)
+            end = time.monotonic() + timeout
+            while drain.under_way and time.monotonic() < end:
                 time.sleep(_POLL_S)
-        return sorted(staying)
+                drain.refresh()
+        for unit in drain.under_way:
+            message = f"{unit['name']} has not left this machine yet: {unit['reason']}"
+            raise StillMovingError(message, command=f"fleetctl explain {unit['name']}")
+        return sorted(unit["name"] for unit in drain.units)
 
     def uncordon(self) -> None:
         """Make the machine schedulable."""
@@ -67,22 +118,3 @@ class LocalMachine:
         except FleetError as error:
             message = f"a request to fleetd failed: {error.message}"
             raise FleetError(message, command="journalctl -u fleet") from error
-
-
-def progress(
-    machine: str, units: Iterable[Json], states: Iterable[Json]
-) -> tuple[set[str], set[str]]:
-    """Return the drained units that are still stopping or starting, and those without a machine."""
-    active = {(s["name"], s.get("machineID")): s.get("systemdActiveState") for s in states}
-    moving, unplaced = set(), set()
-    for unit in units:
-        name, target = unit["name"], unit.get("machineID")
-        if (name, machine) in active or target == machine:
-            moving.add(name)
-        elif not target:
-            unplaced.add(name)
-        elif active.get((name, target)) in (None, "activating") or (
-            unit.get("currentState") != unit.get("desiredState")
-        ):
-            moving.add(name)
-    return moving, unplaced

@@ -2,49 +2,59 @@ from __future__ import annotations
 
 import pytest
 
+from services.fleet.client import older_servers
 from services.fleet.client.api import Client
-from services.fleet.client.drain import LocalMachine, progress
+from services.fleet.client.drain import LocalMachine, StillMovingError
 from services.fleet.client.errors import FleetError
 
+GLOBAL = [{"section": "X-Fleet", "name": "Global", "value": "true"}]
 
-def unit(machine, current="launched"):
-    return {
-        "name": "web",
-        "machineID": machine,
-        "desiredState": "launched",
-        "currentState": current,
-    }
+
+def unit(machine, **fields):
+    return {"name": "web.service", "machineID": machine, "desiredState": "launched", **fields}
 
 
 def state(machine, active="active"):
-    return {"name": "web", "machineID": machine, "systemdActiveState": active}
+    return {"name": "web.service", "machineID": machine, "systemdActiveState": active, "since": 1}
 
 
 @pytest.mark.parametrize(
     ("scheduled", "states", "expected"),
     [
-        pytest.param(unit("me"), [], ({"web"}, set()), id="not evicted yet"),
-        pytest.param(unit(""), [state("me", "deactivating")], ({"web"}, set()), id="stopping"),
-        pytest.param(unit(""), [], (set(), {"web"}), id="nowhere to go"),
-        pytest.param(unit("b", "loaded"), [state("b", "inactive")], ({"web"}, set()), id="loaded"),
-        pytest.param(unit("b"), [state("b", "activating")], ({"web"}, set()), id="starting"),
-        pytest.param(unit("b"), [state("b")], (set(), set()), id="moved"),
-        pytest.param(unit("b"), [state("b", "failed")], (set(), set()), id="failed there"),
+        pytest.param(unit("me"), [], ["moving"], id="not evicted yet"),
+        pytest.param(unit(""), [state("me", "deactivating")], ["moving"], id="stopping"),
+        pytest.param(unit("b"), [state("b")], [], id="moved"),
+        pytest.param(unit("b"), [state("me"), state("b")], ["moving"], id="old copy"),
+        pytest.param(unit("b"), [state("me"), state("b", "failed")], ["staying"], id="bad update"),
+        pytest.param(unit("", options=GLOBAL), [state("me")], [], id="global"),
     ],
 )
-def test_progress(scheduled, states, expected):
-    assert progress("me", [scheduled], states) == expected
+def test_every_copy_counts_with_an_older_server(scheduled, states, expected):
+    found = older_servers.remaining("me", [scheduled], states, ())
+    assert [row["progress"] for row in found] == expected
+
+
+def serve(monkeypatch, replies):
+    monkeypatch.setattr(Client, "call", lambda _, method, path, *a, **k: replies.pop(path))
 
 
 def test_drain_reads_all_pages_and_does_not_wait_for_units_that_stay(monkeypatch, tmp_path):
     replies = {
         "units?alt=json&pageSize=10000": {"units": [], "nextPageToken": "a="},
         "units?alt=json&pageSize=10000&nextPageToken=a%3D": {"units": [unit("me")]},
-        "machines/me/drain": {"staying": [{"name": "web", "reason": "pinned"}]},
+        "state?alt=json&pageSize=10000": {},
+        "machines/me/drain": {"staying": [{"name": "web.service", "reason": "pinned"}]},
     }
-    monkeypatch.setattr(Client, "call", lambda _, method, path, body=None: replies.pop(path))
-    assert LocalMachine("me", tmp_path / "none").drain() == ["web"]
+    serve(monkeypatch, replies)
+    assert LocalMachine("me", tmp_path / "none").drain() == ["web.service"]
     assert not replies
+
+
+def test_a_unit_that_is_still_on_its_way_postpones_the_reboot(monkeypatch, tmp_path):
+    moving = {"name": "web.service", "progress": "moving", "reason": "it is starting on b"}
+    serve(monkeypatch, {"machines/me/drain": {"id": "1", "units": [moving]}})
+    with pytest.raises(StillMovingError, match="it is starting on b"):
+        LocalMachine("me", tmp_path / "none").drain(timeout=0)
 
 
 def test_missing_socket_is_an_error(tmp_path):

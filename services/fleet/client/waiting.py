@@ -21,6 +21,8 @@ _STUCK_ATTEMPTS = 3
 """After this many attempts, an obstacle that only an operator can remove ends the wait."""
 _STOP_ATTEMPTS = 10
 """A unit that has not begun to stop after this many attempts cannot be stopped."""
+_LEADERLESS_ATTEMPTS = 20
+"""This is much longer than an election, also after the leader's machine has failed."""
 
 
 class NoMachineError(FleetError):
@@ -68,6 +70,21 @@ class Deadline:
         return True
 
 
+class LeaderWatch:
+    """The end of a wait for a goal that no leader pursues."""
+
+    def __init__(self) -> None:
+        self._pursued_at = time.monotonic()
+
+    def check(self, progress: Json) -> None:
+        """Take the server's latest response. Raises FleetError if the obstacle has lasted."""
+        if not progress.get("obstacle"):
+            self._pursued_at = time.monotonic()
+        elif time.monotonic() > self._pursued_at + _LEADERLESS_ATTEMPTS * ATTEMPT_S:
+            message = f"Nothing can move, because {progress['obstacle']}"
+            raise FleetError(message, command="fleetctl health")
+
+
 def for_current(client: Client, wait: Wait, names: Sequence[str], target: str) -> None:
     """Wait until units have the current state `target`, and report each with its machine.
 
@@ -87,7 +104,7 @@ def for_current(client: Client, wait: Wait, names: Sequence[str], target: str) -
             still_placed = target == "inactive" and unit.get("machineID")
             if unit.get("currentState", "inactive") == target and not still_placed:
                 del waiting[name]
-                _report_state(client, unit)
+                report_state(client, unit)
                 last_progress = deadline.attempts
         # Explain the delay only after no unit has made progress for one attempt.
         if waiting and deadline.attempts >= last_progress + 1 and not explained:
@@ -109,7 +126,8 @@ def for_current_streaming(client: Client, wait: Wait, names: Sequence[str], targ
         for_current(client, wait, names, target)
 
 
-def _report_state(client: Client, unit: Json) -> None:
+def report_state(client: Client, unit: Json) -> None:
+    """Say which state a unit has reached, and on which machine."""
     where = f" on {machine_label_for(client, unit['machineID'])}" if unit.get("machineID") else ""
     client.say(f"Unit {unit['name']} {unit.get('currentState', 'inactive')}{where}")
 

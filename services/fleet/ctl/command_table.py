@@ -71,7 +71,7 @@ COMMANDS = (
         "drain",
         "MACHINE...",
         "Cordon machines and move their units to other machines",
-        "maintenance:drain",
+        "draining:drain",
         (
             Flag("force", "Also stop the units that no other machine can take", boolean),
             Flag("keep-single-writers", "Leave units with CutOff=stay beside their data", boolean),
@@ -193,7 +193,10 @@ COMMANDS = (
     ),
     _group("metadata", "Set and remove the metadata of machines", "metadata:COMMANDS"),
     Command(
-        "rebalance", "", "Move units to even out their number per machine", "maintenance:rebalance"
+        "rebalance",
+        "",
+        "Move units to spread each template's instances and the number of units evenly",
+        "maintenance:rebalance",
     ),
     Command(
         "recover",

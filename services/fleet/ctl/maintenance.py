@@ -1,29 +1,25 @@
-"""The maintenance commands: cordon, uncordon, drain, rebalance, rolling-restart and recover."""
+"""The maintenance commands: cordon, uncordon, rebalance, rolling-restart and recover."""
 
 from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
 from services.fleet.client import waiting
-from services.fleet.client.api import Client
+from services.fleet.client.api import GOAL_TIMEOUT_S, Client
 from services.fleet.client.errors import FleetError
 from services.fleet.client.labels import machine_label
 from services.fleet.client.lifecycle import restart_one
-from services.fleet.client.units import find, machine_label_for, matches, requirements_of
-from services.fleet.client.verdicts import ExpectedState, is_up
+from services.fleet.client.units import find, machine_label_for, matches
 from services.fleet.client.waiting import Wait
 from services.fleet.ctl.flags import Arguments, UsageError, wait_of
 from services.fleet.ctl.remote import find_machine
-from services.fleet.model import CutOff
 from services.fleet.unit import from_argument
 from services.lib.cli.table import table_lines
 
 _RECOVER_ATTEMPTS = 15
 """The default for `--block-attempts` in `recover`."""
-_PLACEMENT_ATTEMPTS = 60
-"""A drain fails if a unit that has stopped has no machine after this many attempts."""
 
 
 def cordon(client: Client, flags: Arguments) -> int:
@@ -37,13 +33,13 @@ def uncordon(client: Client, flags: Arguments) -> int:
 
 
 def _set_cordon(client: Client, flags: Arguments, cordoned: bool) -> int:
-    for machine_id, label in _machines(client, flags):
+    for machine_id, label in machines_of(client, flags):
         client.cordon(machine_id, cordoned)
         print(f"Machine {label} {'cordoned' if cordoned else 'uncordoned'}")
     return 0
 
 
-def _machines(client: Client, flags: Arguments) -> list[tuple[str, str]]:
+def machines_of(client: Client, flags: Arguments) -> list[tuple[str, str]]:
     """Resolve the arguments to machine IDs and labels. Raises FleetError."""
     if not flags.args:
         raise FleetError("No machines given", command="fleetctl list-machines")
@@ -51,78 +47,9 @@ def _machines(client: Client, flags: Arguments) -> list[tuple[str, str]]:
     return [(row["id"], machine_label(row["id"], row.get("primaryIP", ""))) for row in found]
 
 
-def drain(client: Client, flags: Arguments) -> int:
-    """Cordon machines, and wait until their units have been scheduled elsewhere."""
-    if flags.force and flags.keep_single_writers:
-        raise UsageError("--force cannot be used with --keep-single-writers")
-    machines, status = _machines(client, flags), 0
-    for machine_id, _ in machines[1:]:  # Do not move units to a machine that is drained next.
-        client.cordon(machine_id)
-    for machine_id, label in machines:
-        units = [unit for unit in client.units() if unit.get("machineID") == machine_id]
-        before = client.cache.states([unit["name"] for unit in units])
-        staying = client.drain(machine_id, flags.force, flags.keep_single_writers)
-        for name, reason in staying.items():
-            print(f"Unit {name} stays on {label}: {reason}", file=sys.stderr)
-        moving = [unit for unit in units if unit["name"] not in staying]
-        for unit in moving:
-            if requirements_of(unit).cut_off is not CutOff.KEEP:
-                warning = f"{unit['name']} is a single writer, and its data stays on {label}"
-                print(f"WARNING: {warning}", file=sys.stderr)
-        if flags.no_block:
-            print(f"Triggered drain of machine {label}")
-        else:
-            were_up = {unit["name"]: any(map(is_up, before[unit["name"]])) for unit in moving}
-            _await_moved(client, flags, machine_id, were_up)
-        if any(not reason.endswith("stays with its data") for reason in staying.values()):
-            hint = "make room on other machines, or pass --force to stop the remaining units"
-            print(f"Machine {label} is cordoned, but not drained\nhint: {hint}", file=sys.stderr)
-            status = 1
-        elif not flags.no_block:
-            left = "global units and single writers" if staying else "global units"
-            print(f"Machine {label} drained and cordoned; only {left} remain")
-    return status
-
-
-def _await_moved(
-    client: Client, flags: Arguments, machine_id: str, were_up: Mapping[str, bool]
-) -> None:
-    """Wait until units have left a machine, and those that were up there are up again."""
-    names = list(were_up)
-    deadline, explained, goals = waiting.Deadline(client, wait_of(flags)), False, {}
-    while names:
-        for name, unit in client.cache.units(names).items():
-            where = unit.get("machineID", "") if unit else ""
-            states = client.cache.states([name])[name]
-            if any(state.get("machineID") == machine_id for state in states):
-                continue
-            if unit and where not in ("", machine_id):
-                print(f"Unit {name} moved to {machine_label_for(client, where)}", flush=True)
-                names.remove(name)
-                if unit.get("desiredState") == "launched" and were_up[name]:
-                    goals[name] = ExpectedState()
-            elif not unit or unit.get("desiredState") == "inactive":
-                names.remove(name)
-            elif flags.force and not where and deadline.attempts >= 1:
-                print(f"Unit {name} is stopped, and waits for a machine", flush=True)
-                names.remove(name)
-            elif unit.get("finished"):
-                names.remove(name)
-            elif not where and deadline.attempts >= _PLACEMENT_ATTEMPTS:
-                message = f"Unit {name} has left its machine, but no other machine takes it"
-                raise FleetError(message, command=f"fleetctl explain {name}")
-        if names and deadline.attempts >= 1 and not explained:
-            explained = True
-            for name in names:
-                waiting.explain(client, name)
-        if names and not deadline.pause():
-            raise FleetError(f"timed out with {len(names)} units left, such as {names[0]}")
-    waiting.for_goals(client, wait_of(flags), goals)
-
-
 def rebalance(client: Client, flags: Arguments) -> int:
-    """Move units to even out their number per machine."""
-    moves = client.call("POST", "rebalance", {}).get("moves", ())
+    """Have the instances of each template, and the number of units, spread evenly."""
+    moves = client.call("POST", "rebalance", {}, wait=GOAL_TIMEOUT_S).get("moves", ())
     for move in moves:
         where = machine_label_for(client, move["machineID"])
         print(f"Unit {move['name']} is moving off {where}: {move.get('reason', '')}")

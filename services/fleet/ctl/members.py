@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from services.fleet.client.api import Client, Json
-from services.fleet.client.drain import LocalMachine
+from services.fleet.client.drain import LocalMachine, StillMovingError
 from services.fleet.client.errors import FleetError
 from services.fleet.client.labels import machine_label
 from services.fleet.cluster.ca import joining, signing
@@ -223,7 +223,10 @@ def _depart(own: identity.Identity, machine: LocalMachine, force: bool) -> Json:
     was_cordoned = machine.is_cordoned()
     try:
         say("Moving the units to other machines")
-        if (staying := machine.drain()) and not force:
+        if force:
+            with suppress(StillMovingError):
+                machine.drain()
+        elif staying := machine.drain():
             hint = "`fleetctl explain` says why; to stop them, pass --force"
             raise StrakeError(f"these units have not moved: {', '.join(staying)}", hint)
         with calls.other_members(own) as client:

@@ -1,11 +1,12 @@
-"""Metadata, and updates of instances of which some do not run, with the real engine."""
+"""Metadata, updates and drains, with the real engine."""
 
 import asyncio
+import time
 from contextlib import suppress
 
 import pytest
 
-from services.fleet.api import testkit
+from services.fleet.api import goal_backend, testkit
 from services.fleet.api.inprocess import serving
 from services.fleet.client import Cluster, FleetError, waiting
 from services.fleet.ctl.__main__ import main
@@ -107,3 +108,99 @@ def test_a_program_is_told_that_its_replaced_unit_still_waits(fleetctl, tmp_path
     fleetctl("start --no-block far")
     with pytest.raises(FleetError, match="goes on waiting"):
         Cluster().start("far.service", NEW + far, 600)
+
+
+def break_on(monkeypatch, is_broken):
+    """Make each copy fail for which `is_broken(key, unit file)` holds."""
+    acknowledge, one_at_a_time = testkit._acknowledge, asyncio.Lock()
+    monkeypatch.setattr(testkit, "FAILURE_MARKER", "never")
+
+    async def fail(registry, machine_id, lease, item):
+        async with one_at_a_time:
+            unit = await registry.unit(item.key.rpartition("/")[2])
+            testkit.FAILURE_MARKER = "/bin/" if is_broken(item.key, unit.contents) else "never"
+            await acknowledge(registry, machine_id, lease, item)
+
+    monkeypatch.setattr(testkit, "_acknowledge", fail)
+
+
+def test_a_failure_of_a_later_instance_rolls_the_whole_template_back(
+    fleetctl, tmp_path, monkeypatch
+):
+    break_on(monkeypatch, lambda key, text: "a@2" in key and "/bin/new" in text)
+    (tmp_path / "a@.service").write_text(OLD)
+    fleetctl("submit a@.service")
+    fleetctl("start a@1 a@2 a@3")
+    (tmp_path / "a@.service").write_text(NEW)
+    output = fleetctl("start --replace a@*", 1)
+    assert "a@1.service had been changed: rolled back" in output
+    assert "a@2.service failed on" in output and "0 units were changed, 2 were skipped" in output
+    for name in ("a@", "a@1", "a@2", "a@3"):
+        assert "/bin/old" in fleetctl(f"cat {name}.service")
+    assert "its latest update was rolled back" in fleetctl("explain a@1")
+
+
+def test_an_update_is_rolled_back_without_its_client(fleetctl, tmp_path):
+    (tmp_path / "a.service").write_text(OLD)
+    fleetctl("start a")
+    (tmp_path / "a.service").write_text(f"{NEW}ExecStartPre={testkit.FAILURE_MARKER}\n")
+    fleetctl("start --replace --no-block a")
+    while "was rolled back" not in fleetctl("explain a"):
+        time.sleep(0.05)
+    assert "/bin/old" in fleetctl("cat a")
+
+
+def test_updated_instances_end_on_different_machines(fleetctl, tmp_path):
+    (tmp_path / "a@.service").write_text(OLD)
+    fleetctl("start a@1 a@2 a@3")
+    (tmp_path / "a@.service").write_text(NEW)
+    fleetctl("start --replace a@*")
+    assert len(set(fleetctl("list-units --fields=machine --no-legend").split())) == 3
+
+
+def test_a_sick_machine_does_not_keep_a_global_update_from_the_others(
+    fleetctl, tmp_path, monkeypatch
+):
+    break_on(monkeypatch, lambda key, text: MACHINES[0].id in key)
+    (tmp_path / "all.service").write_text(f"{OLD}[X-Fleet]\nGlobal=true\n")
+    fleetctl("start all", 1)
+    while fleetctl("list-units").count("running") < 2:
+        time.sleep(0.05)
+    (tmp_path / "all.service").write_text(f"{NEW}[X-Fleet]\nGlobal=true\n")
+    assert "it was down before, and keeps the new" in fleetctl("start --replace all", 1)
+    assert len(set(fleetctl("list-units --fields=hash --no-legend").split())) == 1
+    assert "/bin/new" in fleetctl("cat all")
+
+
+def test_a_version_that_fits_nowhere_does_not_stop_the_old_one(fleetctl, tmp_path):
+    (tmp_path / "a.service").write_text(OLD)
+    fleetctl("start a")
+    before = fleetctl("list-units --json")
+    (tmp_path / "a.service").write_text(f"{NEW}[X-Fleet]\nMachineMetadata=zone=b\n")
+    assert "fits no machine: 2 machines without zone=b: rolled" in fleetctl("start --replace a", 1)
+    assert fleetctl("list-units --json") == before
+
+
+def test_an_interruption_is_announced(fleetctl, tmp_path):
+    (tmp_path / "db.service").write_text(f"{OLD}[X-Fleet]\nSingleWriter=true\n")
+    fleetctl("start db")
+    (tmp_path / "db.service").write_text(f"{NEW}[X-Fleet]\nSingleWriter=true\n")
+    assert "is down while it is replaced: it must not run twice" in fleetctl("start --replace db")
+    assert "stops before it starts elsewhere: it must not run twice" in fleetctl("drain 10.0.0.1")
+
+
+@pytest.mark.parametrize("older", ["server", "leader"])
+def test_an_older_cluster_is_updated_and_drained(fleetctl, tmp_path, monkeypatch, older):
+    if older == "server":
+        testkit.serve_only(monkeypatch, lambda path: "updates" not in path)
+    else:
+        monkeypatch.setattr(leader, "MOVER", "")
+        monkeypatch.setattr(leader, "pursue", lambda cluster: ())
+        monkeypatch.setattr(goal_backend, "TAKEOVER_S", 0.0)
+    (tmp_path / "a.service").write_text(OLD)
+    fleetctl("start a")
+    output = fleetctl("drain 10.0.0.1")
+    assert "moved to" in output and ("older release" in output) == (older == "leader")
+    (tmp_path / "a.service").write_text(f"{NEW}ExecStartPre={testkit.FAILURE_MARKER}\n")
+    assert "rolled back" in fleetctl("start --replace a", 1)
+    assert "/bin/old" in fleetctl("cat a")

@@ -35,6 +35,7 @@ from services.fleet.registry.members import Members
 from services.fleet.scoped_tasks import TaskScope
 from services.lib.errors import StrakeError
 from services.lib.machine import identity
+from services.lib.runtime.tasks import running
 from services.lib.systemd import machine_id
 from services.lib.systemd.manager import Systemd, connected
 from services.lib.systemd.notify import sd_notify
@@ -45,6 +46,14 @@ log = logging.getLogger("strake.fleet")
 SERVICE = "fleet.service"
 SOCKET = "unix:///run/fleet.sock"
 """The API's socket if the daemon is not socket-activated."""
+_STOP_EXTENSION_S = 30
+
+
+async def _extend_stop_timeout() -> None:
+    """Have systemd wait for fleetd while that waits for units, which have their own timeouts."""
+    while True:
+        sd_notify(f"EXTEND_TIMEOUT_USEC={_STOP_EXTENSION_S * 1_000_000}")
+        await asyncio.sleep(_STOP_EXTENSION_S / 6)
 
 
 class Daemon:
@@ -126,7 +135,8 @@ class Daemon:
                 for task in tasks:
                     task.cancel()
                 if await systemd.is_stopping(SERVICE):
-                    await units.stop_cut_off_units()
+                    async with running(agent.keep_lease(), _extend_stop_timeout()):
+                        await units.stop_cut_off_units()
                 monitor.cancel()
         hosted.etcd.close()
 

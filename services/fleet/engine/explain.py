@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from services.fleet.engine.records import Job
 from services.fleet.engine.state import SHORT_ID_LENGTH, ClusterState
 from services.fleet.model import CutOff, JobState
 from services.lib.text.plural import counted
@@ -20,7 +21,7 @@ def explain(cluster: ClusterState, name: str) -> tuple[str, ...]:
         live = [machine_id for machine_id, host in cluster.hosts.items() if host.alive]
         count = sum(machine_id in job.assignments for machine_id in live)
         locations = f"{name} is on {count} of {len(live)} machines"
-        return (locations, *_infeasible_reasons(cluster, name))
+        return (locations, *infeasible_reasons(cluster, job))
     if job.holder is not None:
         machine_id = job.holder.machine.id[:SHORT_ID_LENGTH]
         assignment = job.assignments.get(job.holder.machine.id)
@@ -33,7 +34,7 @@ def explain(cluster: ClusterState, name: str) -> tuple[str, ...]:
     return (
         f"{name} is waiting for a machine",
         *_unmet_dependencies(cluster, name),
-        *_infeasible_reasons(cluster, name),
+        *infeasible_reasons(cluster, job),
     )
 
 
@@ -71,8 +72,8 @@ def _unmet_dependencies(cluster: ClusterState, name: str) -> list[str]:
     return lines
 
 
-def _infeasible_reasons(cluster: ClusterState, name: str) -> list[str]:
-    job = cluster.jobs[name]
+def infeasible_reasons(cluster: ClusterState, job: Job) -> list[str]:
+    """Return how many of the machines without a unit are ruled out for each reason."""
     counts = Counter(
         cluster.infeasible_reason(host, job)
         for machine_id, host in cluster.hosts.items()

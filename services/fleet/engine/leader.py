@@ -2,6 +2,9 @@
 
 A new leader rebuilds its state from the registry. Each decision is guarded by the leader key, so a
 former leader cannot commit anything.
+
+A leader of a release without goals would leave drains and updates undone, so this engine takes over
+from it, as fleet 1.0's took over from older versions.
 """
 
 from __future__ import annotations
@@ -14,12 +17,15 @@ from collections.abc import Sequence, Set
 
 from services.fleet import architecture
 from services.fleet.engine.heap_freezer import HeapFreezer
+from services.fleet.engine.mover import pursue
 from services.fleet.engine.scheduler import Decision, step
 from services.fleet.engine.state import ClusterState
+from services.fleet.goals import GoalDecision
 from services.fleet.metrics import Metrics
 from services.fleet.model import MIN_HEALTHY_S, Placement, Removal
 from services.fleet.registry import Guard, Registry, StoreError
 from services.fleet.registry.election import campaign
+from services.fleet.registry.goal_keys import LEADER, MOVER
 from services.fleet.registry.retry import Retry
 from services.fleet.scoped_tasks import TaskScope
 
@@ -59,7 +65,7 @@ class Engine:
         while True:
             try:
                 store = self._registry.store
-                await campaign(store, "engine", self._machine_id, self._ttl, self._run_term)
+                await campaign(store, LEADER, self._machine_id, self._ttl, self._run_term, MOVER)
             except StoreError as error:
                 if retry.is_news(error):
                     log.warning("engine paused by a registry error: %s", error)
@@ -83,12 +89,13 @@ class Engine:
         with HeapFreezer(cluster) as freezer:
             async with self._registry.feed() as feed:
                 async for events in feed:
-                    decisions = list[Decision]()
+                    decisions = list[Decision | GoalDecision]()
                     for count, event in enumerate(events, 1):
                         decisions += step(cluster, event)
                         freezer.maybe_freeze()
                         if count % _YIELD_EVERY == 0:
                             await asyncio.sleep(0)  # Let the lease renewals run.
+                    decisions += pursue(cluster)
                     conflicts = await self._registry.write(decisions, leader_guard)
                     self._record_metrics(decisions, {decision.unit for decision in conflicts})
                     if conflicts:
@@ -97,6 +104,9 @@ class Engine:
                     if cluster.timers:
                         feed.enqueue_later(tuple(cluster.timers), MIN_HEALTHY_S)
                         cluster.timers.clear()
+                    while cluster.new_deadlines:
+                        deadline = cluster.new_deadlines.pop()
+                        feed.enqueue_later([deadline], deadline.seconds)
                     if machines := unlabelled.after(events):
                         await self._registry.default_metadata(
                             machines, architecture.KEY, architecture.DEFAULT
@@ -108,10 +118,14 @@ class Engine:
         if item is None or item.value != leader_guard.value:
             raise StoreError("this engine is no longer the leader")
 
-    def _record_metrics(self, decisions: Sequence[Decision], conflicts: Set[str]) -> None:
+    def _record_metrics(
+        self, decisions: Sequence[Decision | GoalDecision], conflicts: Set[str]
+    ) -> None:
         self._metrics.add("fleet_engine_reconcile_count_total")
         tasks = Counter(
-            (_TASKS[type(decision)], decision.unit in conflicts) for decision in decisions
+            (_TASKS[type(decision)], decision.unit in conflicts)
+            for decision in decisions
+            if isinstance(decision, Decision)
         )
         for (task, failed), count in tasks.items():
             self._metrics.add("fleet_engine_task_count_total", count, type=task)

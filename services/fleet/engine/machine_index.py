@@ -6,6 +6,10 @@ further placements cannot make it feasible again. A lookup is therefore as cheap
 as in an empty one.
 
 For `Spread=`, there is one heap of machines per metadata value, and one heap of the values.
+
+The instances of a template prefer different machines. A lookup passes over the machines that have
+an instance, and settles for the one with the fewest if no other is left. Explicit settings come
+first: it never leaves the `Spread=` value or the affinity score that it would otherwise choose.
 """
 
 from __future__ import annotations
@@ -13,13 +17,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from services.fleet.engine.ranking import Feasibility, Ranking, heap_entry
+from services.fleet.engine.ranking import NO, NOT_NOW, YES, Feasibility, Ranking, heap_entry
 from services.fleet.engine.records import MachineRecord, SchedulingClass, count
 
 AFFINITY_WEIGHT = 10
 """An affinity of weight 1 offsets this many units without requests. 100 offsets a full machine."""
 MAX_RANKED_ENTRIES = 2_000_000
 """The limit on entries in all rankings, about 300 MB. The least recently used are evicted."""
+MAX_PASSED_OVER = 32
+"""A lookup passes over at most this many machines. A template on so many survives any of them."""
 
 Key = tuple[SchedulingClass, frozenset[int], str]
 """The scheduling class, the common ports and the `Spread=` metadata key."""
@@ -110,46 +116,58 @@ class MachineIndex:
             group.offer(value)
 
     def best_host(
-        self, key: Key, template: str, excluded: frozenset[int] | set[int]
+        self, key: Key, template: str, excluded: frozenset[int] | set[int], apart: str = ""
     ) -> tuple[MachineRecord, int] | None:
-        """Return the best host that is not in `excluded` and the number of candidates, or None."""
+        """Return the best host that is not in `excluded` and the number of candidates, or None.
+
+        `template` is counted for `Spread=`, and `apart` is the template whose instances to avoid.
+        """
         if not key[2]:
-            return self._best(key, "", excluded)
+            return self._best(key, "", excluded, apart)
         group = self._spread(template, key[2])
         found: list[tuple[MachineRecord, int]] = []
 
         def fits(value_index: int) -> Feasibility:
-            result = self._best(key, group.values[value_index], excluded)
+            result = self._best(key, group.values[value_index], excluded, apart)
             if result is None:
-                return (
-                    Feasibility.NOT_NOW
-                    if len(self._ranking(key, group.values[value_index]))
-                    else Feasibility.NO
-                )
+                return NOT_NOW if len(self._ranking(key, group.values[value_index])) else NO
             found.append(result)
-            return Feasibility.YES
+            return YES
 
         group.ranking(key).first(fits)
         return found[0] if found else None
 
     def _best(
-        self, key: Key, value: str, excluded: frozenset[int] | set[int]
+        self, key: Key, value: str, excluded: frozenset[int] | set[int], apart: str
     ) -> tuple[MachineRecord, int] | None:
         (scheduling_class, ports, _), hosts = key, self.hosts
         taken = [self.ports[port] for port in ports if port in self.ports]
+        passed_over: list[MachineRecord] = []
+
+        def is_feasible(host: MachineRecord) -> bool:
+            if host.infeasible_reason(scheduling_class):
+                return False
+            return not (taken and any(host.index in users for users in taken))
 
         def fits(index: int) -> Feasibility:
             if index in excluded:
-                return Feasibility.NOT_NOW
-            if hosts[index].infeasible_reason(scheduling_class):
-                return Feasibility.NO
-            if taken and any(index in users for users in taken):
-                return Feasibility.NO
-            return Feasibility.YES
+                return NOT_NOW
+            host = hosts[index]
+            if apart in host.instances and len(passed_over) < MAX_PASSED_OVER:
+                # Such a host is seldom needed, so it is checked only if it may well be ruled out.
+                if (scheduling_class.conflicts or host.machine.cordoned) and not is_feasible(host):
+                    return NO
+                passed_over.append(host)
+                return NOT_NOW
+            return YES if is_feasible(host) else NO
 
         ranking = self._ranking(key, value)
         found = ranking.first(fits)
-        return None if found is None else (hosts[found], len(ranking))
+        best = None if found is None else hosts[found]
+        if passed_over and (best is None or apart in best.instances or scheduling_class.affinities):
+            candidates = list(filter(is_feasible, [*passed_over, best] if best else passed_over))
+            best = _with_fewest(apart, candidates, scheduling_class) if candidates else None
+        return None if best is None else (best, len(ranking))
 
     def _spread(self, template: str, spread: str) -> SpreadCounts:
         group = self._spreads.get((template, spread))
@@ -197,3 +215,13 @@ class MachineIndex:
             return heap_entry(load - AFFINITY_WEIGHT * score, index)
 
         return by_affinity
+
+
+def _with_fewest(
+    template: str, ranked: list[MachineRecord], scheduling_class: SchedulingClass
+) -> MachineRecord:
+    """Return the first host with the fewest instances, among those as preferred as the first."""
+    score = scheduling_class.affinity_score
+    wanted = score(ranked[0].machine.metadata)
+    preferred = (host for host in ranked if score(host.machine.metadata) >= wanted)
+    return min(preferred, key=lambda host: host.instances.get(template, 0))

@@ -100,7 +100,7 @@ def test_no_feasible_unit_stays_pending(seed):
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_chosen_machine_is_feasible_and_has_the_best_load(seed):
+def test_chosen_machine_is_feasible_and_has_the_fewest_siblings_and_the_best_load(seed):
     rng = random.Random(seed)
     harness = Harness(*(random_machine(rng, index) for index in range(4)))
     cluster = harness.cluster
@@ -109,15 +109,22 @@ def test_chosen_machine_is_feasible_and_has_the_best_load(seed):
         job = ClusterState().add_job(subject)
         feasible = [host for host in cluster.hosts.values() if fits(cluster, host, job)]
         loads = {host.machine.id: host.load for host in feasible}
+        template = subject.name.partition("@")[0]
+        siblings = {
+            host.machine.id: sum(name.startswith(f"{template}@") for name in host.jobs)
+            for host in feasible
+        }
         harness.send(UnitSet(subject))
         where = harness.holder(subject)
         if subject.desired is JobState.INACTIVE or not feasible:
             assert where == "-"
         elif subject.requirements.spread:
             assert where in loads
+        elif subject.requirements.pack:
+            assert loads[where] == max(loads.values())
         else:
-            best = max if subject.requirements.pack else min
-            assert loads[where] == best(loads.values())
+            ranks = {key: (siblings[key], load) for key, load in loads.items()}
+            assert ranks[where] == min(ranks.values())
 
 
 @pytest.mark.parametrize("seed", range(30))

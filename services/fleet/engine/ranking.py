@@ -27,6 +27,10 @@ class Feasibility(Enum):
     """Infeasible until further notice. The item is dropped until it is offered again."""
 
 
+YES, NOT_NOW, NO = Feasibility
+"""Every placement uses these several times, and an enum's attributes are slow to look up."""
+
+
 def heap_entry(rank: int, item: int) -> int:
     """Return the heap entry of an item with this rank."""
     return rank << _ITEM_BITS | item
@@ -75,11 +79,11 @@ class Ranking:
                 heapreplace(heap, current)
                 continue
             fit = fits(item)
-            if fit is Feasibility.YES:
+            if fit is YES:
                 found = item
                 break
             heappop(heap)
-            if fit is Feasibility.NO:
+            if fit is NO:
                 del live[item]
             else:
                 skipped.append(entry)

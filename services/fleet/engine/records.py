@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from services.fleet.engine.failures import UP, is_serving
 from services.fleet.engine.patterns import matches
 from services.fleet.engine.rollout import Rollout
 from services.fleet.model import (
@@ -20,8 +21,6 @@ from services.fleet.model import (
 )
 from services.lib.text.sizes import mebibytes
 
-UP = frozenset({"active", "reloading"})
-"""The systemd active states in which a unit counts as running."""
 FULL_LOAD = 1000
 """The load of a fully used machine, relative to a load of 1 for each unit."""
 
@@ -81,6 +80,14 @@ class MachineRecord:
     """For each glob, the number of units on this host that it matches."""
     named: dict[str, int] = field(default_factory=dict)
     """For each glob, the number of units on this host that list it in Conflicts= or Replaces=."""
+    instances: dict[str, int] = field(default_factory=dict)
+    """For each template, the number of its instances on this host."""
+    interruptions: dict[str, str] = field(default_factory=dict)
+    """What its current drain has announced; see `DrainReport`."""
+
+    def instances_of(self, job: Job) -> int:
+        """Return the number of instances of a unit's template here, which may include the unit."""
+        return self.instances.get(job.template, 0)
 
     def account(self, resources: Resources, declared: Resources, sign: int) -> None:
         """Add (`sign` 1) or subtract (`sign` -1) a unit's resources.
@@ -160,6 +167,10 @@ class Job:
     unit: Unit
     matched: tuple[str, ...] = ()
     """The known globs that match the unit's name."""
+    template: str = ""
+    """The name of the unit's template, or an empty string if the unit is no instance."""
+    revision: int = 0
+    """The modification revision of the stored unit."""
     holder: MachineRecord | None = None
     assignments: dict[str, Assignment] = field(default_factory=dict)
     """The current assignments, by machine ID."""
@@ -175,6 +186,10 @@ class Job:
     pending_key: object = None
     """The key of the pending queue that contains this job, or None."""
     reason: str = ""
+    destination: MachineRecord | None = None
+    """The machine for which the unit is being stopped."""
+    failed_moves: dict[str, str] = field(default_factory=dict)
+    """Why the unit has come back from each machine, since it was last asked to move."""
 
     @property
     def should_be_scheduled(self) -> bool:
@@ -185,6 +200,32 @@ class Job:
     def assignment(self) -> Assignment:
         """The assignment that the unit's holder should have."""
         return Assignment(self.unit.desired, self.unit.hash, self.unit.restarted, self.exclusive)
+
+    @property
+    def is_placed(self) -> bool:
+        """Whether the unit has a live holder, from which it is not being removed."""
+        return self.holder is not None and self.is_wanted_on(self.holder)
+
+    @property
+    def has_one_version(self) -> bool:
+        """Whether no machine is meant to run another version than the current one."""
+        return all(found.hash in ("", self.unit.hash) for found in self.assignments.values())
+
+    def is_wanted_on(self, host: MachineRecord) -> bool:
+        """Return whether a live machine has the unit, and has not been told to release it."""
+        assignment = self.assignments.get(host.machine.id)
+        return host.alive and assignment is not None and assignment.desired is not JobState.INACTIVE
+
+    def is_serving(self, host: MachineRecord) -> bool:
+        """Return whether any version of the unit is healthy on a machine, and is meant to stay."""
+        return self.is_wanted_on(host) and is_serving(self.states.get(host.machine.id))
+
+    def is_running_on(self, host: MachineRecord) -> bool:
+        """Return whether the unit has processes on a machine, whoever has started it."""
+        state = self.states.get(host.machine.id)
+        if state is None or state.sub == "exited":
+            return False
+        return state.active in UP or state.active == "activating"
 
     def is_converged(self, machine_id: str) -> bool:
         """Return whether a machine reports the current version of the unit in its desired state."""

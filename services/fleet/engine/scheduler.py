@@ -2,8 +2,11 @@
 
 The rules, in order of priority:
 
-1. A healthy unit is not moved. A new leader that reads a converged registry makes no decisions.
-2. A unit has one holder. It moves only after the holder has released it or has gone down.
+1. A healthy unit is not moved, unless a goal or its own requirements demand it. A new leader that
+   reads a converged registry makes no decisions.
+2. A unit has one holder. That changes when the holder has released it or has gone down, or when
+   the unit starts elsewhere first; see `moves`. Its old copy then runs until the new one is
+   healthy, and becomes the holder again if the new one fails.
 3. The units of a machine that goes down are rescheduled at once, except with `CutOff.STAY`. With
    `CutOff.KEEP`, the old assignment remains until the unit runs elsewhere, so a machine that
    returns before then keeps running the unit without interruption.
@@ -21,12 +24,18 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import replace
 
-from services.fleet.engine.records import UP, Job, MachineRecord
+from services.fleet.engine import moves
+from services.fleet.engine.failures import UP
+from services.fleet.engine.moves import Move
+from services.fleet.engine.records import Job, MachineRecord
 from services.fleet.engine.rollout import Rollout
 from services.fleet.engine.state import SHORT_ID_LENGTH, ClusterState
 from services.fleet.events import (
     AssignmentsObserved,
+    DeadlinePassed,
     Event,
+    GoalGone,
+    GoalSet,
     HealthTimerFired,
     MachineGone,
     MachineSet,
@@ -36,11 +45,10 @@ from services.fleet.events import (
     UnitReleased,
     UnitSet,
 )
+from services.fleet.goals import Failure
 from services.fleet.model import Assignment, CutOff, JobState, Placement, Removal, Unit, UnitState
 
 Decision = Placement | Removal
-
-RELEASE = Assignment(JobState.INACTIVE)
 
 
 def step(cluster: ClusterState, event: Event) -> tuple[Decision, ...]:
@@ -49,10 +57,12 @@ def step(cluster: ClusterState, event: Event) -> tuple[Decision, ...]:
     `cluster` assumes that the decisions succeed. If one fails, the caller must correct the state
     with an `AssignmentsObserved` event.
     """
-    return _Step(cluster).apply(event)
+    return Scheduler(cluster).apply(event)
 
 
-class _Step:
+class Scheduler:
+    """One round of decisions, which follow from an event or from a goal."""
+
     def __init__(self, cluster: ClusterState) -> None:
         self.cluster = cluster
         self.decisions: list[Decision] = []
@@ -64,7 +74,7 @@ class _Step:
     def apply(self, event: Event) -> tuple[Decision, ...]:
         match event:
             case UnitSet(unit):
-                self.on_unit_set(unit)
+                self.on_unit_set(unit).revision = event.revision
             case UnitGone(name):
                 if name in self.cluster.jobs:
                     job = self.cluster.jobs[name]
@@ -82,15 +92,28 @@ class _Step:
                 self.on_state_set(state)
             case HealthTimerFired():
                 self.on_health_timer(event)
+            case GoalSet(goal):
+                self.cluster.goals[goal.id] = goal
+                self.cluster.index_updates()
+            case GoalGone(goal_id):
+                self.cluster.remove_goal(goal_id)
+            case DeadlinePassed(subject):
+                self.cluster.pass_deadline(event)
+                if subject in self.cluster.jobs:
+                    self.enqueue([subject])
             case Ready():
                 self.cluster.ready = True
                 self.queue.extend(self.cluster.jobs.values())
+        self.settle()
+        return tuple(self.decisions)
+
+    def settle(self) -> None:
+        """Make the decisions that follow from what has changed so far."""
         while self.cluster.ready and (self.queue or self.freed):
             if self.queue:
                 self.reconcile(self.queue.popleft())
             else:
                 self.retry_pending_on(self.freed.pop(next(iter(self.freed))))
-        return tuple(self.decisions)
 
     def mark_freed(self, host: MachineRecord) -> None:
         """Schedule a retry of the pending units on `host` for the end of this step."""
@@ -103,12 +126,14 @@ class _Step:
 
     # Events
 
-    def on_unit_set(self, unit: Unit) -> None:
+    def on_unit_set(self, unit: Unit) -> Job:
         job = self.cluster.jobs.get(unit.name)
         if job is None:
             job = self.cluster.add_job(unit)
         else:
             self.cluster.clear_pending(job)
+            if unit.contents != job.unit.contents:
+                job.failed_moves.clear()
             if unit.requirements != job.unit.requirements:
                 for machine_id in job.assignments:
                     self.mark_freed(self.cluster.hosts[machine_id])
@@ -117,6 +142,7 @@ class _Step:
         self.queue.append(job)
         self.enqueue(self.cluster.pending.get(unit.name, ()))
         self.enqueue_successors(job)
+        return job
 
     def on_machine_up(self, host: MachineRecord) -> None:
         self.enqueue(host.jobs)
@@ -253,21 +279,44 @@ class _Step:
         assignment = job.assignments.get(machine_id)
         if assignment is None or assignment.desired is JobState.INACTIVE:
             return  # Reconciled again once the machine has released the unit.
-        if assignment.hash != job.unit.hash and self.start_replacement(job, host, assignment):
+        is_outdated = assignment.hash != job.unit.hash
+        if is_outdated and self.start_replacement(job, host, assignment):
             return
-        reason = self.eviction_reason(job, host)
-        if reason:
-            self.unassign(job, host, reason)
+        if job.unit.requirements.machine_of and self.rejoin_peers(job):
+            return
+        if reason := self.eviction_reason(job, host):
+            # An update goes back if the new version fits nowhere, so the old one need not stop.
+            is_on_trial = is_outdated and job.unit.name in self.cluster.updating
+            if not (is_on_trial and isinstance(moves.plan(self.cluster, job, host), str)):
+                self.evict(job, host, reason)
             return
         if assignment != self.assignment_for(job, machine_id)[0]:
             self.assign(job, host, job.reason or "it is already running there", host)
-        others = [other_id for other_id in job.assignments if other_id != machine_id]
-        launched = job.unit.desired is JobState.LAUNCHED
-        if others and (self.check_healthy(job, machine_id) or not launched):
-            for other in others:
-                self.unassign(
-                    job, self.cluster.hosts[other], f"it runs on {machine_id[:SHORT_ID_LENGTH]}"
-                )
+        if len(job.assignments) > 1:
+            self.end_overlap(job, host)
+
+    # Moves
+
+    def begin(self, move: Move, reason: str) -> None:
+        """Begin a move. Units that stop first wait for the others, which may yet come back."""
+        source = move.source.machine.id[:SHORT_ID_LENGTH]
+        for job in move.starting_first:
+            self.place(job, move.target, f"it has moved from {source}: {reason}")
+        starting = {job.unit.name for job in move.starting_first}
+        for job in move.stopping_first:
+            job.destination = move.target
+            is_main = not job.unit.requirements.machine_of
+            if is_main or not starting:
+                self.unassign(job, move.source, reason, graceful=True)
+
+    def evict(self, job: Job, host: MachineRecord, reason: str) -> None:
+        """Take a unit off a machine on which it may not stay. If possible, it starts first."""
+        if job.holder is host and job.is_serving(host):
+            move = moves.plan(self.cluster, job, host)
+            if isinstance(move, Move) and job in move.starting_first:
+                self.begin(move, reason)
+                return
+        self.unassign(job, host, reason, graceful=True)
 
     def start_replacement(self, job: Job, host: MachineRecord, assignment: Assignment) -> bool:
         """Start a unit's new version on another machine while the old version keeps running.
@@ -275,34 +324,99 @@ class _Step:
         If a machine still has the requested version, the unit moves back there. Return False if the
         unit has to be updated in place instead.
         """
-        name, target, state = job.unit.name, job.assignment, job.states.get(host.machine.id)
+        target, state = job.assignment, job.states.get(host.machine.id)
         if (
             job.exclusive
             or assignment.exclusive
-            or name in self.cluster.keepers
+            or job.unit.name in self.cluster.keepers
             or not target.desired is assignment.desired is JobState.LAUNCHED
         ):
             return False
-        for machine_id, other in job.assignments.items():
-            other_host = self.cluster.hosts[machine_id]
-            if other_host.alive and (other.hash, other.desired) == (target.hash, target.desired):
-                self.place(job, other_host, "it kept running there")
+        for other in moves.old_hosts(self.cluster, job):
+            found = job.assignments[other.machine.id]
+            if (found.hash, found.desired) == (target.hash, target.desired):
+                self.place(job, other, "it kept running there")
                 self.queue.append(job)
                 return True
-        pinned = job.unit.requirements.machine or job.unit.requirements.machine_of
-        if pinned or self.cluster.followers.get(name) or len(job.assignments) > 1:
+        if moves.old_hosts(self.cluster, job) or state is None or state.active not in UP:
             return False
-        if state is None or state.active not in UP:
+        move = self.plan_update(job, host)
+        if isinstance(move, str):
             return False
-        best = self.cluster.best_host(job, exclude=host)
-        if best is None:
-            return False
-        previous = host.machine.id[:SHORT_ID_LENGTH]
-        self.place(job, best[0], f"the new version starts there while {previous} runs the old one")
+        self.begin(move, "the new version starts while the old one runs")
         return True
+
+    def plan_update(self, job: Job, host: MachineRecord) -> Move | str:
+        """Return the move by which a unit is updated, or the reason why it restarts in place."""
+        if peers := job.unit.requirements.machine_of:
+            return f"it follows {peers[0]}"
+        move = moves.plan(self.cluster, job, host)
+        if isinstance(move, str):
+            return move
+        for other in move.stopping_first:
+            if other is job:
+                return "it must not run twice"
+            if other.exclusive or not other.unit.requirements.machine_of:
+                return f"{other.unit.name} would have to move with it"
+        return move
+
+    def rejoin_peers(self, job: Job) -> bool:
+        """Follow the units in `MachineOf=` back to a machine on which the unit has kept running."""
+        for other in moves.old_hosts(self.cluster, job):
+            if all(self.current_host(peer) is other for peer in job.unit.requirements.machine_of):
+                self.place(job, other, "it kept running there")
+                self.queue.append(job)
+                return True
+        return False
+
+    def end_overlap(self, job: Job, host: MachineRecord) -> None:
+        """Stop a group's old copies once the new ones are healthy, or go back if one has failed."""
+        machine_id = host.machine.id
+        group = [each for each in moves.group_of(self.cluster, job) if len(each.assignments) > 1]
+        launched = [each for each in group if each.unit.desired is JobState.LAUNCHED]
+        unproven = [each for each in launched if not self.check_healthy(each, machine_id)]
+        if unproven:
+            self.go_back_on_failure(group, unproven, host)
+            return
+        reason = f"it runs on {machine_id[:SHORT_ID_LENGTH]}"
+        for member in group:
+            self.cluster.clear_deadline(member.unit.name)
+            if moves.old_hosts(self.cluster, member):  # Otherwise it has come back.
+                member.failed_moves.clear()
+            for other in self.cluster.hosts_of(member):
+                if other is not host:
+                    self.unassign(member, other, reason, graceful=True)
+
+    def go_back_on_failure(
+        self, group: list[Job], unproven: list[Job], host: MachineRecord
+    ) -> None:
+        """Return a group to its old copies if a new one has failed, except in an update."""
+        if not all(member.has_one_version for member in group):
+            return
+        for job in unproven:
+            old = next(filter(job.is_serving, moves.old_hosts(self.cluster, job)), None)
+            if old is None or not (failure := self.failure_of_new_copy(job, host)):
+                continue
+            reason = f"the new copy of {moves.describe(job.unit.name, failure)}"
+            for member in [each for each in group if each.is_wanted_on(old)]:
+                member.failed_moves[host.machine.id] = reason
+                self.place(member, old, f"it kept running there, because {reason}")
+                self.unassign(member, host, reason)
+            return
+
+    def failure_of_new_copy(self, job: Job, host: MachineRecord) -> Failure | None:
+        if failure := moves.failure_of(job, host):
+            return failure
+        if self.cluster.is_overdue(job.unit.name, host.machine.id, moves.START_TIMEOUT_S):
+            return Failure("did not come up in time", host.machine.id)
+        return None
+
+    # Global units
 
     def reconcile_global(self, job: Job) -> None:
         rollout, updated = Rollout(), []
+        update = self.cluster.updating.get(job.unit.name)
+        was_down = update.down_on if update else ()
         for machine_id, host in list(self.cluster.hosts.items()):
             assignment = job.assignments.get(machine_id)
             if assignment is None:
@@ -316,6 +430,7 @@ class _Step:
                     updated.append(machine_id)
                 elif (
                     assignment.desired is target.desired is JobState.LAUNCHED
+                    and machine_id not in was_down
                     and self.may_be_running(job, machine_id)
                 ):
                     rollout.remaining.append(machine_id)
@@ -324,7 +439,9 @@ class _Step:
         job.rollout = rollout if rollout.remaining else None
         if job.rollout is not None:
             rollout.in_progress = {
-                machine_id for machine_id in updated if not self.check_healthy(job, machine_id)
+                machine_id
+                for machine_id in updated
+                if machine_id not in was_down and not self.check_healthy(job, machine_id)
             }
             self.advance_rollout(job, rollout)
 
@@ -351,6 +468,8 @@ class _Step:
         if not rollout.remaining:
             job.rollout = None
 
+    # Placement
+
     def eviction_reason(self, job: Job, host: MachineRecord) -> str:
         """Return the reason why a unit must leave `host`, or an empty string if it can stay."""
         requirements = job.unit.requirements
@@ -358,9 +477,12 @@ class _Step:
             return f"it requires MachineID={requirements.machine}"
         if not self.cluster.scheduling_class(job).matches_metadata(host.machine.metadata):
             return "the machine does not match its MachineMetadata="
-        for peer in requirements.machine_of:
-            if self.cluster.jobs.get(peer) is None or self.current_host(peer) is not host:
-                return f"{peer} is no longer on this machine"
+        for name in requirements.machine_of:
+            peer = self.cluster.jobs.get(name)
+            # While a peer is starting elsewhere, it may still come back.
+            is_here = peer and peer.holder and peer.should_be_scheduled and peer.is_wanted_on(host)
+            if not (is_here and (job.holder is host or self.current_host(name) is host)):
+                return f"{name} is no longer on this machine"
         return ""
 
     def current_host(self, name: str) -> MachineRecord | None:
@@ -392,6 +514,11 @@ class _Step:
         if requirements.machine or requirements.machine_of:
             self.schedule_pinned(job)
             return
+        if job.destination is not None:
+            destination, job.destination = job.destination, None
+            if not cluster.infeasible_reason(destination, job):
+                self.place(job, destination, "it was moved there")
+                return
         best = cluster.best_host(job)
         if best is None:
             excluded, ports = cluster.excluded_hosts(job)
@@ -420,12 +547,14 @@ class _Step:
     def place(self, job: Job, host: MachineRecord, reason: str) -> None:
         cluster, previous = self.cluster, job.holder
         cluster.clear_pending(job)
-        if previous is not None and job.exclusive:
-            cluster.remove_assignment(previous, job)
+        if previous is not None:
+            cluster.clear_deadline(job.unit.name)
+            if job.exclusive:
+                cluster.remove_assignment(previous, job)
         job.holder = host
         self.assign(job, host, reason, previous)
         for other in self.replaced_jobs(job, host):
-            self.unassign(other, host, f"it is replaced by {job.unit.name}")
+            self.evict(other, host, f"it is replaced by {job.unit.name}")
         self.enqueue_dependents(job)
 
     def assign(
@@ -474,15 +603,21 @@ class _Step:
         others = [self.cluster.jobs[name] for name in host.jobs if name != job.unit.name]
         return [other for other in others if job.replaces(other)]
 
-    def unassign(self, job: Job, host: MachineRecord, reason: str) -> None:
+    def unassign(
+        self, job: Job, host: MachineRecord, reason: str, *, graceful: bool = False
+    ) -> None:
+        """Remove a unit from a machine. A graceful removal can later be hastened."""
         machine_id, is_holder = host.machine.id, job.holder is host
         if host.alive:
-            if job.assignments[machine_id].desired is JobState.INACTIVE:
+            before = job.assignments[machine_id]
+            if before.desired is JobState.INACTIVE and (graceful or not before.graceful):
                 return
-            job.assignments[machine_id] = RELEASE
+            job.assignments[machine_id] = Assignment(JobState.INACTIVE, graceful=graceful)
         else:
             self.cluster.remove_assignment(host, job)
-        self.decisions.append(Removal(job.unit.name, machine_id, reason, not host.alive, is_holder))
+        self.decisions.append(
+            Removal(job.unit.name, machine_id, reason, not host.alive, is_holder, graceful)
+        )
         self.enqueue_dependents(job)
 
     def enqueue_dependents(self, job: Job) -> None:

@@ -1,13 +1,17 @@
-"""The engine's in-memory cluster state and its indexes. Only `scheduler.step` modifies it."""
+"""The engine's in-memory cluster state and its indexes. Only the engine modifies it."""
 
 from __future__ import annotations
 
+import sys
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 
 from services.fleet.engine.machine_index import Key, MachineIndex
 from services.fleet.engine.patterns import Patterns, is_glob
 from services.fleet.engine.records import Job, MachineRecord, SchedulingClass, count
-from services.fleet.events import HealthTimerFired
+from services.fleet.events import DeadlinePassed, HealthTimerFired
+from services.fleet.goals import Goal, UnitUpdate, Update
 from services.fleet.model import Assignment, FleetMachine, Resources, Unit
 
 SHORT_ID_LENGTH = 8
@@ -37,6 +41,20 @@ class ClusterState:
         """The units that could not be placed, in queues keyed by the condition that blocks them."""
         self.keepers: dict[str, MachineRecord] = {}
         """Maps a unit name to the host that keeps the unit although the registry disagrees."""
+        self.goals: dict[str, Goal] = {}
+        """The updates and rebalancings, by ID."""
+        self.drained: dict[str, MachineRecord] = {}
+        """The machines that have a drain, by ID."""
+        self.updating: dict[str, UnitUpdate] = {}
+        """The units that an update is replacing or restoring now."""
+        self.decided: dict[str, object] = {}
+        """The last decision about each goal and each drained machine, so that none is repeated."""
+        self.new_deadlines: list[DeadlinePassed] = []
+        """Events that the caller of `step` must remove and deliver after their `seconds`."""
+        self._deadlines: dict[str, DeadlinePassed] = {}
+        self._overdue: set[str] = set()
+        self._instances: dict[str, dict[str, Job]] = {}
+        """The instances of each template, by name."""
         self._full_disks: set[str] = set()
         self._index = MachineIndex()
         self._patterns = Patterns()
@@ -49,7 +67,12 @@ class ClusterState:
 
     def add_job(self, unit: Unit) -> Job:
         """Add a new unit and index its references to other units."""
-        job = self.jobs[unit.name] = Job(unit, self._patterns.add_name(unit.name))
+        name = unit.name
+        job = self.jobs[name] = Job(unit, self._patterns.add_name(name))
+        prefix, _, rest = name.partition("@")
+        if rest:
+            job.template = sys.intern(f"{prefix}@.{rest.rpartition('.')[2]}")
+            self._instances.setdefault(job.template, {})[name] = job
         self._index_references(job)
         return job
 
@@ -60,7 +83,7 @@ class ClusterState:
             return
         hosts = [self.hosts[machine_id] for machine_id in job.assignments]
         for host in hosts:
-            self._remove_from_host(host, job)
+            self.remove_from_host(host, job)
         self._unindex_references(job)
         job.unit, job.scheduling_class = unit, None
         # Hide the assignments while the job's own globs are indexed, or they would count twice.
@@ -68,14 +91,38 @@ class ClusterState:
         self._index_references(job)
         job.assignments = assignments
         for host in hosts:
-            self._add_to_host(host, job)
+            self.add_to_host(host, job)
 
     def remove_job(self, job: Job) -> None:
         """Remove a job that has no assignments."""
         self._unindex_references(job)
         self._patterns.remove_name(job.unit.name)
         self.clear_pending(job)
+        self.clear_deadline(job.unit.name)
         del self.jobs[job.unit.name]
+        if job.template:
+            del self._instances[job.template][job.unit.name]
+
+    def siblings(self, job: Job) -> Iterator[Job]:
+        """Yield the other instances of a unit's template."""
+        return (
+            other for other in self._instances.get(job.template, {}).values() if other is not job
+        )
+
+    def hosts_of(self, job: Job) -> list[MachineRecord]:
+        """Return the machines to which a unit is assigned."""
+        return [self.hosts[machine_id] for machine_id in job.assignments]
+
+    def is_last_healthy_copy(self, job: Job, host: MachineRecord) -> bool:
+        """Return whether a unit serves on `host`, and no other copy or instance does anywhere."""
+        if not job.is_serving(host):
+            return False
+        copies = (
+            (each, place) for each in (job, *self.siblings(job)) for place in self.hosts_of(each)
+        )
+        return not any(
+            each.is_serving(place) for each, place in copies if (each, place) != (job, host)
+        )
 
     def _index_references(self, job: Job) -> None:
         name, requirements = job.unit.name, job.unit.requirements
@@ -172,6 +219,37 @@ class ClusterState:
             new += peers
         return other in known
 
+    # Goals and deadlines
+
+    def index_updates(self) -> None:
+        """Derive `updating` from the goals."""
+        updates = (goal for goal in self.goals.values() if isinstance(goal, Update))
+        current = (goal.current for goal in updates if not goal.done)
+        self.updating = {unit.name: unit for unit in current if unit}
+
+    def remove_goal(self, goal_id: str) -> None:
+        self.goals.pop(goal_id, None)
+        self.decided.pop(goal_id, None)
+        self.clear_deadline(goal_id)
+        self.index_updates()
+
+    def is_overdue(self, subject: str, stage: object, seconds: float) -> bool:
+        """Return whether `seconds` have passed since this was first asked about a stage."""
+        deadline = self._deadlines.get(subject)
+        if deadline is None or deadline.stage != stage:
+            self._overdue.discard(subject)
+            deadline = self._deadlines[subject] = DeadlinePassed(subject, stage, seconds)
+            self.new_deadlines.append(deadline)
+        return subject in self._overdue
+
+    def pass_deadline(self, deadline: DeadlinePassed) -> None:
+        if self._deadlines.get(deadline.subject) is deadline:
+            self._overdue.add(deadline.subject)
+
+    def clear_deadline(self, subject: str) -> None:
+        if self._deadlines.pop(subject, None):
+            self._overdue.discard(subject)
+
     # Machines
 
     def host(self, machine_id: str) -> MachineRecord:
@@ -200,6 +278,8 @@ class ClusterState:
                 del self.keepers[name]
         self.keepers.update(dict.fromkeys(machine.kept, host))
         (self._full_disks.add if machine.disk_full else self._full_disks.discard)(machine.id)
+        if machine.drain != host.machine.drain:
+            self._set_drain(host, machine)
         host.machine, host.alive = machine, True
         for job, _ in counted:
             self._count_spread(host, job, 1)
@@ -207,18 +287,36 @@ class ClusterState:
         self._index.offer(host)
         return host
 
+    def _set_drain(self, host: MachineRecord, machine: FleetMachine) -> None:
+        if machine.drain:
+            self.drained[machine.id] = host
+        else:
+            del self.drained[machine.id]
+        host.interruptions.clear()
+        for name in host.jobs:
+            self.jobs[name].failed_moves.clear()
+
+    @contextmanager
+    def reservations(self) -> Iterator[Reservations]:
+        """Yield a way to count units where they are going to be. It is all undone afterwards."""
+        reservations = Reservations(self)
+        try:
+            yield reservations
+        finally:
+            reservations.undo()
+
     def add_assignment(self, host: MachineRecord, job: Job, assignment: Assignment) -> None:
         """Record a new or changed assignment of `job` to `host`."""
         is_new = host.machine.id not in job.assignments
         job.assignments[host.machine.id] = assignment
         if is_new:
-            self._add_to_host(host, job)
+            self.add_to_host(host, job)
 
     def remove_assignment(self, host: MachineRecord, job: Job) -> None:
         """Remove the assignment of `job` to `host`, along with its reported state and health."""
         machine_id = host.machine.id
         if job.assignments.pop(machine_id, None) is not None:
-            self._remove_from_host(host, job)
+            self.remove_from_host(host, job)
         if job.holder is host:
             job.holder = None
         job.states.pop(machine_id, None)
@@ -236,13 +334,15 @@ class ClusterState:
         self._index.offer(host)
         return True
 
-    def _add_to_host(self, host: MachineRecord, job: Job) -> None:
+    def add_to_host(self, host: MachineRecord, job: Job) -> None:
+        """Count a unit's resources and constraints on a host."""
         host.jobs[job.unit.name] = job.unit.requirements.resources
         self._count_resources(host, job, 1)
         self._count_constraints(host, job, 1)
         self._index.offer(host, capacity_freed=False)
 
-    def _remove_from_host(self, host: MachineRecord, job: Job) -> None:
+    def remove_from_host(self, host: MachineRecord, job: Job) -> None:
+        """Reverse `add_to_host`."""
         self._count_resources(host, job, -1)
         self._count_constraints(host, job, -1)
         del host.jobs[job.unit.name]
@@ -262,6 +362,8 @@ class ClusterState:
             count(host.matched, pattern, sign)
         for pattern in (*requirements.conflicts, *requirements.replaces):
             count(host.named, pattern, sign)
+        if job.template:
+            count(host.instances, job.template, sign)
         self._count_spread(host, job, sign)
 
     def _count_spread(self, host: MachineRecord, job: Job, sign: int) -> None:
@@ -269,28 +371,38 @@ class ClusterState:
         if spread:
             self._index.count(template(job.unit.name), spread, host, sign)
 
-    # MachineRecord selection and pending queues
+    # Machine selection and pending queues
 
     def best_host(
-        self, job: Job, exclude: MachineRecord | None = None
+        self, job: Job, exclude: frozenset[int] = EMPTY
     ) -> tuple[MachineRecord, int] | None:
         """Return the best host for `job` and the number of candidates, or None if no host fits.
 
-        A host with a full disk is chosen only if no other host fits.
+        A host with a full disk is chosen only if no other host fits. `exclude` has host indexes.
         """
         requirements = job.unit.requirements
         excluded, ports = self.excluded_hosts(job)
-        if exclude is not None:
-            excluded |= {exclude.index}
+        if exclude:
+            excluded |= exclude
+        apart = "" if requirements.pack else job.template
         group = template(job.unit.name) if requirements.spread else ""
         usual = self.scheduling_class(job)
         if self._full_disks:
             if usual not in self._classes:
                 self._classes[usual] = replace(usual, avoids_full_disks=True)
             key: Key = (self._classes[usual], ports, requirements.spread)
-            if best := self._index.best_host(key, group, excluded):
+            if best := self._index.best_host(key, group, excluded, apart):
                 return best
-        return self._index.best_host((usual, ports, requirements.spread), group, excluded)
+        return self._index.best_host((usual, ports, requirements.spread), group, excluded, apart)
+
+    def best_other_host(
+        self, job: Job, source: MachineRecord, excluded: Iterable[str]
+    ) -> MachineRecord | None:
+        """Return the best host for a unit that leaves `source`, except for some machine IDs."""
+        self._count_spread(source, job, -1)
+        best = self.best_host(job, frozenset(self.hosts[key].index for key in excluded))
+        self._count_spread(source, job, 1)
+        return best[0] if best else None
 
     def excluded_hosts(self, job: Job) -> tuple[frozenset[int], frozenset[int]]:
         """Return the indexes of the hosts excluded for this job, and the job's common ports.
@@ -341,6 +453,32 @@ class ClusterState:
             if not names:
                 del self.pending[job.pending_key]
             job.pending_key = None
+
+
+class Reservations:
+    """Temporary changes to what counts on each host. The assignments themselves do not change."""
+
+    def __init__(self, cluster: ClusterState) -> None:
+        self._cluster = cluster
+        self._added: list[tuple[MachineRecord, Job]] = []
+        self._removed: list[tuple[MachineRecord, Job, Resources]] = []
+
+    def add(self, host: MachineRecord, job: Job) -> None:
+        """Count a unit on a host to which it is not assigned."""
+        self._cluster.add_to_host(host, job)
+        self._added.append((host, job))
+
+    def remove(self, host: MachineRecord, job: Job) -> None:
+        """Stop counting a unit on a host to which it is assigned."""
+        self._removed.append((host, job, host.jobs[job.unit.name]))
+        self._cluster.remove_from_host(host, job)
+
+    def undo(self) -> None:
+        for host, job in self._added:
+            self._cluster.remove_from_host(host, job)
+        for host, job, used in self._removed:
+            self._cluster.add_to_host(host, job)
+            self._cluster.record_usage(host, job, used)
 
 
 def template(name: str) -> str:

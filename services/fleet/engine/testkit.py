@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from services.fleet.engine import ClusterState, Decision, step
+from services.fleet.engine import ClusterState, Decision, pursue, step
 from services.fleet.events import Event, MachineSet, Ready, StateSet, UnitReleased, UnitSet
+from services.fleet.goals import DrainReport
 from services.fleet.model import (
     FleetMachine,
     JobState,
@@ -43,6 +44,7 @@ class Harness:
     def __init__(self, *machines: FleetMachine) -> None:
         self.cluster = ClusterState()
         self.decisions: list[Decision] = []
+        self.reports: dict[str, DrainReport] = {}
         for member in machines:
             self.send(MachineSet(member))
         self.send(Ready())
@@ -55,6 +57,9 @@ class Harness:
         new: list[Decision] = []
         for event in events:
             new += step(self.cluster, event)
+        pursued = pursue(self.cluster)
+        self.reports |= {each.machine: each for each in pursued if isinstance(each, DrainReport)}
+        new += [decision for decision in pursued if isinstance(decision, Decision)]
         self.decisions += new
         if self.cluster.timers:
             timers = tuple(self.cluster.timers)

@@ -1,18 +1,20 @@
 """The registry's key layout, its JSON encoding, and one transaction for each state change.
 
     version               the version of this layout
-    units/NAME            {text, desired, restarted, finished}: a submitted unit
-    placed/MACHINE/NAME   {reason, desired, hash, restarted, alone}: an assignment. Each machine
-                          watches its own prefix. `inactive` tells it to release the unit
+    units/NAME            {text, desired, restarted, finished, last_run}: a submitted unit
+    placed/MACHINE/NAME   {reason, desired, hash, restarted, alone, graceful}: an assignment. Each
+                          machine watches its own prefix. `inactive` tells it to release the unit
     holder/NAME           the ID of the single machine that holds (owns) the unit
     machines/MACHINE      {address, metadata, room, ...}: a live machine, attached to its lease
-    changed/MACHINE       {metadata, cordoned}: overrides set through the API; no lease
+    changed/MACHINE       {metadata, cordoned, drain}: overrides set through the API; no lease
     states/MACHINE/NAME   {hash, load, active, sub, ...}: a unit state, on the machine's lease
     seen/MACHINE          a marker by which the machine recognizes a new or restored registry
     kept/NAME/MACHINE     {text, desired, discard}: a unit that the machine keeps although such a
                           registry disagrees; on the machine's lease. For a worker's, see
                           `retained_units`
     engine                the leader's machine ID and lease ID, attached to that lease
+    mover, goals/ID, drained/MACHINE
+                          see `goal_keys`
     services, publisher   service discovery; see `services.fleet.cluster.dns.records`
     taken                 a marker that the units of fleet 1.0 have been migrated
     asked/MACHINE/ID      {unit, lines, ...}: a request for a unit's journal or status
@@ -30,7 +32,7 @@ A unit's holder changes in only four ways:
 1. The engine places a unit that has no holder.
 2. The holder releases the unit after stopping it.
 3. The holder is down, and the transaction verifies that it is still down.
-4. A non-exclusive unit is updated, and the old holder runs the old version in the meantime.
+4. A non-exclusive unit is moved or updated, and the old holder runs its copy in the meantime.
 
 An exclusive unit is therefore never reassigned while a live machine runs it.
 """
@@ -46,6 +48,7 @@ from typing import Any
 
 from services.fleet.model import (
     Assignment,
+    Drain,
     FleetMachine,
     Health,
     JobState,
@@ -85,11 +88,6 @@ def load(value: bytes) -> dict[str, Any]:
     return fields
 
 
-def for_decision(decision: Placement | Removal) -> Change:
-    """Build the transaction for a scheduling decision."""
-    return place(decision) if isinstance(decision, Placement) else remove(decision)
-
-
 def place(decision: Placement) -> Change:
     """Build the transaction that assigns a unit to a machine and records it as the holder."""
     name, machine, previous = decision.unit, decision.machine, decision.previous
@@ -118,7 +116,8 @@ def remove(decision: Removal) -> Change:
     name, machine = decision.unit, decision.machine
     assignment_key, holder = f"placed/{machine}/{name}", f"holder/{name}"
     if not decision.machine_gone:
-        value = encode_assignment(Assignment(JobState.INACTIVE), decision.reason)
+        release = Assignment(JobState.INACTIVE, graceful=decision.graceful)
+        value = encode_assignment(release, decision.reason)
         return Change((Guard(assignment_key, exists=True),), ((assignment_key, value),))
     guards = [Guard(f"machines/{machine}", exists=False)]
     if decision.is_holder:
@@ -185,6 +184,7 @@ def report(state: UnitState, lease: int, kept: bool = False) -> Change:
     used = encode_resources(state.used)
     details = _present(outcome=state.outcome, cause=state.cause, restarts=state.restarts)
     details |= _present(health=state.health, address=state.address, ports=state.ports)
+    details |= _present(last_run=state.last_run)
     if details:
         used["details"] = details
     if used:
@@ -223,7 +223,7 @@ def put_unit(unit: Unit, revision: int | None = None) -> Change:
 def encode_unit(unit: Unit) -> bytes:
     """Encode a unit without its name."""
     fields = {"text": unit.contents, "desired": unit.desired, "restarted": unit.restarted}
-    return dump(fields | _present(finished=unit.finished))
+    return dump(fields | _present(finished=unit.finished, last_run=unit.last_run))
 
 
 @lru_cache(1024)
@@ -237,13 +237,16 @@ def encode_assignment(assignment: Assignment, reason: str) -> bytes:
     }
     if assignment.exclusive:
         fields["alone"] = True
+    if assignment.graceful:
+        fields["graceful"] = True
     return dump(fields)
 
 
 def decode_assignment(value: bytes) -> Assignment:
     fields = load(value)
     desired, exclusive = JobState(fields["desired"]), fields.get("alone", False)
-    return Assignment(desired, fields["hash"], fields["restarted"], exclusive)
+    graceful = fields.get("graceful", False)
+    return Assignment(desired, fields["hash"], fields["restarted"], exclusive, graceful)
 
 
 def encode_resources(resources: Resources) -> dict[str, Any]:
@@ -291,7 +294,23 @@ def decode_machine(machine_id: str, value: bytes, changed: bytes | None) -> Flee
         machine,
         metadata={key: value for key, value in metadata.items() if value},
         cordoned=machine.cordoned or overrides.get("cordoned", False),
+        drain=_decode_drain(overrides),
     )
+
+
+def _decode_drain(overrides: dict[str, Any]) -> Drain | None:
+    """An older release leaves the drain in place when it uncordons a machine."""
+    fields = overrides.get("drain")
+    if not (fields and overrides.get("cordoned")):
+        return None
+    return Drain(fields["id"], fields["force"], fields["keep_single_writers"])
+
+
+def checked_time(value: float) -> float:
+    """Return a Unix time that a machine has sent. Raises ValueError or TypeError."""
+    if not 0 <= value < _MAX_TIME:
+        raise ValueError("a time is out of range")
+    return value
 
 
 def default_metadata(
@@ -355,4 +374,5 @@ def decode_state(machine: str, name: str, value: bytes) -> UnitState:
         health=_HEALTHS.get(details.get("health"), Health.OK),
         address=blank_controls(details.get("address", "")),
         ports=tuple(map(blank_controls, details.get("ports", ()))),
+        last_run=checked_time(details.get("last_run", 0.0)),
     )

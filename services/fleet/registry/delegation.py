@@ -5,7 +5,7 @@ you". A worker therefore sends such a transaction to a member. The member rebuil
 agent would have sent, and commits only that, with the same guards:
 
 - the release of a unit that the engine has taken away from the machine,
-- the end of a `RunOnce=` unit that is assigned to the machine,
+- the end of a `RunOnce=` unit, or the last run of a timer, that is assigned to the machine,
 - the announcement or the withdrawal of a unit that the machine keeps,
 - the response to a request for the machine's journal,
 - the layout version of an empty registry.
@@ -22,13 +22,15 @@ from services.fleet.model import JobState, Unit
 from services.fleet.registry import changes
 from services.fleet.registry.feed import DECODE_ERRORS, decode_unit
 from services.fleet.registry.store import Change, Guard, Item
-from services.fleet.unit import check_name
+from services.fleet.unit import check_name, timers
 from services.lib.errors import StrakeError
 
 Json = dict[str, Any]
 
 PATH = "registry/changes"
 """The route of the members' API that takes the changes."""
+REFUSAL = "a worker may not make this change"
+"""How a refusal begins. Released members send these words, so they must stay."""
 _SHARED = ("holder/", "placed/", "units/", "kept/", "answered/", "version")
 
 
@@ -84,9 +86,16 @@ def _finish(change: Change, name: str, machine: str, stored: Mapping[str, Item])
     if item is None or item.revision != revision:
         return None
     unit = decode_unit(name, item.value or b"")
-    if not unit.requirements.run_once or unit.desired is not JobState.LAUNCHED:
+    if unit.desired is not JobState.LAUNCHED:
+        raise ValueError("the unit is not running")
+    if timers.is_timer(name):
+        last_run = changes.checked_time(changes.load(change.puts[0][1])["last_run"])
+        unit = replace(unit, last_run=last_run)
+    elif unit.requirements.run_once:
+        unit = replace(unit, finished=True)
+    else:
         raise ValueError("the unit cannot finish")
-    approved = _require(change, changes.put_unit(replace(unit, finished=True), item.revision))
+    approved = _require(change, changes.put_unit(unit, item.revision))
     assigned = Guard(f"placed/{machine}/{name}", exists=True)
     return replace(approved, guards=(*approved.guards, assigned))
 
@@ -113,7 +122,7 @@ def _require(change: Change, *allowed: Change) -> Change:
 
 
 def _refusal(key: str) -> RefusedError:
-    return RefusedError(f"a worker may not make this change to {key[:300]!r}")
+    return RefusedError(f"{REFUSAL} to {key[:300]!r}")
 
 
 def encode(change: Change) -> Json:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any
 
-from services.fleet.registry.store import Change, Guard, Store, StoreError
+from services.fleet.registry.store import Change, Guard, Item, Store, StoreError
 from services.lib.runtime.tasks import running
 
 
@@ -17,26 +17,37 @@ async def campaign(
     machine_id: str,
     ttl: int,
     lead: Callable[[Guard], Coroutine[Any, Any, None]],
+    marker: str = "",
 ) -> None:
     """Wait until there is no leader, then try to take over and run `lead` for one term.
 
     A leader notices late that it has been replaced, so `lead` must add the guard that it receives
     to its transactions. Raises StoreError.
+
+    With `marker`, the leader copies its key to that one. A leader that has not done so is of an
+    older release, and is replaced at once.
     """
     items, revision = await store.read(key)
+    is_vacant, older_lease = Guard(key, exists=False), 0
     for item in items:
         leader, _, old_lease = (item.value or b"").decode().partition(" ")
         if leader == machine_id and old_lease.isdecimal():
             # An earlier process on this machine was killed as leader. Revoke its lease.
             await store.revoke(int(old_lease))
-            continue
-        async for _ in store.watch(key, revision + 1, only_deletes=True):
-            break
+        elif marker and old_lease.isdecimal() and not await _is_marked(store, marker, item):
+            is_vacant, older_lease = Guard(key, item.value), int(old_lease)
+        else:
+            async for _ in store.watch(key, revision + 1, only_deletes=True):
+                break
     lease = await store.grant(ttl)
     value = f"{machine_id} {lease}".encode()
-    acquire = Change((Guard(key, exists=False),), ((key, value),), (), lease)
+    acquire = Change(
+        (is_vacant,), tuple((name, value) for name in (key, marker) if name), (), lease
+    )
     try:
         if (await store.commit([acquire]))[0]:
+            if older_lease:
+                await store.revoke(older_lease)  # This is how the older leader learns of it.
             work = _keep_alive(store, key, lease, ttl), lead(Guard(key, value))
             async with running(*work) as (keep_alive, leading):
                 await asyncio.wait((leading, keep_alive), return_when=asyncio.FIRST_COMPLETED)
@@ -45,6 +56,11 @@ async def campaign(
     finally:
         with suppress(StoreError):  # An error here must not swallow a cancellation.
             await store.revoke(lease)
+
+
+async def _is_marked(store: Store, marker: str, leader: Item) -> bool:
+    found = (await store.get([marker])).get(marker)
+    return found is not None and found.value == leader.value
 
 
 async def _keep_alive(store: Store, key: str, lease: int, ttl: int) -> None:

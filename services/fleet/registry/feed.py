@@ -13,6 +13,8 @@ from services.fleet import unit as units
 from services.fleet.events import (
     AssignmentsObserved,
     Event,
+    GoalGone,
+    GoalSet,
     MachineGone,
     MachineSet,
     Ready,
@@ -22,14 +24,14 @@ from services.fleet.events import (
     UnitSet,
 )
 from services.fleet.model import Assignment, JobState, Requirements, Unit
-from services.fleet.registry import changes
+from services.fleet.registry import changes, goal_keys
 from services.fleet.registry.store import Item, Store, StoreError
 from services.lib.runtime.tasks import cancel
 
 log = logging.getLogger("strake.fleet.registry")
 
-KINDS = ("units/", "machines/", "changed/", "states/", "placed/")
-DECODE_ERRORS = (ValueError, KeyError, TypeError, AttributeError, units.UnitError)
+KINDS = ("units/", "machines/", "changed/", goal_keys.GOALS, "states/", "placed/")
+DECODE_ERRORS = (ValueError, LookupError, TypeError, AttributeError, units.UnitError)
 """The exceptions that decoding a malformed registry value can raise."""
 _AFTER_INSTANCE = re.compile(r"^After=(?:[^\n]*\\\n)*[^\n]*%", re.MULTILINE)
 
@@ -49,16 +51,16 @@ class EventDecoder:
         for item in items:
             kind, _, name = item.key.partition("/")
             try:
-                event = self._event(kind, name, item.value)
+                event = self._event(kind, name, item.value, item.revision)
             except DECODE_ERRORS as error:
                 log.warning("cannot read %.300r: %s", item.key, error)
                 continue
             if event is not None:
                 yield event
 
-    def _event(self, kind: str, name: str, value: bytes | None) -> Event | None:
+    def _event(self, kind: str, name: str, value: bytes | None, revision: int) -> Event | None:
         if kind == "units":
-            return UnitGone(name) if value is None else UnitSet(decode_unit(name, value))
+            return UnitGone(name) if value is None else UnitSet(decode_unit(name, value), revision)
         if kind in ("machines", "changed") and "/" not in name:  # fleet 1.0 keys are nested.
             return self._machine(
                 self._machines if kind == "machines" else self._changed, name, value
@@ -68,6 +70,10 @@ class EventDecoder:
             return StateSet(changes.decode_state(machine, unit, value))
         if kind == "placed" and value is None:
             return UnitReleased(unit, machine)
+        if kind == "goals":
+            if value is None:
+                return GoalGone(name)
+            return GoalSet(goal_keys.decode(name, value, revision))
         return None
 
     def _machine(
@@ -104,7 +110,8 @@ def decode_unit(name: str, value: bytes) -> Unit:
     requirements = _requirements(name, text) if per_instance else _shared_requirements(text)
     units.check_name(name)
     desired, restarted = JobState(fields["desired"]), fields.get("restarted", 0.0)
-    return Unit(name, text, desired, requirements, restarted, fields.get("finished", False))
+    finished, last_run = fields.get("finished", False), fields.get("last_run", 0.0)
+    return Unit(name, text, desired, requirements, restarted, finished, last_run)
 
 
 def _requirements(name: str, text: str) -> Requirements:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import asdict, replace
 
 from services.fleet.events import AssignmentsObserved, MachineSet
-from services.fleet.model import FleetMachine, JobState, Placement, Removal, Unit, UnitState
-from services.fleet.registry import changes
+from services.fleet.goals import GoalDecision
+from services.fleet.model import Drain, FleetMachine, JobState, Placement, Removal, Unit, UnitState
+from services.fleet.registry import changes, goal_keys
 from services.fleet.registry.coalescer import Coalescer
 from services.fleet.registry.feed import (
     DECODE_ERRORS,
@@ -22,6 +23,7 @@ from services.fleet.registry.feed import (
 )
 from services.fleet.registry.migration import migrate
 from services.fleet.registry.store import Change, Guard, Item, Store, StoreError
+from services.fleet.unit import timers
 
 log = logging.getLogger("strake.fleet.registry")
 
@@ -32,6 +34,15 @@ _MAX_COALESCED_BYTES = 1 << 14
 
 Stored = tuple[Unit, int]
 """A unit and its modification revision."""
+
+
+def transaction(decision: Placement | Removal | GoalDecision) -> Change:
+    """Build the transaction for any decision of the engine."""
+    if isinstance(decision, Placement):
+        return changes.place(decision)
+    if isinstance(decision, Removal):
+        return changes.remove(decision)
+    return goal_keys.for_decision(decision)
 
 
 class Registry:
@@ -84,8 +95,12 @@ class Registry:
         """
 
         def change(unit: Unit) -> Unit:
-            same = unit.desired is desired
-            return unit if same else replace(unit, desired=desired, finished=False)
+            if unit.desired is desired:
+                return unit
+            # Only a persistent timer makes up for what fell due while it was stopped.
+            remembers = unit.last_run and timers.read(name, unit.contents).is_persistent
+            last_run = unit.last_run if remembers else 0.0
+            return replace(unit, desired=desired, finished=False, last_run=last_run)
 
         return await self._change(name, known, change)
 
@@ -116,6 +131,15 @@ class Registry:
             launched = unit.desired is JobState.LAUNCHED
             same_run = launched and unit.hash == state.hash and unit.restarted <= state.since
             return replace(unit, finished=True) if same_run else unit
+
+        await self._change(state.name, None, change)
+
+    async def record_run(self, state: UnitState) -> None:
+        """Record a timer's last run, from which it goes on wherever it is started next."""
+
+        def change(unit: Unit) -> Unit:
+            is_news = unit.desired is JobState.LAUNCHED and unit.last_run < state.last_run
+            return replace(unit, last_run=state.last_run) if is_news else unit
 
         await self._change(state.name, None, change)
 
@@ -169,17 +193,28 @@ class Registry:
         return ""
 
     async def change_machine(
-        self, machine_id: str, metadata: Mapping[str, str] = {}, cordoned: bool | None = None
+        self,
+        machine_id: str,
+        metadata: Mapping[str, str] = {},
+        cordoned: bool | None = None,
+        drain: Drain | None = None,
     ) -> None:
-        """Override a machine's metadata or cordon flag. An empty metadata value hides the key."""
+        """Override a machine's metadata or cordon flag, or state a drain.
+
+        An empty metadata value hides the key. A drain lasts until the machine is uncordoned.
+        """
         key = f"changed/{machine_id}"
         for _ in range(MAX_ATTEMPTS):
             items, _ = await self.store.read(key)
             item = next((entry for entry in items if entry.key == key), None)
             fields = changes.load(item.value) if item and item.value else {}
             fields["metadata"] = {**fields.get("metadata", {}), **metadata}
+            if cordoned is False or not fields.get("cordoned"):
+                fields.pop("drain", None)
             if cordoned is not None:
                 fields["cordoned"] = cordoned
+            if drain is not None:
+                fields |= {"cordoned": True, "drain": asdict(drain)}
             guard = Guard(key, revision=item.revision if item else 0)
             if await self._commit(Change((guard,), ((key, changes.dump(fields)),))):
                 return
@@ -229,20 +264,21 @@ class Registry:
         return Feed(self.store)
 
     async def write(
-        self, decisions: Sequence[Placement | Removal], *guards: Guard
+        self, decisions: Sequence[Placement | Removal | GoalDecision], *guards: Guard
     ) -> tuple[AssignmentsObserved, ...]:
         """Commit scheduling decisions. Return the stored assignments of units whose commit failed.
 
         `guards` are added to every transaction, for example to verify that the engine is still the
-        leader.
+        leader. A decision about a goal fails only after a change, of which the feed tells.
         """
-        transactions = list(map(changes.for_decision, decisions))
+        transactions = list(map(transaction, decisions))
         if guards:
             transactions = [
                 replace(entry, guards=(*guards, *entry.guards)) for entry in transactions
             ]
         applied = await self.store.commit(transactions)
-        conflicts = {entry.unit for entry, done in zip(decisions, applied, strict=True) if not done}
+        failed = (entry for entry, done in zip(decisions, applied, strict=True) if not done)
+        conflicts = {entry.unit for entry in failed if isinstance(entry, Placement | Removal)}
         if not conflicts:
             return ()
         holders, _ = await self.store.read("holder/")

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 
-from services.fleet.engine import ClusterState, Decision, step
+from services.fleet.engine import ClusterState, Decision, pursue, step
 from services.fleet.engine.leader import CONFLICT_DELAY_S
 from services.fleet.events import AssignmentsObserved, Event
+from services.fleet.goals import GoalDecision
 from services.fleet.model import MIN_HEALTHY_S
 from services.fleet.registry import Change, Guard, Item
-from services.fleet.registry.changes import for_decision
 from services.fleet.registry.feed import (
     KINDS,
     EventDecoder,
@@ -19,6 +20,7 @@ from services.fleet.registry.feed import (
     observed_assignments,
     snapshot_events,
 )
+from services.fleet.registry.registry import transaction
 from services.fleet.sim.world import World
 
 
@@ -29,7 +31,8 @@ class Engine:
         self.cluster = ClusterState()
         self._world, self._decoder = world, EventDecoder()
         self._leader_guard = Guard("engine", str(world.keys.revision).encode())
-        self._in_flight: deque[Sequence[Event]] = deque()
+        self._in_flight: dict[str, deque[Sequence[Event]]] = {kind: deque() for kind in KINDS}
+        self._unwritten: deque[Sequence[Decision | GoalDecision]] = deque()
         world.commit(Change(puts=(("engine", self._leader_guard.value or b""),)))
         found = [e for kind in KINDS[:-1] for e in self._decoder.events(world.keys.read(kind))]
         world.watchers.append(self._on_changes)
@@ -40,26 +43,35 @@ class Engine:
         self._world.watchers.remove(self._on_changes)
 
     def _on_changes(self, items: Sequence[Item]) -> None:
-        relevant = [item for item in items if item.key.startswith(KINDS)]
-        events = list(self._decoder.events(relevant))
-        if events:
-            self._in_flight.append(events)  # Watches preserve order, despite the random latency.
-            self._world.send(lambda: self._process(self._in_flight.popleft()))
+        """Each kind of key has its own watch. A watch preserves order, despite the latency."""
+        for kind in KINDS:
+            if events := list(self._decoder.events(i for i in items if i.key.startswith(kind))):
+                self._in_flight[kind].append(events)
+                self._world.send(partial(self._receive, kind))
+
+    def _receive(self, kind: str) -> None:
+        self._process(self._in_flight[kind].popleft())
 
     def _process(self, events: Sequence[Event]) -> None:
-        decisions = [decision for event in events for decision in step(self.cluster, event)]
+        cluster = self.cluster
+        decisions = [*(each for event in events for each in step(cluster, event)), *pursue(cluster)]
         if decisions:
-            self._world.send(lambda: self._write(decisions))
-        if self.cluster.timers:
-            timers = tuple(self.cluster.timers)
-            self.cluster.timers.clear()
-            self._world.after(MIN_HEALTHY_S, lambda: self._process(timers))
+            self._unwritten.append(decisions)
+            self._world.send(lambda: self._write(self._unwritten.popleft()))
+        if cluster.timers:
+            self._world.after(MIN_HEALTHY_S, partial(self._process, tuple(cluster.timers)))
+            cluster.timers.clear()
+        while cluster.new_deadlines:
+            deadline = cluster.new_deadlines.pop()
+            self._world.after(deadline.seconds, partial(self._process, [deadline]))
 
-    def _write(self, decisions: Sequence[Decision]) -> None:
+    def _write(self, decisions: Sequence[Decision | GoalDecision]) -> None:
         conflicts = set()
         for decision in decisions:
-            change = for_decision(decision)
-            if not self._world.commit(replace(change, guards=(self._leader_guard, *change.guards))):
+            change = transaction(decision)
+            guards = (self._leader_guard, *change.guards)
+            applied = self._world.commit(replace(change, guards=guards))
+            if not applied and isinstance(decision, Decision):
                 conflicts.add(decision.unit)
         if conflicts and self._on_changes in self._world.watchers:
             events = conflict_events(conflicts, self._assignments())

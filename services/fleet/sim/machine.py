@@ -6,7 +6,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from services.fleet.agent.reconcile import (
+    LINGER_S,
     AssignedUnit,
+    Linger,
     Load,
     LocalUnit,
     Session,
@@ -156,6 +158,9 @@ class SimulatedMachine:
     def unload(self, name: str) -> None:
         self._local.pop(name, None)
 
+    def before_report(self, state: UnitState) -> None:
+        """Write to the registry what has to be there before a state."""
+
     def _up(self, name: str) -> None:
         self._set(name, "active")
 
@@ -296,6 +301,8 @@ class _Agent:
                 next_step()
             case Start():
                 self._machine.start(name, next_step)
+            case Linger():
+                self._world.after(LINGER_S, next_step)
             case Stop(deadline):
                 self._machine.stop(name, deadline, next_step)
             case Unload():
@@ -308,6 +315,7 @@ class _Agent:
         lease = self._lease
 
         def write() -> Callable[[], None]:
+            self._machine.before_report(state)
             applied = self._world.commit(report(state, lease))
             return lambda: self._reported.update({state.name: state} if applied else {})
 

@@ -141,7 +141,7 @@ class World:
         others, unit = self.running[name] - {machine}, self.units.get(name)
         exclusive = unit is not None and unit.requirements.cut_off is not CutOff.KEEP
         if others and exclusive:
-            self._record_violation(
+            self.record_violation(
                 f"{name} starts on {machine} while it runs on {', '.join(sorted(others))}"
             )
         self.running[name].add(machine)
@@ -158,7 +158,7 @@ class World:
         # The replacement may have died since, which the engine cannot know yet.
         if self._had_replacement.get((name, machine)):
             return
-        self._record_violation(f"{name} was stopped on {machine} without a replacement")
+        self.record_violation(f"{name} was stopped on {machine} without a replacement")
 
     def exited(self, name: str, machine: str) -> None:
         """Record that a unit exited on a machine, and check that it stays available if it must."""
@@ -166,7 +166,7 @@ class World:
             self._exited_at[name][machine] = self.now
         self.running[name].discard(machine)
         if name in self.must_stay_up and not self.running[name]:
-            self._record_violation(f"{name} is not running on any machine")
+            self.record_violation(f"{name} is not running on any machine")
 
-    def _record_violation(self, message: str) -> None:
+    def record_violation(self, message: str) -> None:
         self.violations.append(f"{self.now:.3f} s: {message}")

@@ -10,6 +10,7 @@ The parts, from top to bottom:
                    health check
     fleet_section  interpretation of the `[X-Fleet]` section: constraints, resource requests and
                    failure policy
+    timers         the job that a timer starts, and whether it makes up for a missed run
     service        what a unit's own systemd settings say about how it runs: as a job, or with
                    containers
     dns_names      the DNS labels of units, by the rules for host names in RFC 1123

@@ -1,0 +1,194 @@
+"""The part of the API's backend that states goals, and reads what the engine has made of them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import TypeVar
+
+from services.fleet.api.backend import NoGoals, Unavailable
+from services.fleet.engine import ClusterState, drains, pursue
+from services.fleet.engine.moves import describe
+from services.fleet.goals import (
+    DrainReport,
+    Goal,
+    GoalChange,
+    PlannedMove,
+    Progress,
+    Rebalance,
+    RemainingUnit,
+    UnitUpdate,
+    Update,
+)
+from services.fleet.model import Drain, Removal
+from services.fleet.registry import Item, Registry, changes, goal_keys
+from services.fleet.registry.feed import DECODE_ERRORS
+from services.fleet.registry.goal_keys import GOALS, LEADER, MOVER, REPORTS
+
+T = TypeVar("T")
+
+ANSWER_S = 20.0
+"""The time within which the engine has to take up a goal. It may first have to be elected."""
+TAKEOVER_S = 1.0
+"""A leader of an older release that is not replaced within this time is taken to stay."""
+NO_LEADER = "no machine is running the scheduler"
+OLDER_LEADER = "the scheduler is of an older release"
+_POLL_S = 0.02
+
+
+class GoalBackend:
+    """Goals in the registry. The methods raise StoreError and Unavailable.
+
+    An engine that pursues goals takes over from one that does not, so an older leader remains only
+    if all newer members have `disable_engine`. Drains and rebalancing then work as in its release:
+    the units that can move are stopped, and the leader starts them again.
+    """
+
+    def __init__(self, registry: Registry, snapshot: Callable[[], Awaitable[ClusterState]]) -> None:
+        self._registry, self._snapshot = registry, snapshot
+
+    async def obstacle(self) -> str:
+        """Return why no goal makes progress now, or an empty string."""
+        found = await self._registry.get(LEADER, MOVER)
+        if LEADER not in found:
+            return NO_LEADER
+        is_mover = MOVER in found and found[MOVER].value == found[LEADER].value
+        return "" if is_mover else OLDER_LEADER
+
+    # Drains
+
+    async def drain(self, machine: str, *, force: bool, keep_single_writers: bool) -> DrainReport:
+        drain = Drain(goal_keys.new_id(), force, keep_single_writers)
+        await self._registry.change_machine(machine, drain=drain)
+        if await self._has_older_leader():
+            return await self._drain_by_stopping(machine)
+        if await self.obstacle() == NO_LEADER:
+            return await self._not_begun(machine, drain)
+        return await self._answer(lambda: self._engines_report(machine, drain))
+
+    async def drain_report(self, machine: str) -> DrainReport | None:
+        """Return the report on a machine's drain, or None if it is not being drained."""
+        key = f"changed/{machine}"
+        item = (await self._registry.get(key)).get(key)
+        drain = changes.decode_machine(machine, b"", item.value).drain if item else None
+        if drain is None:
+            return None
+        return await self._engines_report(machine, drain) or await self._not_begun(machine, drain)
+
+    async def _engines_report(self, machine: str, drain: Drain) -> DrainReport | None:
+        item = (await self._registry.get(REPORTS + machine)).get(REPORTS + machine)
+        report = goal_keys.decode_report(machine, item.value or b"") if item else None
+        return report if report and report.request == drain.id else None
+
+    async def _not_begun(self, machine: str, drain: Drain) -> DrainReport:
+        """Return the report on a drain that no engine has seen yet."""
+        items, _ = await self._registry.store.read(f"placed/{machine}/")
+        names = (item.key.rpartition("/")[2] for item in items)
+        units = (RemainingUnit(name, Progress.WAITING, "it awaits the scheduler") for name in names)
+        return DrainReport(machine, drain.id, tuple(units))
+
+    async def _drain_by_stopping(self, machine: str) -> DrainReport:
+        reports = (each for each in await self._dry_run() if isinstance(each, DrainReport))
+        report = next((each for each in reports if each.machine == machine), None)
+        held = {item.key.partition("/")[2] for item in await self._holders(machine)}
+        units = report.units if report else ()
+        moving = (unit.name for unit in units if unit.progress is not Progress.STAYING)
+        stopped = [name for name in moving if name in held]
+        await self._registry.write([Removal(name, machine, drains.REASON) for name in stopped])
+        return DrainReport(machine, "", units, dict.fromkeys(stopped, OLDER_LEADER))
+
+    async def _holders(self, machine: str) -> list[Item]:
+        items, _ = await self._registry.store.read("holder/")
+        return [item for item in items if item.value == machine.encode()]
+
+    # Rebalancing
+
+    async def rebalance(self) -> Sequence[PlannedMove]:
+        goal = Rebalance(goal_keys.new_id())
+        if await self._has_older_leader():
+            return await self._rebalance_by_stopping(goal)
+        await self._registry.store.commit([goal_keys.store(goal)])
+
+        async def planned() -> Sequence[PlannedMove] | None:
+            found = await self.goal(goal.id)
+            return found.moves if isinstance(found, Rebalance) else None
+
+        return await self._answer(planned)
+
+    async def _rebalance_by_stopping(self, goal: Rebalance) -> Sequence[PlannedMove]:
+        (planned,) = (
+            each.goal.moves or ()
+            for each in await self._dry_run(goal)
+            if isinstance(each, GoalChange) and isinstance(each.goal, Rebalance)
+        )
+        await self._registry.write(
+            [Removal(move.name, move.source, move.reason) for move in planned]
+        )
+        note = f"; it stops first, because {OLDER_LEADER}"
+        return [replace(move, reason=move.reason.partition(";")[0] + note) for move in planned]
+
+    # Updates
+
+    async def update(self, units: Sequence[UnitUpdate], timeout: float) -> Update:
+        """State an update. Raises NoGoals if the engine cannot carry it out."""
+        goal = Update(goal_keys.new_id(), tuple(units), timeout)
+        if goal.is_too_large:
+            raise NoGoals("the update is too large", "replace the units one at a time")
+        if await self._has_older_leader():
+            raise NoGoals(OLDER_LEADER, "replace the units one at a time")
+        await self._registry.store.commit([goal_keys.store(goal)])
+        return goal
+
+    async def goal(self, goal_id: str) -> Goal | None:
+        item = (await self._registry.get(GOALS + goal_id)).get(GOALS + goal_id)
+        return goal_keys.decode(goal_id, item.value or b"", item.revision) if item else None
+
+    async def explain(self, name: str) -> list[str]:
+        """Return what the latest update of a unit is doing, or how it has failed."""
+        for item in reversed((await self._registry.store.read(GOALS))[0]):
+            with suppress(*DECODE_ERRORS):
+                goal = goal_keys.decode(item.key, item.value or b"", item.revision)
+                if isinstance(goal, Update) and any(unit.name == name for unit in goal.units):
+                    return _explain(goal)
+        return []
+
+    # The leader
+
+    async def _has_older_leader(self) -> bool:
+        loop = asyncio.get_running_loop()
+        end = loop.time() + TAKEOVER_S
+        while await self.obstacle() == OLDER_LEADER:
+            if loop.time() >= end:
+                return True
+            await asyncio.sleep(TAKEOVER_S / 5)
+        return False
+
+    async def _answer(self, read: Callable[[], Awaitable[T | None]]) -> T:
+        loop, pause = asyncio.get_running_loop(), _POLL_S
+        end = loop.time() + ANSWER_S
+        while (found := await read()) is None:
+            if loop.time() >= end:
+                cause = await self.obstacle() or "the scheduler has not responded"
+                raise Unavailable(cause, "the request is stored; see `fleetctl health`")
+            await asyncio.sleep(pause)
+            pause = min(2 * pause, 0.5)
+        return found
+
+    async def _dry_run(self, *goals: Goal) -> Sequence[object]:
+        """Return what the engine would decide now, given only these goals and the drains."""
+        view = await self._snapshot()
+        view.goals = {goal.id: goal for goal in goals}
+        view.ready = True
+        return pursue(view)
+
+
+def _explain(goal: Update) -> list[str]:
+    failed = goal.failed
+    if failed and failed.failure:
+        result = "was rolled back" if goal.done else "is being rolled back"
+        return [f"its latest update {result}: {describe(failed.name, failed.failure)}"]
+    if goal.done:
+        return []
+    return ["an update is in progress" + (f", now of {goal.current.name}" if goal.current else "")]

@@ -1,0 +1,158 @@
+"""Updates and drains with a server or a leader that has no goals, such as fleet 1.0.
+
+Such a server replaces a unit at once, and reports nothing about a drain. So here, and only here,
+the client takes the steps of an update itself, and works out what is left on a machine.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+
+from services.fleet.client import verdicts, waiting
+from services.fleet.client.api import Client, Json
+from services.fleet.client.errors import ApiError, FleetError
+from services.fleet.client.units import (
+    desired,
+    is_global,
+    is_meant_to_end,
+    options,
+    options_json,
+    unit_contents,
+)
+from services.fleet.client.waiting import Wait
+from services.fleet.goals import Progress
+
+_ROLLBACK_ATTEMPTS = 60
+"""How long to wait for the previous version after a rollback, unless the user has set a limit."""
+
+
+class _StillDownError(FleetError):
+    """An instance is down with its new unit file, as it was with the old one."""
+
+
+def remaining(
+    machine: str, units: Iterable[Json], states: Iterable[Json], staying: Sequence[Json]
+) -> list[Json]:
+    """Return the units that have a copy on a drained machine, as a drain's report lists them."""
+    by_name = {unit["name"]: unit for unit in units}
+    found = {row["name"]: row | {"progress": Progress.STAYING} for row in staying}
+    here = {name for name, unit in by_name.items() if unit.get("machineID") == machine}
+    by_copy = {(state["name"], state.get("machineID")): state for state in states}
+    here.update(name for name, where in by_copy if where == machine)
+    for name in sorted(here - found.keys()):
+        unit = by_name.get(name, {"name": name})
+        if is_global(unit):
+            continue
+        holder = unit.get("machineID", machine)
+        new_copy = by_copy.get((name, holder), {}) if holder != machine else {}
+        if verdicts.judge(new_copy, verdicts.ExpectedState(), 0.0).is_failure:
+            progress, reason = Progress.STAYING, f"its new copy on {holder[:8]} is not up"
+        else:
+            progress, reason = Progress.MOVING, "it has not stopped yet"
+        found[name] = {"name": name, "progress": progress, "reason": reason}
+    return list(found.values())
+
+
+def replace(client: Client, old: Sequence[Json], new: Sequence[Json], wait: Wait) -> None:
+    """Replace units one at a time, and roll back the one that fails. Raises FleetError."""
+    down = _instances_that_are_down(client, old)
+
+    def rank(pair: tuple[Json, Json]) -> tuple[bool, bool]:
+        return desired(pair[1]) == "inactive", pair[1]["name"] in down
+
+    failures: list[FleetError] = []
+    proven: set[str] = set()
+    """The new unit files that are up on some machine."""
+    for done, (before, unit) in enumerate(sorted(zip(old, new, strict=True), key=rank)):
+        keep = unit["name"] in down and unit_contents(unit) in proven
+        try:
+            if _replace(client, wait, before, unit, keep):
+                proven.add(unit_contents(unit))
+        except _StillDownError as error:
+            failures.append(error)
+        except FleetError:
+            if len(new) > 1:
+                client.warn(f"{done} units were changed, {len(new) - done - 1} were skipped")
+            raise
+    for failure in failures[:-1]:
+        client.warn(failure.message)
+    if failures:
+        raise failures[-1]
+
+
+def _instances_that_are_down(client: Client, units: Sequence[Json]) -> Collection[str]:
+    """They are replaced last, because they say nothing about the new version."""
+    states = client.cache.states([unit["name"] for unit in units if "@" in unit["name"]])
+    return {name for name, found in states.items() if not any(map(verdicts.is_up, found))}
+
+
+def _send(client: Client, unit: Json) -> None:
+    try:
+        client.set_unit(unit["name"], options=unit["options"], desiredState=desired(unit))
+    except ApiError as error:
+        message = f"Error creating units: failed creating unit {unit['name']}: {error.message}"
+        raise FleetError(message, error.hint) from error
+
+
+def _replace(client: Client, wait: Wait, old: Json, new: Json, keep: bool) -> bool:
+    """Replace a unit, and return whether the new version is known to be up.
+
+    If the new version fails, it is rolled back, unless the caller wants to `keep` it.
+    """
+    name, state = new["name"], desired(new)
+    if state == "inactive":
+        _send(client, new)
+        waiting.for_current(client, wait, [name], state)
+        return False
+    before = client.cache.states([name])[name]
+    was_up = any(map(verdicts.is_up, before)) and old.get("desiredState") == "launched"
+    was_waiting = waiting.runs_nowhere(client, old)
+    _send(client, new)
+    if not wait.block:
+        return False
+    client.cache.subscribe()
+    goal = verdicts.ExpectedState(
+        launched=state == "launched",
+        is_global=is_global(new),
+        before=waiting.start_times([s for s in before if s.get("hash") != _digest(new)]),
+        digest=_digest(new),
+        strict=True,
+        must_stay_up=was_up and not is_meant_to_end(new),
+    )
+    try:
+        waiting.for_goals(client, wait, {name: goal})
+        waiting.for_current(client, wait, [name], state)
+    except FleetError as error:
+        if was_waiting and isinstance(error, waiting.NoMachineError):
+            client.warn(f"{error.message}\nUnit {name} has the new unit file, and goes on waiting")
+            return False
+        if keep:
+            message = f"{error.message}: it was down before, and keeps the new unit file"
+            raise _StillDownError(message, error.advice, command=error.command) from error
+        message = f"{error.message}: {_roll_back(client, wait, old, was_up)}"
+        raise FleetError(message, error.advice, command=error.command) from error
+    return True
+
+
+def _roll_back(client: Client, wait: Wait, old: Json, was_up: bool) -> str:
+    """Restore the previous version of a unit, and describe the result."""
+    name = old["name"]
+    if client.unit(name) is None:
+        return "nothing was rolled back"
+    # Launching the previous version of a finished job would run it again.
+    desired = "loaded" if old.get("finished") else old.get("desiredState", "inactive")
+    client.set_unit(name, options=options_json(options(old)), desiredState=desired)
+    if was_up:
+        goal = verdicts.ExpectedState(is_global=is_global(old), digest=_digest(old))
+        limit = Wait(max(wait.attempts, 0) or _ROLLBACK_ATTEMPTS)
+        try:
+            waiting.for_goals(client, limit, {name: goal})
+        except FleetError as error:
+            return f"restored the previous version of {name}, but it is not up: {error.message}"
+    return f"rolled back to the previous version of {name}"
+
+
+def _digest(unit: Json) -> str:
+    from hashlib import sha1  # Imported late because it is slow to load.
+
+    return sha1(unit_contents(unit).encode(), usedforsecurity=False).hexdigest()

@@ -1,0 +1,108 @@
+"""Stating an update, and showing its progress. The engine carries it out, and rolls it back."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+
+from services.fleet.client import waiting
+from services.fleet.client.api import Client, Json
+from services.fleet.client.errors import ApiError, FleetError
+from services.fleet.client.units import machine_label_for
+from services.fleet.client.waiting import Wait
+from services.fleet.goals import Phase
+
+_NOT_OFFERED = (404, 405, 413, 501)
+"""The statuses of a server or a leader that is too old, and of an update that is too large."""
+_CHANGED = (Phase.UPDATED, Phase.UNSCHEDULED, Phase.STILL_DOWN)
+_POLL_S = 0.1
+_GOES_ON = "The update goes on without this command, and is rolled back if it fails"
+
+
+def begin(client: Client, units: Sequence[Json], wait: Wait) -> Json | None:
+    """State an update of units, and return it. Return None if the cluster cannot carry it out."""
+    request = {"units": units, "timeout": max(0, wait.attempts) * waiting.ATTEMPT_S}
+    try:
+        return client.call("POST", "updates", request)
+    except ApiError as error:
+        if error.code in _NOT_OFFERED:
+            return None
+        raise FleetError(f"Error replacing units: {error.message}", error.hint) from error
+
+
+def follow(client: Client, update: Json) -> None:
+    """Report the progress of an update until it has ended. Raises FleetError if it has failed."""
+    shown: dict[str, str] = {}
+    leader = waiting.LeaderWatch()
+    try:
+        while True:
+            for unit in update["units"]:
+                if shown.get(unit["name"], Phase.WAITING) != unit["phase"]:
+                    _report(client, unit, is_first=unit["name"] not in shown)
+                    shown[unit["name"]] = unit["phase"]
+            if update.get("done"):
+                break
+            leader.check(update)
+            time.sleep(_POLL_S)
+            update = client.call("GET", f"updates/{update['id']}")
+    except (KeyboardInterrupt, FleetError):
+        client.warn(_GOES_ON)
+        raise
+    finally:
+        client.cache.invalidate()
+    _raise_failures(client, update["units"])
+
+
+def _report(client: Client, unit: Json, is_first: bool) -> None:
+    name = unit["name"]
+    if is_first and unit.get("interruption"):
+        client.warn(f"WARNING: {name} is down while it is replaced: {unit['interruption']}")
+    if unit["phase"] == Phase.UPDATED and (stored := client.unit(name)):
+        waiting.report_state(client, stored)
+    elif unit["phase"] == Phase.UNSCHEDULED:
+        waiting.explain(client, name)
+        client.warn(f"Unit {name} has the new unit file, and goes on waiting")
+
+
+def _raise_failures(client: Client, units: Sequence[Json]) -> None:
+    errors = [_error(client, unit) for unit in units if unit.get("failure")]
+    if not errors:
+        return
+    for unit in units:
+        if not unit.get("failure") and unit["phase"] in (Phase.RESTORED, Phase.RESTORED_DOWN):
+            client.warn(f"Unit {unit['name']} had been changed: {_result(client, unit)}")
+    if skipped := sum(unit["phase"] == Phase.SKIPPED for unit in units):
+        changed = sum(unit["phase"] in _CHANGED for unit in units)
+        client.warn(f"{changed} units were changed, {skipped} were skipped")
+    for error in errors[:-1]:
+        client.warn(error.message)
+    raise errors[-1]
+
+
+def _error(client: Client, unit: Json) -> FleetError:
+    name, failure = unit["name"], unit["failure"]
+    command = f"fleetctl {'journal' if failure.get('hasRun') else 'explain'} {name}"
+    message = f"{_describe(client, name, failure)}: {_result(client, unit)}"
+    return FleetError(message, command=command)
+
+
+def _describe(client: Client, name: str, failure: Json) -> str:
+    text = f"Unit {name} {failure['what']}"
+    if machine_id := failure.get("machineID"):
+        text += f" on {machine_label_for(client, machine_id)}"
+    if failure.get("cause", "") not in ("", "it failed"):
+        text += f": {failure['cause']}"
+    return text
+
+
+def _result(client: Client, unit: Json) -> str:
+    name = unit["name"]
+    match unit["phase"]:
+        case Phase.RESTORED:
+            return f"rolled back to the previous version of {name}"
+        case Phase.RESTORED_DOWN:
+            failure = _describe(client, name, unit["restoreFailure"])
+            return f"restored the previous version of {name}, but it is not up: {failure}"
+        case Phase.STILL_DOWN:
+            return "it was down before, and keeps the new unit file"
+    return "nothing was rolled back"

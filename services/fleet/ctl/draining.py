@@ -1,0 +1,139 @@
+"""`fleetctl drain`, which states the goal and shows how the engine gets on with it."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable
+
+from services.fleet.client import waiting
+from services.fleet.client.api import Client, Json
+from services.fleet.client.drain import MachineDrain
+from services.fleet.client.errors import FleetError
+from services.fleet.client.units import desired, machine_label_for, requirements_of
+from services.fleet.client.verdicts import ExpectedState, is_up
+from services.fleet.ctl.flags import Arguments, UsageError, wait_of
+from services.fleet.ctl.maintenance import machines_of
+from services.fleet.goals import Progress
+from services.fleet.model import CutOff
+
+_PLACEMENT_ATTEMPTS = 60
+"""A drain fails if a unit that has stopped has no machine after this many attempts."""
+_QUIET_ATTEMPTS = 5
+"""After this many attempts without progress, a drain says what it is waiting for."""
+_BY_CHOICE = "stays with its data"
+
+
+def drain(client: Client, flags: Arguments) -> int:
+    """Cordon machines, and wait until their units are up elsewhere and no copy is left."""
+    if flags.force and flags.keep_single_writers:
+        raise UsageError("--force cannot be used with --keep-single-writers")
+    machines = machines_of(client, flags)
+    for machine_id, _ in machines[1:]:  # Do not move units to a machine that is drained next.
+        client.cordon(machine_id)
+    results = [_Display(client, flags, *machine).run() for machine in machines]
+    return 0 if all(results) else 1
+
+
+class _Display:
+    """The drain of one machine, as the user sees it. Each message is printed once."""
+
+    def __init__(self, client: Client, flags: Arguments, machine_id: str, label: str) -> None:
+        self._client, self._flags = client, flags
+        self._machine_id, self._label = machine_id, label
+        self._shown: set[str] = set()
+        self._leaving = {u["name"]: u for u in client.units() if u.get("machineID") == machine_id}
+        """The units that the machine has held, and whose new place has not been shown."""
+        states = client.cache.states(self._leaving)
+        self._were_up = {name for name, found in states.items() if any(map(is_up, found))}
+        self._restarted: list[str] = []
+        """The units that have moved and should be up again, but are not known to be."""
+
+    def run(self) -> bool:
+        """Return whether nothing is left that should have moved. Raises FleetError."""
+        flags = self._flags
+        goal = MachineDrain(
+            self._client,
+            self._machine_id,
+            force=flags.force,
+            keep_single_writers=flags.keep_single_writers,
+        )
+        self._announce(goal)
+        self._warn_of_data(goal.units)
+        if flags.no_block:
+            print(f"Triggered drain of machine {self._label}")
+        else:
+            self._follow(goal)
+        staying = [unit for unit in goal.units if unit["progress"] == Progress.STAYING]
+        if any(not unit["reason"].endswith(_BY_CHOICE) for unit in staying):
+            hint = "make room on other machines, or pass --force to stop the remaining units"
+            self._warn(f"Machine {self._label} is cordoned, but not drained\nhint: {hint}")
+            return False
+        if not flags.no_block:
+            left = "global units and single writers" if staying else "global units"
+            print(f"Machine {self._label} drained and cordoned; only {left} remain")
+        return True
+
+    def _follow(self, goal: MachineDrain) -> None:
+        deadline, progress_at = waiting.Deadline(self._client, wait_of(self._flags)), 0.0
+        while True:
+            here = {unit["name"] for unit in goal.units}
+            for name in [name for name in self._leaving if name not in here]:
+                if self._has_arrived(name, deadline.attempts - progress_at):
+                    del self._leaving[name]
+                    progress_at = deadline.attempts
+            left = [unit["name"] for unit in goal.under_way]
+            left += [name for name in self._leaving if name not in here]
+            if not left:
+                break
+            if deadline.attempts >= progress_at + _QUIET_ATTEMPTS:
+                self._say_why(goal.under_way)
+            if not deadline.pause():
+                self._say_why(goal.under_way)
+                raise FleetError(f"timed out with {len(left)} units left, such as {left[0]}")
+            goal.refresh()
+            self._announce(goal)
+        goals = dict.fromkeys(self._restarted, ExpectedState())
+        self._client.cache.invalidate()
+        waiting.for_goals(self._client, wait_of(self._flags), goals)
+
+    def _has_arrived(self, name: str, attempts: float) -> bool:
+        """Show where a unit has gone that is no longer here. Return False if that is still open."""
+        unit = self._client.unit(name)
+        if unit is None or desired(unit) == "inactive":
+            return True
+        if (where := unit.get("machineID", "")) not in ("", self._machine_id):
+            print(f"Unit {name} moved to {machine_label_for(self._client, where)}", flush=True)
+            if desired(unit) == "launched" and name in self._were_up:
+                self._restarted.append(name)
+            return True
+        if self._flags.force and attempts >= 1:
+            print(f"Unit {name} is stopped, and waits for a machine", flush=True)
+            return True
+        if attempts >= _PLACEMENT_ATTEMPTS:
+            message = f"Unit {name} has left its machine, but no other machine takes it"
+            raise FleetError(message, command=f"fleetctl explain {name}")
+        return bool(unit.get("finished"))
+
+    def _announce(self, goal: MachineDrain) -> None:
+        for unit in goal.units:
+            if unit["progress"] == Progress.STAYING:
+                self._warn(f"Unit {unit['name']} stays on {self._label}: {unit['reason']}")
+        for name, reason in goal.interruptions.items():
+            self._warn(f"WARNING: {name} stops before it starts elsewhere: {reason}")
+
+    def _warn_of_data(self, units: Iterable[Json]) -> None:
+        staying = {unit["name"] for unit in units if unit["progress"] == Progress.STAYING}
+        for name, unit in self._leaving.items():
+            if name not in staying and requirements_of(unit).cut_off is not CutOff.KEEP:
+                self._warn(
+                    f"WARNING: {name} is a single writer, and its data stays on {self._label}"
+                )
+
+    def _say_why(self, units: Iterable[Json]) -> None:
+        for unit in units:
+            self._warn(f"Unit {unit['name']} is still on {self._label}: {unit['reason']}")
+
+    def _warn(self, message: str) -> None:
+        if message not in self._shown:
+            self._shown.add(message)
+            print(message, file=sys.stderr)

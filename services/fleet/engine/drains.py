@@ -1,0 +1,154 @@
+"""Emptying a drained machine, and saying what is left on it and why.
+
+The goal holds until the machine is uncordoned. So a unit that fits nowhere else moves as soon as
+another machine has capacity.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from services.fleet.engine import failures, moves
+from services.fleet.engine.moves import Move
+from services.fleet.engine.records import Job, MachineRecord
+from services.fleet.engine.scheduler import Scheduler
+from services.fleet.engine.state import SHORT_ID_LENGTH, Reservations
+from services.fleet.goals import DrainReport, Progress, RemainingUnit
+from services.fleet.model import CANNOT_STOP, CutOff, Drain
+
+REASON = "its machine is being drained"
+
+
+def advance(scheduler: Scheduler, host: MachineRecord, drain: Drain) -> DrainReport:
+    """Begin the moves that can begin now, and return what is left on the machine."""
+    cluster, found = scheduler.cluster, dict[str, RemainingUnit]()
+    with cluster.reservations() as reservations:
+        draining = _Draining(scheduler, host, drain, reservations)
+        for job in [cluster.jobs[name] for name in sorted(host.jobs)]:
+            if job.unit.name not in found and not job.unit.requirements.is_global:
+                found |= {unit.name: unit for unit in draining.advance(job)}
+    for name in host.machine.kept:
+        reason = "the machine keeps it against the registry: see `fleetctl recover`"
+        found[name] = RemainingUnit(name, Progress.STAYING, reason)
+    units = tuple(found[name] for name in sorted(found))
+    return DrainReport(host.machine.id, drain.id, units, dict(host.interruptions))
+
+
+class _Draining:
+    """One pass over a machine's units. A group that waits reserves its place for the pass."""
+
+    def __init__(
+        self, scheduler: Scheduler, host: MachineRecord, drain: Drain, reservations: Reservations
+    ) -> None:
+        self._scheduler, self._cluster = scheduler, scheduler.cluster
+        self._host, self._drain, self._reservations = host, drain, reservations
+
+    def advance(self, job: Job) -> list[RemainingUnit]:
+        """Advance a unit, together with its group if that has not begun to leave."""
+        if not self._host.alive:
+            return _all([job], Progress.STAYING, "the machine is down")
+        if not job.is_wanted_on(self._host):
+            return [self._stopping(job)]
+        if job.holder is not self._host:
+            return [self._old_copy(job)]
+        group = moves.group_of(self._cluster, job)
+        if busy := self._other_work(group):
+            return _all(group, Progress.WAITING, busy)
+        bound = [job for job in group if job.unit.requirements.cut_off is CutOff.STAY]
+        if bound and self._drain.keep_single_writers:
+            return _all(group, Progress.STAYING, f"{bound[0].unit.name} stays with its data")
+        move = moves.plan(self._cluster, job, self._host)
+        if isinstance(move, str):
+            return self._without_target(group, move)
+        return self._begin_or_wait(move)
+
+    def _other_work(self, group: list[Job]) -> str:
+        """Return the update or the move that has to end before a group can be planned."""
+        for job in group:
+            if job.unit.name in self._cluster.updating:
+                return f"{job.unit.name} is being updated"
+            if moves.is_moving(self._cluster, job):
+                return f"{job.unit.name} is still arriving on this machine"
+            for name in job.unit.requirements.machine_of:
+                if (peer := self._cluster.jobs.get(name)) and peer.holder is not self._host:
+                    return f"it follows {name}"
+        return ""
+
+    def _begin_or_wait(self, move: Move) -> list[RemainingUnit]:
+        for job in move.group:
+            if interruption := moves.interruption(move, job):
+                self._host.interruptions[job.unit.name] = interruption
+        if reason := self._reason_to_wait(move):
+            for job in move.group:
+                self._reservations.add(move.target, job)
+            return _all(move.group, Progress.WAITING, reason)
+        self._scheduler.begin(move, REASON)
+        return _all(move.group, Progress.MOVING, f"it moves to {_short(move.target)}")
+
+    def _reason_to_wait(self, move: Move) -> str:
+        for job in move.group:
+            if job.is_serving(self._host) or job in move.starting_first:
+                stops_first = job in move.stopping_first
+                if sibling := moves.awaited_sibling(self._cluster, job, until_up=stops_first):
+                    return f"it waits until {sibling.unit.name} is up"
+        for timer, job in moves.timer_jobs(move.group):
+            # An agent that reports no last run may be of a release that would kill the job.
+            timer_state = timer.states.get(self._host.machine.id)
+            may_kill = timer_state is not None and not timer_state.last_run
+            if may_kill and job.is_running_on(self._host) and not self._drain.force:
+                return f"{job.unit.name} is still running"
+        return ""
+
+    def _without_target(self, group: list[Job], reason: str) -> list[RemainingUnit]:
+        for job in group:
+            # A sibling that leaves another machine may make room there. And as this machine may be
+            # about to stop, the service should first be up elsewhere.
+            is_last = self._cluster.is_last_healthy_copy(job, self._host)
+            sibling = moves.awaited_sibling(self._cluster, job, until_up=is_last)
+            if sibling and self._host.machine.id not in sibling.assignments:
+                return _all(group, Progress.WAITING, f"it waits until {sibling.unit.name} is up")
+        if not self._drain.force:
+            return _all(group, Progress.STAYING, reason)
+        return [self._force(job, reason) for job in group]
+
+    def _force(self, job: Job, reason: str) -> RemainingUnit:
+        if job.is_serving(self._host):
+            self._host.interruptions[job.unit.name] = reason
+        self._scheduler.unassign(job, self._host, REASON)
+        return RemainingUnit(job.unit.name, Progress.MOVING, "it is stopping")
+
+    def _stopping(self, job: Job) -> RemainingUnit:
+        name, state = job.unit.name, job.states.get(self._host.machine.id)
+        if state is not None and state.cause.startswith(CANNOT_STOP):
+            return RemainingUnit(name, Progress.STAYING, state.cause)
+        is_job = state is not None and (job.unit.requirements.run_once or not state.since)
+        if not (is_job and job.is_running_on(self._host)):
+            return RemainingUnit(name, Progress.MOVING, "it is stopping")
+        if self._drain.force:
+            self._scheduler.unassign(job, self._host, REASON)
+        return RemainingUnit(name, Progress.MOVING, f"{name} is still running")
+
+    def _old_copy(self, job: Job) -> RemainingUnit:
+        """Judge a copy that runs here until the holder's copy is healthy."""
+        name, holder = job.unit.name, job.holder
+        if holder is None:
+            return RemainingUnit(name, Progress.MOVING, "it waits for a machine")
+        failure = moves.failure_of(job, holder)
+        if failure is None or name in self._cluster.updating:
+            reason = f"it is starting on {_short(holder)}"
+            state = job.states.get(holder.machine.id)
+            if cause := state and failures.cause(state):
+                reason += f": {cause}"
+            return RemainingUnit(name, Progress.MOVING, reason)
+        reason = f"the new copy of {moves.describe(name, failure)}"
+        if self._drain.force or not job.is_serving(self._host):
+            return self._force(job, reason)
+        return RemainingUnit(name, Progress.STAYING, reason)
+
+
+def _all(group: Sequence[Job], progress: Progress, reason: str) -> list[RemainingUnit]:
+    return [RemainingUnit(job.unit.name, progress, reason) for job in group]
+
+
+def _short(host: MachineRecord) -> str:
+    return host.machine.id[:SHORT_ID_LENGTH]

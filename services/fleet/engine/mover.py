@@ -1,0 +1,47 @@
+"""The pursuit of all goals: updates, drains and rebalancing.
+
+It looks only at the current state, and not at how that came about. A new leader therefore goes on
+where the last one stopped.
+"""
+
+from __future__ import annotations
+
+from services.fleet.engine import drains, rebalancing, updates
+from services.fleet.engine.scheduler import Decision, Scheduler
+from services.fleet.engine.state import ClusterState
+from services.fleet.goals import Goal, GoalDecision, GoalExpiry, Update
+
+KEEP_FINISHED_S = 3600.0
+"""The time for which a finished goal is kept, so that its result can be read."""
+
+
+def pursue(cluster: ClusterState) -> tuple[Decision | GoalDecision, ...]:
+    """Return the decisions that bring the goals closer. Call it after each batch of events."""
+    if not (cluster.ready and (cluster.goals or cluster.drained)):
+        return ()
+    scheduler, decisions = Scheduler(cluster), list[GoalDecision]()
+
+    def decide(subject: str, revision: int, decision: GoalDecision | None) -> None:
+        """Keep a decision, unless it is the one that was last made about this subject."""
+        if decision is not None and cluster.decided.get(subject) != (revision, decision):
+            cluster.decided[subject] = revision, decision
+            decisions.append(decision)
+
+    cluster.index_updates()
+    for _, goal in sorted(cluster.goals.items()):
+        decide(goal.id, goal.revision, _advance(scheduler, goal))
+        scheduler.settle()
+    for machine_id, host in cluster.drained.items():
+        if drain := host.machine.drain:
+            decide(machine_id, 0, drains.advance(scheduler, host, drain))
+            scheduler.settle()
+    return *scheduler.decisions, *decisions
+
+
+def _advance(scheduler: Scheduler, goal: Goal) -> GoalDecision | None:
+    if goal.done:
+        is_due = scheduler.cluster.is_overdue(goal.id, "done", KEEP_FINISHED_S)
+        return GoalExpiry(goal.id) if is_due else None
+    if isinstance(goal, Update):
+        return updates.advance(scheduler, goal)
+    return rebalancing.advance(scheduler, goal)

@@ -1,0 +1,248 @@
+"""How a running unit gets to another machine. Drains, rebalancing and updates all move units so.
+
+The rules:
+
+1. Units that `MachineOf=` ties together form a *group*. A group moves as a whole, and only to a
+   machine that fits all of it.
+2. A unit starts on the new machine first, and its old copy runs until the whole group is healthy
+   there. If that fails, the group goes back; see `scheduler`.
+3. A unit stops first if it must not run twice, or if it is down anyway. Single writers, jobs,
+   timers and what they start must not run twice. What follows such a unit stops first too.
+4. One instance of a template moves at a time.
+
+For example, `web@1.service`, its sidekick `announce@1.service`, and `report.timer` with
+`MachineOf=web@1.service` leave machine A. The two services start on B while A still serves. Once
+both are healthy, A stops all three, and the timer starts on B. `web@2.service` waits for that.
+
+A move needs no record of its own: it is a unit whose holder is B, and which still has an assignment
+on A. So any leader can finish it, including one of a release that has no goals.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+
+from services.fleet.engine import failures
+from services.fleet.engine.explain import infeasible_reasons
+from services.fleet.engine.records import Job, MachineRecord
+from services.fleet.engine.state import SHORT_ID_LENGTH, ClusterState
+from services.fleet.goals import Failure
+from services.fleet.model import CANNOT_STOP, Health, JobState
+from services.fleet.unit import timers
+
+START_TIMEOUT_S = 900.0
+"""A new copy that is not healthy after this time has failed. It may have to pull a large image."""
+MAX_ATTEMPTS = 3
+"""A unit is tried on this many machines before it stays where it is."""
+
+
+@dataclass(frozen=True, slots=True)
+class Move:
+    """A feasible move of a group."""
+
+    source: MachineRecord
+    target: MachineRecord
+    starting_first: tuple[Job, ...]
+    stopping_first: tuple[Job, ...]
+
+    @property
+    def group(self) -> tuple[Job, ...]:
+        return self.starting_first + self.stopping_first
+
+
+def group_of(cluster: ClusterState, job: Job) -> list[Job]:
+    """Return a unit and those that are tied to it and have the same holder."""
+    group = [job]
+    for member in group:  # The list grows during iteration.
+        followers = cluster.followers.get(member.unit.name, ())
+        for name in (*member.unit.requirements.machine_of, *followers):
+            peer = cluster.jobs.get(name)
+            if peer and peer.holder is job.holder and peer.is_placed and peer not in group:
+                group.append(peer)
+    return group
+
+
+def plan(
+    cluster: ClusterState, job: Job, source: MachineRecord, target: MachineRecord | None = None
+) -> Move | str:
+    """Return the move of a unit's group to `target` or the best machine, or why there is none."""
+    group = group_of(cluster, job)
+    found = _find_target(cluster, group, source, target)
+    if isinstance(found, str):
+        return found
+    stopping = _stopping_first(cluster, group, source)
+    starting = tuple(member for member in group if member not in stopping)
+    return Move(source, found, starting, tuple(stopping))
+
+
+def interruption(move: Move, job: Job) -> str:
+    """Return why a move takes a healthy unit down for a moment, or an empty string."""
+    is_service = not timers.is_timer(job.unit.name) and job.unit.desired is JobState.LAUNCHED
+    if job in move.starting_first or not (is_service and job.is_serving(move.source)):
+        return ""
+    if job.exclusive or not job.unit.requirements.machine_of:
+        return "it must not run twice"
+    return "it follows a unit that stops first"
+
+
+def awaited_sibling(cluster: ClusterState, job: Job, *, until_up: bool = False) -> Job | None:
+    """Return a sibling that is moving or being updated, or with `until_up`, coming up."""
+    for sibling in cluster.siblings(job):
+        if is_moving(cluster, sibling) or sibling.unit.name in cluster.updating:
+            return sibling
+        if until_up and _is_coming_up(sibling):
+            return sibling
+    return None
+
+
+def is_moving(cluster: ClusterState, job: Job) -> bool:
+    """Return whether a unit has a copy that is stopping, or that will once the next is up."""
+    if job.holder is None or not job.holder.alive or not job.should_be_scheduled:
+        return False
+    if any(_is_stopping(job, host) for host in cluster.hosts_of(job)):
+        return True
+    return bool(old_hosts(cluster, job)) and failure_of(job, job.holder) is None
+
+
+def old_hosts(cluster: ClusterState, job: Job) -> list[MachineRecord]:
+    """Return the live machines, apart from the holder, that are still meant to run a unit."""
+    if len(job.assignments) < 2:
+        return []
+    hosts = (cluster.hosts[machine_id] for machine_id in job.assignments)
+    return [host for host in hosts if host is not job.holder and job.is_wanted_on(host)]
+
+
+def failure_of(job: Job, host: MachineRecord, *, strict: bool = False) -> Failure | None:
+    """Return how the current version of a unit has failed on a machine, or None."""
+    state = job.states.get(host.machine.id)
+    if state is None or state.hash != job.unit.hash:
+        return None
+    if job.unit.desired is not JobState.LAUNCHED:
+        is_loadable = state.load == "loaded"
+        return None if is_loadable else failures.failure(state)
+    if not state.since and state.load == "loaded":
+        return None  # This is what an earlier run has left behind.
+    return failures.failure(state, strict=strict)
+
+
+def describe(name: str, failure: Failure) -> str:
+    """Return a sentence such as "web.service failed on 113f16a7: it ran out of memory"."""
+    text = f"{name} {failure.what}"
+    if failure.machine:
+        text += f" on {failure.machine[:SHORT_ID_LENGTH]}"
+    if failure.cause not in ("", "it failed"):
+        text += f": {failure.cause}"
+    return text
+
+
+def timer_jobs(group: Sequence[Job]) -> Iterator[tuple[Job, Job]]:
+    """Yield each timer of a group with the unit of the group that it starts."""
+    for timer in group:
+        if timers.is_timer(timer.unit.name):
+            started = timers.read(timer.unit.name, timer.unit.contents).job
+            yield from ((timer, job) for job in group if job.unit.name == started)
+
+
+def _is_stopping(job: Job, host: MachineRecord) -> bool:
+    state = job.states.get(host.machine.id)
+    is_stuck = state is not None and state.cause.startswith(CANNOT_STOP)
+    return host.alive and not job.is_wanted_on(host) and not is_stuck
+
+
+def _is_coming_up(job: Job) -> bool:
+    if job.holder is None or not job.is_placed or job.unit.requirements.run_once:
+        return False
+    state = job.states.get(job.holder.machine.id)
+    awaits_check = state is not None and state.health is Health.STARTING
+    return (job.starting or awaits_check) and failure_of(job, job.holder) is None
+
+
+def _stopping_first(cluster: ClusterState, group: list[Job], source: MachineRecord) -> list[Job]:
+    """Apply rule 3. Timers come first, so that they start nothing that is about to stop."""
+    started_by_timers = [job for _, job in timer_jobs(group)]
+
+    def stops_first(job: Job) -> bool:
+        runs_alone = (
+            job.exclusive
+            or job.assignments[source.machine.id].exclusive
+            or job.unit.requirements.run_once
+            or job.unit.name in cluster.keepers
+        )
+        is_timed = timers.is_timer(job.unit.name) or job in started_by_timers
+        # A machine that has just reconnected has not reported the unit yet, but may be running it.
+        is_down = source.machine.id in job.states and not job.is_serving(source)
+        return runs_alone or is_timed or (is_down and job.unit.desired is JobState.LAUNCHED)
+
+    stopping = list(filter(stops_first, group))
+    for job in stopping:  # The list grows during iteration.
+        stopping += [
+            other
+            for other in group
+            if job.unit.name in other.unit.requirements.machine_of and other not in stopping
+        ]
+    if not any(job.unit.desired is JobState.LAUNCHED and job not in stopping for job in group):
+        stopping = group
+    return sorted(stopping, key=lambda job: not timers.is_timer(job.unit.name))
+
+
+def _find_target(
+    cluster: ClusterState, group: list[Job], source: MachineRecord, wanted: MachineRecord | None
+) -> MachineRecord | str:
+    pins = dict(_pins(cluster, group))
+    if source in pins or None in pins or len(pins) > 1:
+        return pins.get(source) or next(iter(pins.values()))
+    failed = {machine_id: why for job in group for machine_id, why in job.failed_moves.items()}
+    taken = {*failed, *(machine_id for job in group for machine_id in job.assignments)}
+    if len(failed) < MAX_ATTEMPTS:
+        only = next(iter(pins), wanted)
+        for host in (only,) if only else _candidates(cluster, group, source, taken):
+            if host.machine.id not in taken and _fits(cluster, group, host):
+                return host
+    if failed:
+        return list(failed.values())[-1]
+    others = [host for host in cluster.hosts.values() if host is not source]
+    hardest = min(group, key=lambda job: sum(not cluster.infeasible_reason(h, job) for h in others))
+    reason = f"no other machine fits {hardest.unit.name}"
+    if details := infeasible_reasons(cluster, hardest):
+        reason += f": {', '.join(details)}"
+    return reason
+
+
+def _pins(cluster: ClusterState, group: list[Job]) -> Iterator[tuple[MachineRecord | None, str]]:
+    """Yield each machine that the group has to be on, or None if it is unknown, with the reason."""
+    for job in group:
+        requirements = job.unit.requirements
+        if requirements.machine:
+            yield (
+                cluster.find_host(requirements.machine),
+                f"{job.unit.name} is pinned by MachineID=",
+            )
+        for name in requirements.machine_of:
+            peer = cluster.jobs.get(name)
+            if peer not in group:
+                host = peer.holder if peer and peer.is_placed else None
+                yield host, f"{job.unit.name} follows {name}"
+
+
+def _candidates(
+    cluster: ClusterState, group: list[Job], source: MachineRecord, taken: set[str]
+) -> Iterator[MachineRecord]:
+    """Yield the machines that fit the group's main unit, the best first."""
+    main = min(group, key=lambda job: bool(job.unit.requirements.machine_of))
+    best = cluster.best_other_host(main, source, taken)
+    if best is not None:
+        yield best
+        yield from sorted(cluster.hosts.values(), key=lambda h: (h.instances_of(main), h.load))
+
+
+def _fits(cluster: ClusterState, group: list[Job], host: MachineRecord) -> bool:
+    if any(cluster.infeasible_reason(host, job) for job in group):
+        return False
+    with cluster.reservations() as reservations:
+        for job, following in pairwise(group):
+            reservations.add(host, job)
+            if cluster.infeasible_reason(host, following):
+                return False
+    return True

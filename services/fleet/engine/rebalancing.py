@@ -1,0 +1,121 @@
+"""Spreading units evenly: first the instances of each template, then the number per machine."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from services.fleet.engine import moves
+from services.fleet.engine.moves import Move
+from services.fleet.engine.records import Job, MachineRecord
+from services.fleet.engine.scheduler import Scheduler
+from services.fleet.engine.state import ClusterState, Reservations
+from services.fleet.goals import GoalChange, PlannedMove, Rebalance
+from services.fleet.model import CutOff
+
+MAX_MOVES = 2000
+"""The limit for one rebalancing, whose plan has to fit into one key."""
+
+
+def advance(scheduler: Scheduler, goal: Rebalance) -> GoalChange | None:
+    """Plan the moves, or begin those that can begin now. One that has become impossible is left."""
+    cluster = scheduler.cluster
+    if goal.moves is None:
+        with cluster.reservations() as reservations:
+            return GoalChange(replace(goal, moves=_Planner(cluster, reservations).plan()))
+    under_way = [_advance_move(scheduler, planned) for planned in goal.moves]
+    return None if any(under_way) else GoalChange(replace(goal, done=True))
+
+
+def separating_move(cluster: ClusterState, job: Job) -> Move | None:
+    """Return the move that takes an instance to a machine with fewer instances of its template."""
+    host = job.holder
+    if host is None or host.instances_of(job) < 2 or job.unit.requirements.pack:
+        return None
+    move = moves.plan(cluster, job, host)
+    if isinstance(move, str) or move.target.instances_of(job) + 1 >= host.instances_of(job):
+        return None
+    return move
+
+
+def _advance_move(scheduler: Scheduler, planned: PlannedMove) -> bool:
+    """Begin a move if it is its turn. Return whether it is still under way."""
+    cluster = scheduler.cluster
+    job, source = cluster.jobs.get(planned.name), cluster.host(planned.source)
+    if job is None:
+        return False
+    if moves.is_moving(cluster, job) or planned.name in cluster.updating:
+        return True
+    if job.holder is not source or not job.is_placed:
+        return False
+    move = moves.plan(cluster, job, source, cluster.host(planned.target))
+    if isinstance(move, str):
+        return False
+    if not moves.awaited_sibling(cluster, job, until_up=bool(move.stopping_first)):
+        scheduler.begin(move, planned.reason)
+    return True
+
+
+class _Planner:
+    """A plan in the making. The reservations show the cluster as it will be after the moves."""
+
+    def __init__(self, cluster: ClusterState, reservations: Reservations) -> None:
+        self._cluster, self._reservations = cluster, reservations
+        hosts = sorted(cluster.hosts.values(), key=lambda host: host.machine.id)
+        self._held = {
+            host: [
+                job
+                for job in map(cluster.jobs.__getitem__, sorted(host.jobs))
+                if job.holder is host
+            ]
+            for host in hosts
+            if host.alive and not host.machine.cordoned
+        }
+        self._counts = {host: len(jobs) for host, jobs in self._held.items()}
+        self._moves: dict[str, PlannedMove] = {}
+
+    def plan(self) -> tuple[PlannedMove, ...]:
+        movable = [
+            (host, job) for host, jobs in self._held.items() for job in jobs if self._is_free(job)
+        ]
+        for _, job in movable:
+            job.failed_moves.clear()
+        for host, job in movable:
+            if parting := separating_move(self._cluster, job):
+                self._add(
+                    job, parting, f"the machine has {host.instances_of(job)} of its instances"
+                )
+        before = dict(self._counts)
+        average = -(-sum(before.values()) // max(1, len(before)))  # Rounded up.
+        for host, job in movable:
+            if self._counts[host] > average and job.unit.name not in self._moves:
+                move = moves.plan(self._cluster, job, host)
+                if isinstance(move, Move) and self._evens_out(job, move):
+                    reason = f"the machine has {before[host]} units, and the target is {average}"
+                    self._add(job, move, reason)
+        return tuple(self._moves.values())[:MAX_MOVES]
+
+    def _is_free(self, job: Job) -> bool:
+        requirements = job.unit.requirements
+        has_followers = bool(self._cluster.followers.get(job.unit.name))
+        is_tied = requirements.machine or requirements.machine_of or has_followers
+        is_settled = job.is_placed and len(job.assignments) == 1
+        return is_settled and not is_tied and requirements.cut_off is not CutOff.STAY
+
+    def _evens_out(self, job: Job, move: Move) -> bool:
+        gathers = move.target.instances_of(job) >= max(1, move.source.instances_of(job))
+        return self._counts[move.target] + 1 < self._counts[move.source] and not gathers
+
+    def _add(self, job: Job, move: Move, reason: str) -> None:
+        if interruption := moves.interruption(move, job):
+            reason += f"; it stops first, because {interruption}"
+        self._reservations.remove(move.source, job)
+        self._reservations.add(move.target, job)
+        self._counts[move.source] -= 1
+        self._counts[move.target] += 1
+        self._moves[job.unit.name] = PlannedMove(
+            job.unit.name, _id(move.source), _id(move.target), reason
+        )
+
+
+def _id(host: MachineRecord) -> str:
+    return host.machine.id

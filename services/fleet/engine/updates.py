@@ -1,0 +1,335 @@
+"""Replacing units with new versions, one at a time, and going back if one fails.
+
+The rules:
+
+1. When a unit's turn comes, its new version is stored, and the scheduler starts it. The same
+   transaction saves the old version in the goal, so that any later leader can restore it.
+2. The instances of a template go together. Those that are down go last, because they say nothing
+   about the new version. The template's own file follows them.
+3. If a unit fails, it and the updated instances of its template get their old versions back, and
+   the remaining units are skipped. An instance that was down before, or a machine on which a global
+   unit was down before, does not count once the new version works elsewhere.
+4. Updates of one template take turns. A later one ends an earlier one that is still trying another
+   version of one of its units.
+
+For example, `api@1` and `api@2` are updated, and the new `api@2` never gets healthy. Its old copy
+has kept running, so restoring it only stops the new one. `api@1` is then replaced with its old
+version, and `api@.service` is never changed.
+
+Each function returns the next change of the goal. The engine acts on that change only once it has
+come back from the registry, so a change that loses a race is simply decided again.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from services.fleet.engine import moves, rebalancing
+from services.fleet.engine.explain import infeasible_reasons
+from services.fleet.engine.records import Job, MachineRecord
+from services.fleet.engine.scheduler import Scheduler
+from services.fleet.engine.state import template
+from services.fleet.goals import Failure, GoalChange, Phase, UnitUpdate, Update, Version
+from services.fleet.model import CutOff, JobState, Outcome, Unit
+from services.fleet.registry import changes
+from services.fleet.registry.feed import decode_unit
+
+_FITS_NO_MACHINE = "fits no machine"
+_HAS_NEW_VERSION = (Phase.UPDATED, Phase.UNSCHEDULED, Phase.STILL_DOWN)
+
+
+def advance(scheduler: Scheduler, goal: Update) -> GoalChange | None:
+    """Return the next change of an update, or None if it has to wait."""
+    updating = _Updating(scheduler, goal)
+    if current := goal.current:
+        return updating.follow(current)
+    if failed := goal.failed:
+        return updating.go_back(failed)
+    return updating.go_on()
+
+
+class _Updating:
+    def __init__(self, scheduler: Scheduler, goal: Update) -> None:
+        self._scheduler, self._cluster, self._goal = scheduler, scheduler.cluster, goal
+
+    # Choosing the next unit
+
+    def go_on(self) -> GoalChange | None:
+        """Begin to update the next unit, or finish."""
+        if not _has_begun(self._goal) and any(map(self._goes_first, self._other_updates())):
+            return None
+        waiting = [unit for unit in self._goal.units if unit.phase is Phase.WAITING]
+        if not waiting:
+            return None if self._separate_instances() else self._finish()
+        family = template(waiting[0].name)
+        unit = min((unit for unit in waiting if template(unit.name) == family), key=self._rank)
+        job = self._cluster.jobs.get(unit.name)
+        if job is None or job.gone:
+            return self._change(replace(unit, phase=Phase.OVERWRITTEN, failure=_destroyed()))
+        return None if self._awaits_move(job) else self._begin(unit, job)
+
+    def go_back(self, failed: UnitUpdate) -> GoalChange | None:
+        """Begin to restore the next instance of the template that has failed, or finish."""
+        for unit in reversed(self._goal.units):
+            is_sibling = "@" in unit.name and template(unit.name) == template(failed.name)
+            if is_sibling and unit.phase in _HAS_NEW_VERSION:
+                job = self._cluster.jobs.get(unit.name)
+                if job is None or not _has(job, unit.new):
+                    return self._change(replace(unit, phase=Phase.OVERWRITTEN, failure=None))
+                if self._awaits_move(job):
+                    return None
+                return self._restore(replace(unit, failure=None), job)
+        return self._finish()
+
+    def _awaits_move(self, job: Job) -> bool:
+        """A unit that is between two versions is not waited for: the update may be its repair."""
+        group = moves.group_of(self._cluster, job)
+        if job.has_one_version and any(moves.is_moving(self._cluster, each) for each in group):
+            return True
+        return any(moves.awaited_sibling(self._cluster, each) for each in group)
+
+    def _rank(self, unit: UnitUpdate) -> tuple[bool, bool]:
+        job = self._cluster.jobs.get(unit.name)
+        return "@." in unit.name, job is None or not self._serving_hosts(job)
+
+    def _other_updates(self) -> list[Update]:
+        others = (goal for goal in self._cluster.goals.values() if goal.id != self._goal.id)
+        return [goal for goal in others if isinstance(goal, Update) and not goal.done]
+
+    def _goes_first(self, other: Update) -> bool:
+        own = {template(unit.name) for unit in self._goal.units}
+        overlaps = any(template(unit.name) in own for unit in other.units)
+        return overlaps and (_has_begun(other) or other.id < self._goal.id)
+
+    def _begin(self, unit: UnitUpdate, job: Job) -> GoalChange:
+        for member in moves.group_of(self._cluster, job):
+            member.failed_moves.clear()
+        serving = self._serving_hosts(job)
+        live = [host for host in self._cluster.hosts_of(job) if host.alive]
+        down = [host for host in live if host not in serving]
+        begun = replace(
+            unit,
+            phase=Phase.UPDATING,
+            old=Version(job.unit.contents, job.unit.desired, job.unit.finished),
+            was_up=bool(serving) and job.unit.desired is JobState.LAUNCHED,
+            had_machine=bool(live) or job.unit.finished,
+            down_on=tuple(host.machine.id for host in down if job.unit.requirements.is_global),
+            interruption=self._interruption(job, _with(job.unit, unit.new)),
+        )
+        change = self._change(begun, job, unit.new)
+        if isinstance(change.goal, Update) and change.goal.is_too_large:
+            failure = Failure("is too large to be updated together with the other units")
+            return self._change(replace(unit, phase=Phase.SKIPPED, failure=failure))
+        self._cluster.updating[unit.name] = begun
+        return change
+
+    def _interruption(self, job: Job, new: Unit) -> str:
+        """Return why the last healthy copy of a service is restarted in place, if it is."""
+        serving = self._serving_hosts(job)
+        is_service = new.name.endswith((".service", ".socket"))
+        if not (is_service and serving and new.desired is JobState.LAUNCHED):
+            return ""
+        if not self._cluster.is_last_healthy_copy(job, serving[0]):
+            return ""
+        wanted = decode_unit(new.name, changes.encode_unit(new)).requirements
+        if job.exclusive or wanted.cut_off is not CutOff.KEEP:
+            return "it must not run twice"
+        if job.unit.requirements.is_global:
+            return "it is global, and is up on only one machine"
+        move = self._scheduler.plan_update(job, serving[0])
+        return move if isinstance(move, str) else ""
+
+    def _restore(self, unit: UnitUpdate, job: Job) -> GoalChange:
+        restoring = self._cluster.updating[unit.name] = replace(unit, phase=Phase.RESTORING)
+        return self._change(restoring, job, unit.old)
+
+    def _separate_instances(self) -> bool:
+        """Part the instances that starting first has put together. Return whether one is moving."""
+        names = (unit.name for unit in self._goal.units if unit.phase is Phase.UPDATED)
+        jobs = [job for job in map(self._cluster.jobs.get, names) if job and job.template]
+        jobs = [job for job in jobs if job.is_placed]
+        if any(moves.is_moving(self._cluster, job) for job in jobs):
+            return True
+        for job in jobs:
+            move = rebalancing.separating_move(self._cluster, job)
+            if move and not move.stopping_first:
+                self._scheduler.begin(move, "another instance runs on its machine")
+                return True
+        return False
+
+    def _finish(self) -> GoalChange:
+        units = tuple(
+            replace(unit, phase=Phase.SKIPPED) if unit.phase is Phase.WAITING else unit
+            for unit in self._goal.units
+        )
+        return GoalChange(replace(self._goal, units=units, done=True))
+
+    # Following the current unit
+
+    def follow(self, unit: UnitUpdate) -> GoalChange | None:
+        """Judge the unit that is being updated or restored."""
+        job, is_restoring = self._cluster.jobs.get(unit.name), unit.phase is Phase.RESTORING
+        if job is not None and not job.gone and job.revision < self._goal.revision:
+            return None  # The unit was stored with the goal, but has not arrived yet.
+        if job is None or not _has(job, unit.old if is_restoring else unit.new):
+            failure = _destroyed() if job is None or job.gone else _overwritten()
+            overwritten = replace(unit, phase=Phase.OVERWRITTEN, failure=unit.failure or failure)
+            return self._change(overwritten)
+        if is_restoring:
+            return self._follow_restore(unit, job)
+        if self._is_superseded(unit):
+            return self._restore(replace(unit, failure=Failure("has a later update")), job)
+        verdict = self._judge(unit, job)
+        if isinstance(verdict, Failure):
+            return self._on_failure(replace(unit, failure=verdict), job, verdict)
+        return self._change(replace(unit, phase=Phase.UPDATED)) if verdict else None
+
+    def _follow_restore(self, unit: UnitUpdate, job: Job) -> GoalChange | None:
+        verdict = self._judge(unit, job) if unit.was_up else True
+        if isinstance(verdict, Failure):
+            return self._change(replace(unit, phase=Phase.RESTORED_DOWN, restore_failure=verdict))
+        return self._change(replace(unit, phase=Phase.RESTORED)) if verdict else None
+
+    def _on_failure(self, unit: UnitUpdate, job: Job, failure: Failure) -> GoalChange:
+        if not unit.had_machine and not self._live_hosts(job):
+            return self._change(replace(unit, phase=Phase.UNSCHEDULED, failure=None))
+        if job.unit.requirements.is_global:
+            is_excused = unit.was_up and failure.machine in unit.down_on
+        else:
+            proven = (other.new for other in self._goal.units if other.phase is Phase.UPDATED)
+            is_excused = "@" in unit.name and not unit.was_up and unit.new in proven
+        if is_excused:
+            return self._change(replace(unit, phase=Phase.STILL_DOWN))
+        return self._restore(unit, job)
+
+    def _is_superseded(self, unit: UnitUpdate) -> bool:
+        later = (each for goal in self._other_updates() for each in goal.units)
+        waiting = (other for other in later if other.phase is Phase.WAITING)
+        return any(other.name == unit.name and other.new != unit.new for other in waiting)
+
+    def _judge(self, unit: UnitUpdate, job: Job) -> Failure | bool:
+        """Return how the stored version has failed, or else whether it is up everywhere."""
+        if not job.should_be_scheduled:
+            return True
+        if job.unit.requirements.is_global:
+            return self._judge_global(unit, job)
+        holder = job.holder
+        if holder is not None and not holder.alive and job.unit.requirements.cut_off is CutOff.STAY:
+            return Failure("stays", holder.machine.id, "that machine is down")
+        if holder is None or not holder.alive:
+            return self._fits_no_machine(job)
+        if job.is_placed and job.assignments[holder.machine.id].hash != job.unit.hash:
+            return self._fits_no_machine(job)  # The scheduler has left the old version running.
+        for other in moves.group_of(self._cluster, job)[1:]:
+            failure = moves.failure_of(other, holder)
+            if failure and moves.old_hosts(self._cluster, other):
+                cause = moves.describe(other.unit.name, failure)
+                return Failure("has a companion that is not up", cause=cause)
+        verdict = self._judge_copy(unit, job, holder)
+        if verdict is True and (moves.old_hosts(self._cluster, job) or not job.is_placed):
+            return self._timeout(unit, job, holder) or False
+        return verdict
+
+    def _judge_global(self, unit: UnitUpdate, job: Job) -> Failure | bool:
+        hosts = [host for host in self._cluster.hosts_of(job) if job.is_wanted_on(host)]
+        if not hosts:
+            return self._fits_no_machine(job)
+        verdicts = {host.machine.id: self._judge_copy(unit, job, host) for host in hosts}
+        if unit.was_up:
+            excused = [verdicts.pop(key) for key in unit.down_on if key in verdicts]
+        else:
+            excused = []
+        for verdict in verdicts.values():
+            if isinstance(verdict, Failure):
+                return verdict
+        if not all(verdicts.values()):
+            return False
+        if unit.phase is Phase.RESTORING:
+            return True
+        return next((verdict for verdict in excused if verdict is not True), True)
+
+    def _judge_copy(self, unit: UnitUpdate, job: Job, host: MachineRecord) -> Failure | bool:
+        machine_id = host.machine.id
+        if job.is_converged(machine_id):
+            outcome = job.states[machine_id].outcome
+            if job.unit.desired is not JobState.LAUNCHED:
+                return True
+            # A global unit may use a condition to run on only some of the machines.
+            is_exempt = outcome is Outcome.SKIPPED and not self._is_skipped_everywhere(job)
+            has_ended = outcome is Outcome.FINISHED or (
+                outcome is Outcome.EXITED and not unit.was_up
+            )
+            if is_exempt or has_ended:
+                return True
+        if failure := moves.failure_of(job, host, strict=unit.phase is Phase.UPDATING):
+            return failure
+        if job.is_working(machine_id):
+            return self._scheduler.check_healthy(job, machine_id)
+        has_its_turn = job.rollout is None or machine_id not in job.rollout.remaining
+        return (has_its_turn and self._timeout(unit, job, host)) or False
+
+    def _is_skipped_everywhere(self, job: Job) -> bool:
+        if not job.unit.requirements.is_global:
+            return True
+        states = (job.states.get(host.machine.id) for host in self._live_hosts(job))
+        return all(s and s.hash == job.unit.hash and s.outcome is Outcome.SKIPPED for s in states)
+
+    def _timeout(self, unit: UnitUpdate, job: Job, host: MachineRecord) -> Failure | None:
+        """Return a failure once the time for a unit, or for a batch of a global unit, is up."""
+        seconds = self._goal.timeout if unit.phase is Phase.UPDATING else 0.0
+        state = job.states.get(host.machine.id)
+        if not seconds and job.is_running_on(host) and state:
+            is_job = job.unit.requirements.run_once or not state.since
+            if is_job:
+                return None  # A job takes as long as it takes.
+        seconds = seconds or moves.START_TIMEOUT_S
+        stage = (self._goal.revision, len(job.rollout.remaining) if job.rollout else 0)
+        if not self._cluster.is_overdue(self._goal.id, stage, seconds):
+            return None
+        cause = f"it timed out after {seconds:g} s"
+        return Failure("did not come up", host.machine.id, cause, has_run=True)
+
+    def _fits_no_machine(self, job: Job) -> Failure:
+        return Failure(_FITS_NO_MACHINE, cause="".join(infeasible_reasons(self._cluster, job)[:1]))
+
+    # Helpers
+
+    def _live_hosts(self, job: Job) -> list[MachineRecord]:
+        return [host for host in self._cluster.hosts_of(job) if host.alive]
+
+    def _serving_hosts(self, job: Job) -> list[MachineRecord]:
+        return [host for host in self._cluster.hosts_of(job) if job.is_serving(host)]
+
+    def _change(
+        self, unit: UnitUpdate, job: Job | None = None, version: Version | None = None
+    ) -> GoalChange:
+        """Return the change that records a unit's progress, and gives `job` another version."""
+        units = tuple(unit if other.name == unit.name else other for other in self._goal.units)
+        goal = replace(self._goal, units=units)
+        if job is None or version is None:
+            return GoalChange(goal)
+        return GoalChange(goal, _with(job.unit, version), job.revision)
+
+
+def _with(unit: Unit, version: Version) -> Unit:
+    return replace(
+        unit, contents=version.contents, desired=version.desired, finished=version.finished
+    )
+
+
+def _has(job: Job, version: Version | None) -> bool:
+    if job.gone or version is None:
+        return False
+    return (job.unit.contents, job.unit.desired) == (version.contents, version.desired)
+
+
+def _has_begun(goal: Update) -> bool:
+    return any(unit.phase is not Phase.WAITING for unit in goal.units)
+
+
+def _destroyed() -> Failure:
+    return Failure("was destroyed")
+
+
+def _overwritten() -> Failure:
+    return Failure("was changed by someone else")

@@ -1,0 +1,184 @@
+"""What operators ask the engine to achieve, and what the engine reports about its progress.
+
+A goal is stored in the registry, so it outlasts the command that stated it and the leader that
+began it. The API only creates goals. From then on, only the engine changes them. The goal of a
+drain is part of its machine; see `model.Drain`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+from services.fleet.model import JobState, Unit
+
+MAX_UPDATE_BYTES = 1 << 20
+"""The limit for what one step of an update writes, which has to fit into one request to etcd."""
+_BYTES_PER_STEP = 200
+
+
+class Progress(StrEnum):
+    """How far a unit has got with leaving a drained machine."""
+
+    WAITING = "waiting"
+    """It will move once something else has finished."""
+    MOVING = "moving"
+    STAYING = "staying"
+    """It cannot move unless something changes."""
+
+
+@dataclass(frozen=True, slots=True)
+class RemainingUnit:
+    """A unit that still has a copy on a drained machine."""
+
+    name: str
+    progress: Progress
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class DrainReport:
+    """The units that are left on a machine. The drain is complete when there are none."""
+
+    machine: str
+    request: str
+    """The `id` of the drain that the report is about."""
+    units: tuple[RemainingUnit, ...] = ()
+    interruptions: Mapping[str, str] = field(default_factory=dict)
+    """Why a healthy unit is down during its move, by name. A unit stays here after it has left."""
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedMove:
+    """One move of a rebalancing, between two machine IDs."""
+
+    name: str
+    source: str
+    target: str
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class Rebalance:
+    """The goal of spreading the units evenly."""
+
+    id: str
+    moves: tuple[PlannedMove, ...] | None = None
+    """None until the engine has planned them."""
+    done: bool = False
+    revision: int = field(default=0, compare=False)
+
+
+class Phase(StrEnum):
+    """How far an update has got with one unit."""
+
+    WAITING = "waiting"
+    UPDATING = "updating"
+    UPDATED = "updated"
+    UNSCHEDULED = "unscheduled"
+    """It has the new version, and has no machine, as before."""
+    STILL_DOWN = "still-down"
+    """It was down before and fails again. It keeps the new version, which works elsewhere."""
+    RESTORING = "restoring"
+    RESTORED = "restored"
+    RESTORED_DOWN = "restored-down"
+    """It has its previous version again, which has not come up."""
+    OVERWRITTEN = "overwritten"
+    """Someone else has changed or destroyed it, so the update has left it alone."""
+    SKIPPED = "skipped"
+
+
+@dataclass(frozen=True, slots=True)
+class Version:
+    """The parts of a unit that an update replaces."""
+
+    contents: str
+    desired: JobState
+    finished: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    """Why a unit is not up."""
+
+    what: str
+    """The words that follow "Unit NAME", such as "is unhealthy"."""
+    machine: str = ""
+    cause: str = ""
+    has_run: bool = False
+    """Whether the unit's journal can say more."""
+
+
+@dataclass(frozen=True, slots=True)
+class UnitUpdate:
+    """One unit of an update. The fields after `phase` are set when the unit's turn comes."""
+
+    name: str
+    new: Version
+    phase: Phase = Phase.WAITING
+    old: Version | None = None
+    was_up: bool = False
+    had_machine: bool = False
+    down_on: tuple[str, ...] = ()
+    """The machines on which a global unit was down, and which say nothing about the new version."""
+    interruption: str = ""
+    """Why its service is down during the update, or an empty string if it stays up."""
+    failure: Failure | None = None
+    restore_failure: Failure | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Update:
+    """The goal of replacing units with new versions, one at a time."""
+
+    id: str
+    """Later updates have higher IDs."""
+    units: tuple[UnitUpdate, ...]
+    timeout: float = 0.0
+    """The seconds within which each unit has to come up, or 0 for the engine's default."""
+    done: bool = False
+    revision: int = field(default=0, compare=False)
+
+    @property
+    def current(self) -> UnitUpdate | None:
+        """The unit that is being updated or restored."""
+        active = (Phase.UPDATING, Phase.RESTORING)
+        return next((unit for unit in self.units if unit.phase in active), None)
+
+    @property
+    def failed(self) -> UnitUpdate | None:
+        """The unit whose failure has turned the update back."""
+        failed = (unit for unit in self.units if unit.failure)
+        return next((unit for unit in failed if unit.phase is not Phase.STILL_DOWN), None)
+
+    @property
+    def is_too_large(self) -> bool:
+        """Whether the update and one of its units may not fit into one transaction."""
+        versions = (version for unit in self.units for version in (unit.new, unit.old) if version)
+        sizes = [len(text.encode()) for text in {version.contents for version in versions}]
+        return sum(sizes) + max(sizes) + _BYTES_PER_STEP * len(self.units) > MAX_UPDATE_BYTES
+
+
+Goal = Update | Rebalance
+
+
+@dataclass(frozen=True, slots=True)
+class GoalChange:
+    """A decision that stores a goal's progress, unless the goal has left its `revision`."""
+
+    goal: Goal
+    unit: Unit | None = None
+    """A unit to store in the same transaction."""
+    unit_revision: int = 0
+    """The revision at which that unit must still be."""
+
+
+@dataclass(frozen=True, slots=True)
+class GoalExpiry:
+    """A decision that deletes a finished goal, whose client has had time to read the result."""
+
+    goal_id: str
+
+
+GoalDecision = GoalChange | GoalExpiry | DrainReport

@@ -1,0 +1,126 @@
+"""The keys of goals and of their progress, and their JSON encoding.
+
+    goals/ID          an `Update` or a `Rebalance`, with its progress
+    drained/MACHINE   a `DrainReport`
+    mover             a copy of `engine`, which only a leader that pursues goals writes
+
+Releases without goals ignore these keys. The decoders raise one of `feed.DECODE_ERRORS`.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from dataclasses import asdict
+from typing import Any
+
+from services.fleet.goals import (
+    DrainReport,
+    Failure,
+    Goal,
+    GoalDecision,
+    GoalExpiry,
+    Phase,
+    PlannedMove,
+    Progress,
+    Rebalance,
+    RemainingUnit,
+    UnitUpdate,
+    Update,
+    Version,
+)
+from services.fleet.model import JobState
+from services.fleet.registry import changes
+from services.fleet.registry.store import Change, Guard
+
+GOALS, REPORTS = "goals/", "drained/"
+LEADER, MOVER = "engine", "mover"
+
+
+def new_id() -> str:
+    """Return an ID for a goal. IDs sort by the time of their creation."""
+    return f"{time.time_ns():016x}{os.urandom(4).hex()}"
+
+
+def store(goal: Goal) -> Change:
+    """Build the transaction that stores a goal if it is still at its revision, or is new."""
+    key = GOALS + goal.id
+    return Change((Guard(key, revision=goal.revision),), ((key, _encode(goal)),))
+
+
+def for_decision(decision: GoalDecision) -> Change:
+    """Build the transaction for a decision about a goal."""
+    if isinstance(decision, GoalExpiry):
+        return Change(deletes=(GOALS + decision.goal_id,))
+    if isinstance(decision, DrainReport):
+        return Change(puts=((REPORTS + decision.machine, changes.dump(asdict(decision))),))
+    goal = store(decision.goal)
+    if decision.unit is None:
+        return goal
+    unit = changes.put_unit(decision.unit, decision.unit_revision)
+    return Change(goal.guards + unit.guards, goal.puts + unit.puts)
+
+
+def decode_report(machine: str, value: bytes) -> DrainReport:
+    fields = changes.load(value)
+    units = (
+        RemainingUnit(row["name"], Progress(row["progress"]), row["reason"])
+        for row in fields["units"]
+    )
+    return DrainReport(machine, fields["request"], tuple(units), fields["interruptions"])
+
+
+def decode(goal_id: str, value: bytes, revision: int) -> Goal:
+    fields = changes.load(value)
+    if fields["kind"] == "update":
+        units = tuple(_decode_unit(row, fields["texts"]) for row in fields["units"])
+        return Update(goal_id, units, fields["timeout"], fields["done"], revision)
+    if fields["kind"] != "rebalance":
+        raise ValueError(f"unknown kind of goal: {fields['kind']}")
+    moves = None
+    if fields["moves"] is not None:
+        moves = tuple(PlannedMove(*row[:4]) for row in fields["moves"])
+    return Rebalance(goal_id, moves, fields["done"], revision)
+
+
+def _encode(goal: Goal) -> bytes:
+    fields: dict[str, Any] = {"done": goal.done}
+    if isinstance(goal, Update):
+        texts: dict[str, int] = {}
+        units = [_encode_unit(unit, texts) for unit in goal.units]
+        fields |= {"kind": "update", "timeout": goal.timeout, "units": units, "texts": list(texts)}
+    else:
+        moves = goal.moves and [(m.name, m.source, m.target, m.reason) for m in goal.moves]
+        fields |= {"kind": "rebalance", "moves": moves}
+    return changes.dump(fields)
+
+
+def _encode_unit(unit: UnitUpdate, texts: dict[str, int]) -> dict[str, Any]:
+    """Instances share their unit file, so a version has only the index of its text in `texts`."""
+    fields = {key: value for key, value in asdict(unit).items() if value}
+    for key, version in (("new", unit.new), ("old", unit.old)):
+        if version:
+            index = texts.setdefault(version.contents, len(texts))
+            fields[key] = (index, version.desired, version.finished)
+    return fields
+
+
+def _decode_unit(fields: dict[str, Any], texts: list[str]) -> UnitUpdate:
+    def version(row: list[Any]) -> Version:
+        return Version(texts[row[0]], JobState(row[1]), row[2])
+
+    def failure(row: dict[str, Any] | None) -> Failure | None:
+        return Failure(row["what"], row["machine"], row["cause"], row["has_run"]) if row else None
+
+    return UnitUpdate(
+        name=fields["name"],
+        new=version(fields["new"]),
+        phase=Phase(fields["phase"]),
+        old=version(fields["old"]) if "old" in fields else None,
+        was_up=fields.get("was_up", False),
+        had_machine=fields.get("had_machine", False),
+        down_on=tuple(fields.get("down_on", ())),
+        interruption=fields.get("interruption", ""),
+        failure=failure(fields.get("failure")),
+        restore_failure=failure(fields.get("restore_failure")),
+    )

@@ -1,0 +1,270 @@
+"""Random histories of ordinary maintenance: deployments, drains, reboots and rebalancing.
+
+Commands only state their goal and leave, and leaders and agents are killed at any moment.
+
+What never happens:
+
+- A service loses its last healthy copy, or has more than one extra copy.
+- A single writer runs twice, a timer's run is cut short, or a due time has two runs.
+- A drain reports success while a copy is left.
+
+What does happen, in a bounded time:
+
+- A drain ends with no unit left. If every other machine is broken, it names the unit and the cause.
+- A good version reaches all instances. After a bad one, all instances have a good one.
+- Each due time has a completed run.
+- After a rebalancing, the instances of a template are on different machines.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import asdict
+
+from services.fleet.goals import DrainReport, Goal, Progress, Rebalance, UnitUpdate, Update, Version
+from services.fleet.model import Drain, FleetMachine, JobState
+from services.fleet.registry import Change, changes, goal_keys
+from services.fleet.sim.engine import Engine
+from services.fleet.sim.workloads import (
+    CRASHES,
+    NEVER_HEALTHY,
+    PERIOD_S,
+    WARM_UP_S,
+    Observer,
+    WorkloadMachine,
+    service_of,
+)
+from services.fleet.unit import unit
+
+LIMIT_S = 600.0
+"""Every goal ends within this time."""
+SERVICES = {
+    "web": (3, ""),
+    "api": (2, "Conflicts=api@*.service\n"),
+    "shop": (1, ""),
+    "announce": (1, "MachineOf=shop@%i.service\n"),
+    "db": (2, "CutOff=stop\n"),
+}
+"""For each template, the number of its instances and its `[X-Fleet]` settings."""
+EFFECTS = {
+    *("reboot", "cancelled drain", "move that goes back", "rebalancing"),
+    *("deployment", "bad deployment", "leader change", "agent restart"),
+}
+"""The keys of `History.effects`. A search in which one does not occur has not tested it."""
+_DEPLOYED = ("web", "api", "shop")
+_JOBS = {"report": "", "cleanup": "[X-Fleet]\nMachineOf=shop@1.service\n"}
+
+
+class History:
+    """A simulated cluster under maintenance. `seed` determines all random choices."""
+
+    def __init__(self, seed: int) -> None:
+        self.world = world = Observer(seed)
+        self.effects: Counter[str] = Counter()
+        """How often each operation has taken effect."""
+        self.engine = Engine(world)
+        count = world.random.randint(3, 5)
+        self.machines = [WorkloadMachine(world, FleetMachine(f"{n:x}" * 32)) for n in range(count)]
+        self._goals = 0
+        self._programs = dict.fromkeys(SERVICES, "/bin/v0")
+        """The last good version of each service."""
+        self._updates: list[str] = []
+        world.run(1.0)
+        self._submit_all()
+        world.run(30.0)
+        world.copies = {name: count for name, (count, _) in SERVICES.items() if name != "db"}
+        self._check_spread("after their start")
+
+    def play(self, steps: int) -> list[str]:
+        """Do `steps` random operations, let everything end, and return the broken rules."""
+        operations: list[Callable[[], None]] = [
+            *(self._reboot, self._reboot, self._cancelled_drain, self._drain_among_broken_machines),
+            *(self._deploy, self._deploy_bad_version, self._rebalance),
+        ]
+        for _ in range(steps):
+            for _ in range(self.world.random.randrange(3)):
+                self.world.after(self.world.random.uniform(0, 30), self._kill_something)
+            self.world.random.choice(operations)()
+            self.world.run(self.world.random.choice((0.0, 2.0, 20.0)))
+        self._await_updates()
+        self.world.run(PERIOD_S)
+        self._check_end()
+        return self.world.violations
+
+    def change_leader(self) -> None:
+        self.engine.stop()
+        self.engine = Engine(self.world)
+        self.effects["leader change"] += 1
+
+    # Operations
+
+    def _reboot(self) -> None:
+        machine = self.world.random.choice(self.machines)
+        report = self._drain(machine)
+        if report.units:
+            self.world.record_violation(f"an ordinary drain has left {report.units}")
+        else:
+            machine.power_off()
+            self.world.run(self.world.random.choice((5.0, 50.0)))
+            machine.power_on()
+            self.world.run(1.0)
+            self.effects["reboot"] += 1
+        self._set_overrides(machine)
+
+    def _cancelled_drain(self) -> None:
+        machine = self.world.random.choice(self.machines)
+        self._set_overrides(machine, Drain(self._next_id()))
+        self.world.run(self.world.random.uniform(0, 8))
+        self._set_overrides(machine)
+        self.effects["cancelled drain"] += 1
+
+    def _drain_among_broken_machines(self) -> None:
+        """The single replica cannot start on one other machine, or on any."""
+        world = self.world
+        self._await_updates()
+        world.run(60)
+        ((_, here),) = world.healthy["shop"]
+        others = [machine.id for machine in self.machines if machine.id != here]
+        broken = world.random.choice((others, others[:1]))
+        world.broken = {(world.random.choice(("shop", "announce")), other) for other in broken}
+        machine = next(machine for machine in self.machines if machine.id == here)
+        reasons = {unit.name: unit.reason for unit in self._drain(machine).units}
+        is_right = (
+            "failed on" in reasons.get("shop@1.service", "") if broken == others else not reasons
+        )
+        if not is_right:
+            world.record_violation(f"with {len(broken)} broken machines, a drain reports {reasons}")
+        self.effects["move that goes back"] += bool(reasons)
+        self._set_overrides(machine)
+        world.broken = set()
+
+    def _deploy(self) -> None:
+        service = self.world.random.choice(_DEPLOYED)
+        self._programs[service] = f"/bin/v{self._goals + 1}"
+        self._update(service, self._programs[service])
+        self.effects["deployment"] += 1
+
+    def _deploy_bad_version(self) -> None:
+        self._await_updates()  # It would end a good version's update, as it is meant to.
+        random = self.world.random
+        self._update(random.choice(_DEPLOYED), random.choice((NEVER_HEALTHY, CRASHES)))
+        self.effects["bad deployment"] += 1
+
+    def _rebalance(self) -> None:
+        self._await_updates()
+        self.world.run(60)
+        goal = Rebalance(self._next_id())
+        self.world.commit(goal_keys.store(goal))
+        self._wait("a rebalancing", lambda: self._goal(goal.id).done)
+        result = self._goal(goal.id)
+        self.effects["rebalancing"] += isinstance(result, Rebalance) and bool(result.moves)
+        self.world.run(2 * WARM_UP_S[1])
+        self._check_spread("after a rebalancing")
+
+    def _kill_something(self) -> None:
+        if self.world.random.random() < 0.6:
+            self.change_leader()
+            return
+        machine = self.world.random.choice(self.machines)
+        machine.stop_agent()
+        self.world.after(1.0, machine.start_agent)
+        self.effects["agent restart"] += 1
+
+    # Stating goals, as the API does
+
+    def _submit_all(self) -> None:
+        for service in SERVICES:
+            for name in _instances(service):
+                self.world.submit(unit(name, _text(service, "/bin/v0"), JobState.LAUNCHED))
+        for job, section in _JOBS.items():
+            text = f"[Service]\nType=oneshot\nExecStart=/bin/job\n{section}"
+            self.world.submit(unit(f"{job}.service", text, JobState.LOADED))
+            text = f"[Timer]\nOnCalendar=minutely\n[X-Fleet]\nMachineOf={job}.service\n"
+            self.world.submit(unit(f"{job}.timer", text, JobState.LAUNCHED))
+
+    def _update(self, service: str, program: str) -> None:
+        new = Version(unit("any@1.service", _text(service, program)).contents, JobState.LAUNCHED)
+        goal = Update(self._next_id(), tuple(UnitUpdate(name, new) for name in _instances(service)))
+        self.world.commit(goal_keys.store(goal))
+        self._updates.append(goal.id)
+
+    def _drain(self, machine: WorkloadMachine) -> DrainReport:
+        drain = Drain(self._next_id())
+        self._set_overrides(machine, drain)
+
+        def report() -> DrainReport:
+            item = self.world.keys.get(goal_keys.REPORTS + machine.id)
+            if item is None:
+                return DrainReport(machine.id, "")
+            return goal_keys.decode_report(machine.id, item.value or b"")
+
+        def has_ended() -> bool:
+            is_settled = all(unit.progress is Progress.STAYING for unit in report().units)
+            return report().request == drain.id and is_settled
+
+        self._wait("a drain", has_ended)
+        if left := machine.local.keys() - {unit.name for unit in report().units}:
+            self.world.record_violation(f"a drain says nothing of {sorted(left)}")
+        return report()
+
+    def _set_overrides(self, machine: WorkloadMachine, drain: Drain | None = None) -> None:
+        fields = {"cordoned": True, "drain": asdict(drain)} if drain else {}
+        self.world.commit(Change(puts=((f"changed/{machine.id}", changes.dump(fields)),)))
+
+    def _next_id(self) -> str:
+        self._goals += 1
+        return f"{self._goals:06}"
+
+    def _goal(self, goal_id: str) -> Goal:
+        item = self.world.keys.get(goal_keys.GOALS + goal_id)
+        assert item is not None
+        return goal_keys.decode(goal_id, item.value or b"", item.revision)
+
+    # The rules
+
+    def _wait(self, what: str, has_ended: Callable[[], bool]) -> None:
+        end = self.world.now + LIMIT_S
+        while not has_ended():
+            if self.world.now > end:
+                self.world.record_violation(f"{what} does not end")
+                return
+            self.world.run(0.5)
+
+    def _await_updates(self) -> None:
+        while self._updates:
+            self._wait("an update", lambda: self._goal(self._updates[0]).done)
+            del self._updates[0]
+
+    def _check_spread(self, when: str) -> None:
+        for service, (count, _) in SERVICES.items():
+            if len({machine for _, machine in self.world.healthy[service]}) < count:
+                self.world.record_violation(f"instances of {service} share a machine {when}")
+
+    def _check_end(self) -> None:
+        world = self.world
+        for service, program in self._programs.items():
+            found = world.healthy[service]
+            running = [
+                name
+                for name, where in world.running.items()
+                for _ in where
+                if service_of(name) == service
+            ]
+            if sorted(running) != _instances(service) or len(found) != len(running):
+                world.record_violation(f"{service} ends with the copies {sorted(running)}")
+            if not all(f"={program}\n" in text for text in found.values()):
+                world.record_violation(f"{service} does not end with the version {program}")
+        last_due = int((world.now - PERIOD_S / 2) // PERIOD_S)
+        for job in _JOBS:
+            runs = Counter(world.runs[f"{job}.service"])
+            if wrong := {due: runs[due] for due in range(1, last_due + 1) if runs[due] != 1}:
+                world.record_violation(f"{job} has these numbers of runs by due time: {wrong}")
+
+
+def _instances(service: str) -> list[str]:
+    return [f"{service}@{number}.service" for number in range(1, SERVICES[service][0] + 1)]
+
+
+def _text(service: str, program: str) -> str:
+    return f"[Service]\nExecStart={program}\n[X-Fleet]\nHealthCheck=true\n{SERVICES[service][1]}"

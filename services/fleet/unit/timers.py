@@ -1,0 +1,47 @@
+"""What a timer's settings say about the job that it starts, and about runs that it has missed."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from typing import NamedTuple
+
+from services.fleet.unit.errors import UnitError
+from services.fleet.unit.names import check_name
+from services.fleet.unit.quantities import TRUE_VALUES
+from services.fleet.unit.service import setting
+from services.fleet.unit.text import parse
+
+_INTERVALS = ("OnActiveSec", "OnBootSec", "OnStartupSec", "OnUnitActiveSec", "OnUnitInactiveSec")
+
+
+class Timer(NamedTuple):
+    """The settings of a timer that matter when it moves."""
+
+    job: str
+    """The name of the unit that it starts."""
+    is_persistent: bool
+    """Whether its own file says `Persistent=true`."""
+    catches_up: bool
+    """Whether a run that falls due between two machines is made up for."""
+
+
+def is_timer(name: str) -> bool:
+    return name.endswith(".timer")
+
+
+@lru_cache(1024)
+def read(name: str, contents: str) -> Timer:
+    """Return the settings of a timer. A file that cannot be parsed has the defaults."""
+    default_job = f"{name.removesuffix('.timer')}.service"
+    try:
+        options = parse(contents)
+        job = check_name(name).expand(setting(options, "Unit", "Timer"))
+    except UnitError:
+        return Timer(default_job, is_persistent=False, catches_up=False)
+    persistent = setting(options, "Persistent", "Timer").lower()
+    is_persistent = persistent in TRUE_VALUES
+    # systemd skips `OnBootSec=` and its like in a persistent timer that has run before.
+    has_interval = any(setting(options, key, "Timer") for key in _INTERVALS)
+    may_be_persistent = is_persistent or not (persistent or has_interval)
+    has_calendar = bool(setting(options, "OnCalendar", "Timer"))
+    return Timer(job or default_job, is_persistent, has_calendar and may_be_persistent)
