@@ -16,5 +16,6 @@ lab_tests(
         "fleet_state_test.py",
         "identity_test.py",
         "locksmith_test.py",
+        "uninterrupted_test.py",
     ],
 )
