@@ -23,4 +23,5 @@ The layers, from top to bottom:
     kernel_modules         the check of a vendor's kernel modules
     secrets                removes secrets from text
     startup                what the commands put off loading
+    unit_list              asks for the list of units while the commands load
 """

@@ -5,7 +5,7 @@ from __future__ import annotations
 if __name__ == "__main__":
     from services.health import startup
 
-    startup.prepare()
+    startup.prepare(list_units=True)
 
 import argparse
 import json
@@ -14,6 +14,7 @@ import sys
 from collections.abc import Sequence
 
 from services.health import report
+from services.health.service_manager import ServiceManager
 from services.lib.cli.exits import report_errors
 from services.update import client as updates
 
@@ -26,7 +27,10 @@ def main(arguments: Sequence[str]) -> int:
     if mode == "--login":  # The login ends a slow check with SIGTERM, and says that it did.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
         collect = report.collect_until_interrupted
-    found = collect(lambda: updates.problems(updates.read_snapshot()))
+    manager = ServiceManager()
+    found = collect(
+        lambda: updates.problems(updates.read_snapshot(manager.active_units())), manager=manager
+    )
     if mode == "--json":
         print(json.dumps({"healthy": not found, "problems": report.as_json(found)}, indent=1))
     elif mode != "--login":

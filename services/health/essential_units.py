@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import os
-import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from pathlib import Path
 
 from services.health import system
@@ -12,23 +11,13 @@ from services.lib import proc
 from services.lib.machine.problems import Problem
 
 _LIST = ("/usr/lib/strake/health.d/20-units", "--list")
-_LISTENS_ON_22 = re.compile(r":0016 0+:0000 0A ")
-_HEAD_CHARACTERS = 1 << 14
-"""The kernel lists the listening sockets first, and then perhaps very many connections."""
 
 
-def is_needed(root: Path) -> bool:
+def is_needed(root: Path, active_units: Set[str]) -> bool:
     """Return whether the boot is over, and the units do not look as they do by default."""
-
-    def runs(name: str) -> bool:
-        return os.path.lexists(root / f"run/systemd/units/invocation:{name}.service")
-
-    return runs("strake-health") and not (
-        runs("systemd-networkd")
-        and runs("systemd-logind")
-        and _listens_for_ssh(root)
-        and _allows_logins(root)
-    )
+    has_booted = os.path.lexists(root / "run/systemd/units/invocation:strake-health.service")
+    runs_all = active_units >= {"systemd-networkd.service", "systemd-logind.service", "ssh.socket"}
+    return has_booted and not (runs_all and _allows_logins(root))
 
 
 def collect(root: Path) -> Iterator[Problem]:
@@ -43,11 +32,3 @@ def collect(root: Path) -> Iterator[Problem]:
 
 def _allows_logins(root: Path) -> bool:
     return not (root / "run/nologin").exists() or (root / "run/systemd/shutdown/scheduled").exists()
-
-
-def _listens_for_ssh(root: Path) -> bool:
-    for path in root.glob("proc/net/tcp*"):
-        with path.open(encoding="ascii") as table:
-            if _LISTENS_ON_22.search(table.read(_HEAD_CHARACTERS)):
-                return True
-    return False

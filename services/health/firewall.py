@@ -17,10 +17,10 @@ _LOADED = "run/strake/firewall-rules"
 _ENABLED = "etc/systemd/system/sysinit.target.wants/nftables.service"
 _HIDES_USER_DATA = "run/systemd/units/invocation:fleet-hide-user-data.service"
 _PODMAN = "run/containers/networks/firewall"
-_TABLE = re.compile(r"^table (\w+ \S+) \{(.*?)^\}", re.MULTILINE | re.DOTALL)
-_CHAIN = re.compile(r"^\tchain (\S+) \{(.*?)^\t\}", re.MULTILINE | re.DOTALL)
-_HAS_RULE = re.compile(r"^\t\t(?!type \w+ hook )\S", re.MULTILINE)
-_INCLUDE = re.compile(r'^\s*include\s+"([^"]+)"', re.MULTILINE)
+_TABLE = r"(?ms)^table (\w+ \S+) \{(.*?)^\}"
+_CHAIN = r"(?ms)^\tchain (\S+) \{(.*?)^\t\}"
+_HAS_RULE = r"(?m)^\t\t(?!type \w+ hook )\S"
+_INCLUDE = r'(?m)^\s*include\s+"([^"]+)"'
 _MAX_CHAINS = 20
 """Of each table. They are listed one by one, because a whole ruleset can be huge."""
 
@@ -38,7 +38,7 @@ def collect(root: Path) -> Iterator[Problem]:
     """Yield a problem if a chain that had rules is empty or missing."""
     for unit, what, chain in _expected(root):
         argv = ("nft", "--terse", "list", "chain", *chain.split())
-        if not _HAS_RULE.search(proc.run(argv, check=False, timeout=system.TIMEOUT_S).text):
+        if not re.search(_HAS_RULE, proc.run(argv, check=False, timeout=system.TIMEOUT_S).text):
             hint = f"load them again: sudo systemctl reload-or-restart {unit}"
             yield Problem("firewall", f"the firewall rules {what} are gone", hint, "critical", unit)
     if os.path.lexists(root / _ENABLED):
@@ -61,10 +61,10 @@ def _rejected(unit: str, test: str) -> Iterator[Problem]:
 def _expected(root: Path) -> Iterator[tuple[str, str, str]]:
     """Yield the unit that restores some rules, their description, and a chain that has some."""
     own = _words_of_rule_files(root)
-    for table, body in _TABLE.findall(_text(root / _LOADED)):
-        hooked_first = sorted(_CHAIN.findall(body), key=lambda chain: " hook " not in chain[1])
+    for table, body in re.findall(_TABLE, _text(root / _LOADED)):
+        hooked_first = sorted(re.findall(_CHAIN, body), key=lambda chain: " hook " not in chain[1])
         for name, rules in hooked_first[:_MAX_CHAINS]:
-            if {table.split()[1], name} <= own and _HAS_RULE.search(rules):
+            if {table.split()[1], name} <= own and re.search(_HAS_RULE, rules):
                 yield "nftables.service", "of nftables.service", f"{table} {name}"
     for family in _iptables_families(root):
         unit = f"{family}tables-restore.service"
@@ -86,7 +86,7 @@ def _words_of_rule_files(root: Path) -> set[str]:
     for path in paths:  # The list grows by the included files.
         text = _text(path)
         words.update(re.findall(r"[A-Za-z_][\w.-]*", text))
-        for pattern in _INCLUDE.findall(text):
+        for pattern in re.findall(_INCLUDE, text):
             included = root.glob(os.path.join("/etc", pattern).lstrip("/"))
             paths += [found for found in included if found not in paths]
     return words

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import json
 import socket
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from services.health import (
@@ -37,7 +38,6 @@ _CHECKS = {
     "users' units": user_units,
     "the containers": containers,
     "Docker's containers": docker,
-    "the essential units": essential_units,
     "the firewall": firewall,
     "the network": network,
     "the settings of sshd": sshd,
@@ -48,13 +48,7 @@ _CHECKS = {
 
 def ask(root: Path, manager: ServiceManager) -> list[Problem]:
     """Ask the socket for the problems. Without a whole response, name what is not checked."""
-    if not system_units.is_booted(root):
-        return []
-    needed = _needed(root)
-    with suppress(proc.ProgramError):  # The other checks of units report that.
-        if system_units.has_down_units(root, manager):
-            needed.append(system_units.NAME)
-    if not needed:
+    if not system_units.is_booted(root) or not (needed := _needed(root, manager)):
         return []
     try:
         with socket.socket(socket.AF_UNIX) as connection:
@@ -69,17 +63,25 @@ def ask(root: Path, manager: ServiceManager) -> list[Problem]:
 
 def collect(root: Path) -> Iterator[Problem]:
     """Run the checks. One that fails hides no other."""
-    checks = {name: _CHECKS[name].collect for name in _needed(root)}
-    checks[system_units.NAME] = lambda root: system_units.collect(root, ServiceManager())
-    for name, check in checks.items():
+    for name, check in _needed(root, ServiceManager()).items():
         try:
-            yield from check(root)
+            yield from check()
         except (StrakeError, OSError, ValueError) as error:
             yield system.check_failed(name, error)
 
 
-def _needed(root: Path) -> list[str]:
-    return [name for name, check in _CHECKS.items() if check.is_needed(root)]
+def _needed(root: Path, manager: ServiceManager) -> dict[str, Callable[[], Iterable[Problem]]]:
+    needed: dict[str, Callable[[], Iterable[Problem]]] = {
+        name: partial(check.collect, root)
+        for name, check in _CHECKS.items()
+        if check.is_needed(root)
+    }
+    if essential_units.is_needed(root, manager.active_units()):
+        needed["the essential units"] = partial(essential_units.collect, root)
+    with suppress(StrakeError):  # The other checks of units report that systemd does not answer.
+        if system_units.has_down_units(root, manager):
+            needed["the enabled units"] = partial(system_units.collect, root, manager)
+    return needed
 
 
 if __name__ == "__main__":

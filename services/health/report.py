@@ -35,26 +35,33 @@ _SET_UP_BY_CONFIG = frozenset(
 )
 
 
-def collect(of_updates: Callable[[], Iterable[Problem]], root: Path = ROOT) -> list[Problem]:
+def collect(
+    of_updates: Callable[[], Iterable[Problem]],
+    root: Path = ROOT,
+    manager: ServiceManager | None = None,
+) -> list[Problem]:
     """Return all problems, the critical ones first. A check that fails is a problem too."""
-    return _ranked(_find(of_updates, root))
+    return _ranked(_find(of_updates, root, manager or ServiceManager()))
 
 
 def collect_until_interrupted(
-    of_updates: Callable[[], Iterable[Problem]], root: Path = ROOT
+    of_updates: Callable[[], Iterable[Problem]],
+    root: Path = ROOT,
+    manager: ServiceManager | None = None,
 ) -> list[Problem]:
     """Like `collect`, but a KeyboardInterrupt ends it with the problems found so far."""
     found: list[Problem] = []
     with suppress(KeyboardInterrupt):
-        found.extend(_find(of_updates, root))
+        found.extend(_find(of_updates, root, manager or ServiceManager()))
     return _ranked(found)
 
 
-def _find(of_updates: Callable[[], Iterable[Problem]], root: Path) -> Iterator[Problem]:
+def _find(
+    of_updates: Callable[[], Iterable[Problem]], root: Path, manager: ServiceManager
+) -> Iterator[Problem]:
     """The disks come first: their checks are quick, and their problems slow down the others."""
     now = datetime.datetime.now(datetime.UTC)
     posts = root / problems.DIRECTORY.relative_to("/")
-    manager = ServiceManager()
     checks: dict[str, Callable[[], Iterable[Problem]]] = {
         "the free space": lambda: storage.space(root),
         "the disks": lambda: storage.volumes(root),

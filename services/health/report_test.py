@@ -239,8 +239,8 @@ def test_certificates(tmp_path, age, left, severity):
 
 @pytest.mark.parametrize("found", [[], [FULL]])
 def test_all_commands_show_the_one_list(monkeypatch, capsys, found):
-    monkeypatch.setattr(report, "collect", lambda _: found)
-    monkeypatch.setattr(health.updates, "read_snapshot", lambda: SNAPSHOT)
+    monkeypatch.setattr(report, "collect", lambda _, **__: found)
+    monkeypatch.setattr(health.updates, "read_snapshot", lambda *_: SNAPSHOT)
     for main, code in ((health.main, len(found)), (status.main, 0), (metrics.main, 0)):
         assert main([]) == code
         assert bool(re.search("full", capsys.readouterr().out)) == bool(found)

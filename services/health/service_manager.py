@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
+from services.health import unit_list
+from services.lib.errors import StrakeError
 from services.lib.systemd import systemctl
 
 Properties = Mapping[str, str]
 
 TIMEOUT_S = 10
-LIST_UNITS = ("list-units", "--plain", "--no-legend", "--full")
 _PROPERTIES = """
     Id LoadState ActiveState SubState Job Type NotifyAccess RemainAfterExit Result NRestarts
     ExecMainCode ExecMainStatus EnvironmentFiles TimersMonotonic LastTriggerUSecMonotonic
@@ -28,13 +29,18 @@ class ListedUnit(NamedTuple):
 
 
 def _ask_system(*words: str) -> str:
+    try:
+        if words == unit_list.WORDS and (listed := unit_list.take(TIMEOUT_S)) is not None:
+            return listed
+    except TimeoutError:
+        raise StrakeError(f"systemctl timed out after {TIMEOUT_S} s") from None
     return systemctl.run(*words, timeout=TIMEOUT_S).text
 
 
 class ServiceManager:
     """Asks systemd once for the list of units, and at most once about each unit.
 
-    `ask` runs systemctl and returns its output. It raises ProgramError, and so do the methods.
+    `ask` runs systemctl and returns its output. It raises StrakeError, and so do the methods.
     `user` is empty for the system's manager.
     """
 
@@ -42,17 +48,29 @@ class ServiceManager:
         self.user = user
         self._ask = ask
         self._listed: dict[str, ListedUnit] | None = None
+        self._failure: StrakeError | None = None
         self._shown: dict[str, Properties] = {}
 
     @property
     def listed(self) -> Mapping[str, ListedUnit]:
-        """The units that are not inactive, or have a job. If that fails, it is empty afterwards."""
+        """The units that are not inactive, or have a job."""
+        if self._failure is not None:
+            raise self._failure  # Otherwise each further check would wait for the timeout again.
         if self._listed is None:
-            self._listed = {}
-            for line in self._ask(*LIST_UNITS).splitlines():
-                name, _, active, sub = line.split()[:4]
-                self._listed[name] = ListedUnit(active, sub)
+            try:
+                rows = (line.split() for line in self._ask(*unit_list.WORDS).splitlines())
+            except StrakeError as error:
+                self._failure = error
+                raise
+            self._listed = {row[0]: ListedUnit(*row[2:4]) for row in rows if len(row) > 3}
         return self._listed
+
+    def active_units(self) -> frozenset[str]:
+        """Return the units that are known to be active: none if systemd does not answer."""
+        try:
+            return frozenset(name for name, unit in self.listed.items() if unit.active == "active")
+        except StrakeError:
+            return frozenset()
 
     def state(self, name: str) -> str:
         """Return a unit's ActiveState from the list. That of an alias is `inactive`."""

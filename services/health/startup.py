@@ -5,6 +5,7 @@ from __future__ import annotations
 import atexit
 import gc
 
+from services.health import unit_list
 from services.lib.runtime.deferred import defer
 
 _OF_UPDATES = (
@@ -12,27 +13,35 @@ _OF_UPDATES = (
     "machine.disk",
 )
 _OF_THE_LIBRARY = (
+    "certificates.der",
     "cli.durations",
     "files",
     "machine.reboot_windows",
     "oci.reference",
     "omaha",
+    "proc",
     "runtime.locks",
+    "secureboot.sbat",
+    "secureboot.signed",
     "systemd.machine_id",
     "systemd.unit_file",
     "text.toml",
 )
 _OF_PYTHON = (
     *("argparse", "ast", "copy", "difflib", "hashlib", "ipaddress", "linecache", "locale"),
-    *("shutil", "socket", "token", "tokenize", "tomllib", "zoneinfo"),
+    *("shlex", "shutil", "signal", "socket", "subprocess", "token", "tokenize", "tomllib"),
+    *("zoneinfo"),
 )
 
 
-def prepare() -> None:
+def prepare(*, list_units: bool = False) -> None:
     """Call this before anything else is imported."""
+    if list_units:
+        unit_list.request()
     gc.disable()
     atexit.register(gc.freeze)  # Otherwise the interpreter collects everything before it exits.
     defer(
+        *(f"services.health.{name}" for name in ("enabled_units", "unit_history")),
         *(f"services.update.{name}" for name in _OF_UPDATES),
         *(f"services.lib.{name}" for name in _OF_THE_LIBRARY),
         *_OF_PYTHON,

@@ -5,7 +5,7 @@ from __future__ import annotations
 if __name__ == "__main__":
     from services.health import startup
 
-    startup.prepare()
+    startup.prepare(list_units=True)
 
 import argparse
 import datetime
@@ -14,6 +14,7 @@ import sys
 from collections.abc import Sequence
 
 from services.health import report
+from services.health.service_manager import ServiceManager
 from services.lib.cli.exits import report_errors
 from services.lib.secureboot.firmware import Firmware
 from services.update import client as updates
@@ -24,9 +25,10 @@ def main(arguments: Sequence[str]) -> int:
     """Print the status. Problems do not change the exit status."""
     if list(arguments) not in ([], ["--json"]):
         _parser().parse_args(arguments)
-    snapshot, now = updates.read_snapshot(), datetime.datetime.now(datetime.UTC)
+    manager, now = ServiceManager(), datetime.datetime.now(datetime.UTC)
+    snapshot = updates.read_snapshot(manager.active_units())
     own = list(updates.problems(snapshot))
-    found, secure_boot = report.collect(lambda: own), Firmware().state
+    found, secure_boot = report.collect(lambda: own, manager=manager), Firmware().state
     if arguments:
         document = updates.as_json(snapshot, now) | {"problems": report.as_json(found)}
         document["secure_boot"] = secure_boot

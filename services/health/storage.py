@@ -105,6 +105,8 @@ def judge(path: str, usage: os.statvfs_result) -> Problem | None:
     files, free_files = usage.f_files, usage.f_favail
     bytes_left = f"{mebibytes(free)} of {mebibytes(size)} are free"
     files_left = f"{free_files} of {files} inodes are free, and each file needs one"
+    if free >= size // 10 and free_files >= files // 10 and free >= _RELOAD_BYTES:
+        return None
     hint = f"delete files, or enlarge the disk: sudo du -xh -d2 {shlex.quote(path)}"
     if path in ("/state", "/var", "/var/lib/containers"):
         hint = _CLEAN_UP

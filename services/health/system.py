@@ -46,7 +46,7 @@ def check_failed(name: str, error: Exception) -> Problem:
 
 def build_time(root: Path) -> float:
     """Return the Unix time that the build gave to all files of the image."""
-    return (root / "usr/lib/os-release").stat().st_mtime
+    return os.stat(f"{root}/usr/lib/os-release").st_mtime
 
 
 def failing(manager: ServiceManager, settled: Container[str] = ()) -> Iterator[Problem]:

@@ -14,8 +14,6 @@ from services.health import enabled_units, quadlets, system, unit_history, unit_
 from services.health.service_manager import ServiceManager
 from services.lib.machine.problems import Problem
 
-NAME = "the enabled units"
-
 _CONFIG_SERVICES = ("strake-config", "strake-cluster-config", "strake-cluster-config-start")
 _INTENT = "run/strake/config/intent.json"
 
@@ -26,18 +24,21 @@ def is_booted(root: Path) -> bool:
 
 
 def collect_unprivileged(root: Path, manager: ServiceManager) -> Iterator[Problem]:
-    """Yield the units that fail, wait or cannot be triggered. Raises ProgramError."""
+    """Yield the units that fail, wait or cannot be triggered. Raises StrakeError."""
     if not is_booted(root):
         return
     yield from system.failing(manager, set(system.started_long_ago(root)))
-    yield from enabled_units.waiting(unit_links.wanted(root, manager), manager)
-    yield from enabled_units.blocked_jobs(unit_links.own_triggers(root, manager), manager)
+    wanted, triggers = unit_links.wanted(root, manager), unit_links.own_triggers(root, manager)
+    if wanted or triggers:  # Otherwise the rules need not be loaded.
+        yield from enabled_units.waiting(wanted, manager)
+        yield from enabled_units.blocked_jobs(triggers, manager)
     yield from quadlets.of_system(root)
 
 
 def has_down_units(root: Path, manager: ServiceManager) -> bool:
-    """Return whether an enabled unit is down. Raises ProgramError."""
-    return is_booted(root) and bool(enabled_units.down(unit_links.wanted(root, manager), manager))
+    """Return whether an enabled unit is down. Raises StrakeError."""
+    wanted = unit_links.wanted(root, manager)
+    return bool(wanted and enabled_units.down(wanted, manager))
 
 
 def collect(root: Path, manager: ServiceManager) -> Iterator[Problem]:

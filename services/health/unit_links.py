@@ -6,6 +6,7 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 
 from services.health import system
@@ -26,7 +27,8 @@ _CYCLES = "run/strake/ordering-cycles"
 TRIGGERS = (".timer", ".path", ".socket")
 
 
-def wanted(root: Path, manager: ServiceManager) -> set[str]:
+@lru_cache(maxsize=1)  # A manager lasts for one report, which asks twice.
+def wanted(root: Path, manager: ServiceManager) -> frozenset[str]:
     """Return the enabled units that are inactive, although the boot or an active unit wants them.
 
     Mounts are left to `storage`. Of the image's own links, only those of daemons count.
@@ -43,12 +45,16 @@ def wanted(root: Path, manager: ServiceManager) -> set[str]:
             continue
         if _is_owners(root, link) or _is_daemon(root, name):
             found.add(name)
-    return found
+    return frozenset(found)
 
 
 def own_triggers(root: Path, manager: ServiceManager) -> set[str]:
     """Return the active timers, path units and sockets that the owner has written or enabled."""
-    names = {link.name for link, _ in _links(root) if _is_owners(root, link)}
+    names = {
+        link.name
+        for link, _ in _links(root)
+        if link.name.endswith(TRIGGERS) and _is_owners(root, link)
+    }
     for directory in _OWN_DIRECTORIES:
         names.update(entry.name for entry in _entries(f"{root}/{directory}") if _is_file(entry))
     return {name for name in names if name.endswith(TRIGGERS) and manager.state(name) == "active"}

@@ -13,7 +13,7 @@ import stat
 from collections.abc import Iterator
 from pathlib import Path
 
-from services.lib.proc import ProgramError, ProgramNotFound, run
+from services.lib import proc
 from services.update.errors import UpdateError
 
 DRAIN = Path("/etc/strake/drain.d")
@@ -37,13 +37,13 @@ def drain(directory: Path = DRAIN) -> None:
     for path in hooks(directory):
         print(f"drain: {path}", flush=True)
         try:
-            run([path], timeout=hook_timeout(path), on_line=_print)
-        except (ProgramNotFound, OSError) as error:
+            proc.run([path], timeout=hook_timeout(path), on_line=_print)
+        except (proc.ProgramNotFound, OSError) as error:
             raise HookError(
                 f"{path} blocked the reboot: {error}",
                 "a script must begin with a line such as #!/bin/sh, and have Unix line endings",
             ) from error
-        except ProgramError as error:
+        except proc.ProgramError as error:
             raise HookError(
                 f"{path} blocked the reboot: {error.message}",
                 "the reboot is retried after the next update check",

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import json
 
-from services.lib import omaha
+from services.lib import omaha, proc
 from services.lib.errors import StrakeError
-from services.lib.proc import run
 from services.update.agent import server_state
 from services.update.agent.interface import CONTROL, NAME, PATH
 from services.update.errors import UpdateError
@@ -38,7 +37,7 @@ def obtain(config: Settings, state: State) -> None:
         return
     argv = ["busctl", "--json=short", f"--timeout={_TIMEOUT_S}", "call", *_AGENT, "ConfirmReboot"]
     try:
-        (objection,) = json.loads(run(argv).text)["data"]
+        (objection,) = json.loads(proc.run(argv).text)["data"]
     except StrakeError as error:
         if (reason := hold(config, state)) is not None:
             raise HeldError(reason.text) from error
@@ -50,7 +49,7 @@ def obtain(config: Settings, state: State) -> None:
 def announce_wait(config: Settings, state: State) -> None:
     """Start a check, which tells the update server that the machine is waiting and not silent."""
     if _is_needed(config, state):
-        run(["busctl", "call", *_AGENT, "Check"], check=False)
+        proc.run(["busctl", "call", *_AGENT, "Check"], check=False)
 
 
 def _is_needed(config: Settings, state: State) -> bool:

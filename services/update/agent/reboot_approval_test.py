@@ -25,14 +25,18 @@ def machine(tmp_path, monkeypatch):
     machine.state = State().after_staging(TWO, ONE, "boot-1", machine.now)
     machine.server_state, machine.answers = ServerState(granted=str(TWO)), []
 
-    def agent(argv, **_):
+    run = reboot_approval.proc.run
+
+    def agent(argv, **options):
+        if argv[-1] not in ("ConfirmReboot", "Check"):
+            return run(argv, **options)
         machine.commands.append(argv[-1])
         answer = machine.answers.pop(0) if argv[-1] == "ConfirmReboot" else ""
         if answer is None:
             raise StrakeError("the agent is shutting down")
         return Completed(tuple(argv), 0, json.dumps({"data": [answer]}).encode(), b"", 0.0)
 
-    monkeypatch.setattr(reboot_approval, "run", agent)
+    monkeypatch.setattr(reboot_approval.proc, "run", agent)
     monkeypatch.setattr(server_state, "load", lambda: machine.server_state)
     return machine
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 import contextlib
 import datetime
 import socket
-from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from services.lib import proc
 from services.lib.errors import StrakeError
@@ -34,8 +34,7 @@ REQUESTED = Path("/run/strake/reboot-requested")
 """Exists after `locksmithctl send-need-reboot`, which asks for a reboot without an update."""
 
 
-@dataclass(frozen=True, slots=True)
-class RebootReason:
+class RebootReason(NamedTuple):
     """A reason to reboot: the staged `version`, which is empty for a requested reboot."""
 
     version: str

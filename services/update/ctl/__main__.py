@@ -8,7 +8,6 @@ import os
 import sys
 from collections.abc import Sequence
 from contextlib import closing
-from dataclasses import astuple
 
 from services.lib.cli.exits import report_errors
 from services.update.ctl import extension, preview, show, update_from
@@ -89,7 +88,7 @@ def run(args: argparse.Namespace) -> None:
 
 
 def _update(args: argparse.Namespace, origin: Origin) -> None:
-    body = args.to, args.channel.lower(), astuple(origin)
+    body = args.to, args.channel.lower(), tuple(origin)
     if args.dry_run:
         (text,) = call_agent("PreviewFrom", "ss(ssb)", *body)
         print(text if args.json else preview.as_text(json.loads(text)))

@@ -27,6 +27,7 @@ from services.update.machine.boot import boot_id, running, utc_now
 from services.update.machine.status import Awaited, Failure, Operation, Result, State, Status
 from services.update.repository import origin
 from services.update.settings import Settings, SettingsError, Strategy
+from services.update.settings.host import SettingsHost
 from services.update.settings.model import ChannelSource
 
 _ETC_NOTES = (Path("/var/lib/strake/etc/notes"), Path("/run/strake/etc/notes"))
@@ -104,12 +105,15 @@ class Snapshot:
         return self.status.failure or self.state.last_error
 
 
-def read_snapshot() -> Snapshot:
-    """Read the agent's files. An unreadable file is reported, and the others are still read."""
+def read_snapshot(active_units: frozenset[str] = frozenset()) -> Snapshot:
+    """Read the agent's files. An unreadable file is reported, and the others are still read.
+
+    A caller who knows which units are active saves a request to systemd.
+    """
     errors = []
     config, state = Settings(), State()
     try:
-        config = settings.load()
+        config = settings.load(SettingsHost(active_units=active_units))
     except StrakeError as error:
         errors.append(error)
         reason = error.message

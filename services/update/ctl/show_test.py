@@ -132,7 +132,7 @@ def test_history_does_not_blame_a_release_that_never_started() -> None:
 
 
 def test_unreadable_settings_mean_no_reboot(monkeypatch: pytest.MonkeyPatch) -> None:
-    def unreadable() -> Settings:
+    def unreadable(_) -> Settings:
         raise SettingsError("update.conf: UTF-16")
 
     monkeypatch.setattr("services.update.settings.load", unreadable)
@@ -146,7 +146,7 @@ def test_corrupt_state_does_not_hide_other_fields(monkeypatch: pytest.MonkeyPatc
         raise status.StateError("state.json is damaged", "move it away")
 
     monkeypatch.setattr(show, "running", lambda: "324.0.0")
-    monkeypatch.setattr("services.update.settings.load", lambda: SETTINGS)
+    monkeypatch.setattr("services.update.settings.load", lambda _: SETTINGS)
     monkeypatch.setattr("services.update.machine.status.load", damaged)
     found = show.read_snapshot()
     assert (found.version, found.settings) == ("324.0.0", SETTINGS)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from services.lib import proc
 from services.lib.release import extension_names, running_version
@@ -23,8 +25,7 @@ class ExtensionError(UpdateError):
     """An extension cannot be enabled, downloaded or loaded, or it holds an update back."""
 
 
-@dataclass(frozen=True, slots=True)
-class Kind:
+class Kind(NamedTuple):
     """A class of extension, with systemd's search path in order of precedence."""
 
     name: str
@@ -116,8 +117,15 @@ def assignments(text: str) -> dict[str, str]:
     for line in textfile.normalize(text).split("\n"):
         key, found, value = line.partition("=")
         if found and not key.lstrip().startswith(("#", ";")):
-            try:
-                values[key.strip()] = " ".join(shlex.split(value))
-            except ValueError:
-                values[key.strip()] = value.strip()
+            values[key.strip()] = _unquoted(value)
     return values
+
+
+def _unquoted(value: str) -> str:
+    # Nearly all values are this simple, and `strakectl status` would wait for shlex.
+    if simple := re.fullmatch(r""""([^"\\]*)"|([^\s"'\\]*)""", value):
+        return simple[1] or simple[2] or ""
+    try:
+        return " ".join(shlex.split(value))
+    except ValueError:
+        return value.strip()

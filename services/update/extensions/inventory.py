@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from services.lib.release.version import Version
 from services.update.extensions import images, lists
@@ -13,8 +13,7 @@ from services.update.extensions.lists import EnabledLists
 from services.update.extensions.matching import Fields, deciding_key, mismatch
 
 
-@dataclass(frozen=True, slots=True)
-class IncompatibleExtension:
+class IncompatibleExtension(NamedTuple):
     """One of the owner's extensions that a release does not load, and the field that it needs."""
 
     image: Image
@@ -22,8 +21,7 @@ class IncompatibleExtension:
     needs: str
 
 
-@dataclass(frozen=True, slots=True)
-class ExtensionInventory:
+class ExtensionInventory(NamedTuple):
     """The lists and the images of a machine.
 
     Attributes:

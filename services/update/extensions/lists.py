@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from services.lib import files
 from services.lib.release import extension_names
@@ -33,8 +33,7 @@ _CONTAINERD = "containerd-flatcar"
 _ALIASES = {"docker-flatcar": DOCKER, _CONTAINERD: DOCKER}
 
 
-@dataclass(frozen=True, slots=True)
-class EnabledLists:
+class EnabledLists(NamedTuple):
     """The merged content of the files.
 
     Attributes:

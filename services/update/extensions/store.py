@@ -18,8 +18,8 @@ import os
 import shutil
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from services.lib import files
 from services.lib.release.version import Version, VersionError, parse_version
@@ -31,8 +31,7 @@ _FALLBACK = "/var/lib/extensions"
 _SELECTS = "selects"
 
 
-@dataclass(frozen=True, slots=True)
-class ExtensionStore:
+class ExtensionStore(NamedTuple):
     """The directory of downloaded extensions. Methods that change it raise OSError."""
 
     host: ExtensionHost

@@ -11,11 +11,13 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from services.lib import proc
 from services.lib.proc import Completed
+from services.lib.proc import run as run_program
 from services.lib.systemd import machine_id
 from services.update import settings
 from services.update.agent import hooks, reboot, reboot_notice, reboot_schedule
@@ -139,7 +141,9 @@ class RebootingMachine:
         (hooks.DRAIN / "50-hook").write_text(f"#!/bin/sh\n{text}\n")
         (hooks.DRAIN / "50-hook").chmod(0o755)
 
-    def run(self, argv: list[str], **_: object) -> Completed:
+    def run(self, argv: list[str], **options: Any) -> Completed:
+        if Path(argv[0]).parent == hooks.DRAIN:
+            return run_program(argv, **options)
         self.commands.append(" ".join(argv))
         output = f"LoadState=loaded\nActiveState={self.health}\n" if "show" in argv else ""
         return Completed(tuple(argv), 0, output.encode(), b"", 0.0)

@@ -7,8 +7,8 @@ the same ones. The kernel's device tree in sysfs is unambiguous.
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from services.update.errors import UnsupportedError
 
@@ -19,8 +19,7 @@ _ROOT_DEVICE = "dm-0"
 _OWN_LABELS = frozenset({"ROOT-A", "ROOT-B", "STATE"})
 
 
-@dataclass(frozen=True, slots=True)
-class SystemDisk:
+class SystemDisk(NamedTuple):
     """The system disk. `directory` is its place in `sysfs`."""
 
     directory: Path

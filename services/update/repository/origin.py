@@ -8,8 +8,8 @@ from __future__ import annotations
 import datetime
 import json
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from services.lib import files
 from services.lib.text.redaction import shown_location
@@ -19,8 +19,7 @@ EXPIRED = Path("/var/lib/strake/update/expired.json")
 """Exists if the metadata that the machine accepted last had expired."""
 
 
-@dataclass(frozen=True, slots=True)
-class Origin:
+class Origin(NamedTuple):
     """The options `--from` and `--accept-expired`.
 
     Attributes:
@@ -37,8 +36,7 @@ CONFIGURED = Origin()
 """The origin of an update that follows the settings alone."""
 
 
-@dataclass(frozen=True, slots=True)
-class Acceptance:
+class Acceptance(NamedTuple):
     """Expired metadata that was accepted, and the option or key that allowed it."""
 
     source: str

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
-from services.lib.proc import run
+from services.lib import proc
 from services.lib.systemd import systemctl
 from services.lib.text import textfile
 from services.update.settings.model import SettingsError
@@ -19,9 +19,13 @@ _BACKUP_SUFFIXES = ("~", ".bak", ".disabled", ".off", ".old", ".orig", ".save", 
 
 @dataclass(frozen=True, slots=True)
 class SettingsHost:
-    """The system under `root`. Methods take and return paths as that system names them."""
+    """The system under `root`. Methods take and return paths as that system names them.
+
+    systemd is not asked about `active_units`, which the caller knows to be active.
+    """
 
     root: Path = Path("/")
+    active_units: frozenset[str] = field(default=frozenset(), kw_only=True)
 
     def path(self, name: str) -> Path:
         """Return the local path of a file of the system."""
@@ -49,7 +53,7 @@ class SettingsHost:
             SettingsError: the directory exists, but cannot be read.
         """
         try:
-            found = os.listdir(self.path(directory))
+            found = os.listdir(f"{self.root}/{directory}")
         except (FileNotFoundError, NotADirectoryError):
             return []
         except OSError as error:
@@ -58,12 +62,12 @@ class SettingsHost:
 
     def has(self, name: str) -> bool:
         """Return whether there is a file or a link, even a broken one."""
-        return os.path.lexists(self.path(name))
+        return os.path.lexists(f"{self.root}/{name}")
 
     def is_mask(self, name: str) -> bool:
         """Return whether a unit file is a mask: a link to /dev/null, or an empty file."""
         try:
-            return self.path(name).stat().st_size == 0
+            return os.stat(f"{self.root}/{name}").st_size == 0
         except OSError:
             return False
 
@@ -81,7 +85,7 @@ class SettingsHost:
             ProgramError: systemd-analyze cannot be run.
         """
         argv = ["systemd-analyze", "condition", *conditions]
-        return run(argv, check=False, timeout=_TIMEOUT_S).returncode == 0
+        return proc.run(argv, check=False, timeout=_TIMEOUT_S).returncode == 0
 
     def stopped(self, units: Sequence[str]) -> frozenset[str]:
         """Return those of the units that are neither active nor about to start.
@@ -89,6 +93,7 @@ class SettingsHost:
         Raises:
             ProgramError: systemd does not answer.
         """
+        units = [unit for unit in units if unit not in self.active_units]
         if not units or self.root != Path("/") or not self.has("/run/systemd/system"):
             return frozenset()
         states = systemctl.show(units, ("ActiveState", "Job"), _TIMEOUT_S)

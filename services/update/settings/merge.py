@@ -244,10 +244,8 @@ def _limited(settings: Settings, limits: Sequence[RebootRestriction]) -> Setting
 
 def _split_login(server: str) -> tuple[str, str, str]:
     """Split `https://user:password@host` into the URL without the login, user and password."""
-    if reference.is_registry(server):
-        return reference.split_login(server)
     if not model.is_http_url(server):
-        return server, "", ""
+        return reference.split_login(server) if reference.is_registry(server) else (server, "", "")
     parts = urlsplit(server)
     plain = parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
     return plain, unquote(parts.username or ""), unquote(parts.password or "")

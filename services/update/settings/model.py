@@ -212,7 +212,7 @@ def check_channel(channel: str) -> None:
 
 def checked_server(server: str) -> str:
     """Validate a repository URL and strip its trailing slash. Raises SettingsError."""
-    if reference.is_registry(server):
+    if not is_http_url(server) and reference.is_registry(server):
         try:
             return str(reference.parse(server))
         except StrakeError as error:

@@ -11,6 +11,7 @@ import re
 import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from services.lib.errors import StrakeError
 from services.update.settings import unit_files, update_conf
@@ -27,8 +28,7 @@ _LOCKSMITHD = ("/usr/lib/locksmith/locksmithd", "/usr/lib64/locksmith/locksmithd
 _UPDATE_CONF = re.compile(r"/(?:etc|usr/share)/(?:coreos|flatcar)/update\.conf")
 
 
-@dataclass(frozen=True, slots=True)
-class _Unit:
+class _Unit(NamedTuple):
     """A unit that the owner may turn off.
 
     Attributes:

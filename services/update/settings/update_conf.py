@@ -6,7 +6,7 @@ import datetime
 import difflib
 import re
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from services.lib.cli import durations
 from services.lib.release import rebuilders
@@ -79,8 +79,7 @@ _MIN_RATE = 1024
 _MAX_KEEP_RELEASES = 20
 
 
-@dataclass(frozen=True, slots=True)
-class Source:
+class Source(NamedTuple):
     """The known keys that one file or drop-in sets, and what could not be understood in it."""
 
     name: str

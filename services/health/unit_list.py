@@ -1,0 +1,51 @@
+"""Gets systemd's list of units while the status commands are still loading their modules.
+
+On most machines, that is their only child process. It is started without `subprocess`, whose
+import takes longer than the request.
+"""
+
+from __future__ import annotations
+
+import os
+import select
+
+WORDS = ("list-units", "--plain", "--no-legend", "--full")
+
+_requests: list[tuple[int, int]] = []
+"""The process and its output, from `request` until `take`."""
+
+
+def request() -> None:
+    """Start systemctl, and return at once."""
+    output, pipe = os.pipe()
+    actions = [(os.POSIX_SPAWN_DUP2, pipe, 1), (os.POSIX_SPAWN_OPEN, 2, os.devnull, os.O_WRONLY, 0)]
+    try:
+        argv, env = ("/usr/bin/systemctl", *WORDS), {"LC_ALL": "C.UTF-8"}
+        _requests.append((os.posix_spawn(argv[0], argv, env, file_actions=actions), output))
+    except OSError:
+        os.close(output)
+    finally:
+        os.close(pipe)
+
+
+def take(timeout_s: float) -> str | None:
+    """Return the list. If there is none, the caller asks in the usual way, and so learns why.
+
+    Raises:
+        TimeoutError: systemd does not answer.
+    """
+    if not _requests:
+        return None
+    pid, descriptor = _requests.pop()
+    chunks: list[bytes] = []
+    with open(descriptor, "rb", buffering=0) as output:
+        while select.select([output], [], [], timeout_s)[0]:
+            if not (chunk := output.read(1 << 16)):
+                has_failed = os.waitpid(pid, 0)[1]
+                return None if has_failed else b"".join(chunks).decode(errors="replace")
+            chunks.append(chunk)
+    import signal
+
+    os.kill(pid, signal.SIGKILL)
+    os.waitpid(pid, 0)
+    raise TimeoutError
