@@ -5,7 +5,9 @@ import shutil
 
 import pytest
 
+from cli.commands.releases import cut
 from cli.testkit import ok
+from release.workflows.cut import architectures
 from release.workflows.hotfix.testkit import Vendor
 from tests.compatibility.released import brand, recorded
 
@@ -23,8 +25,8 @@ def open_brand(sample, work):
     tree.git("reset", "-q", "--hard", "sample")
     shutil.copytree(sample / "tree", tree.root, dirs_exist_ok=True)
     # The sample's locks name invented packages, which the fake build lacks and no mirror has.
-    patch.setattr("release.workflows.cut.architectures.image_packages", lambda *_: ())
-    patch.setattr("cli.commands.releases.cut._archive", lambda *_: None)
+    patch.setattr(architectures, "image_packages", lambda *_: ())
+    patch.setattr(cut, "_archive", lambda *_: None)
     patch.delenv("STRAKE_KEYS")
     patch.setenv("STRAKE_BRAND", "acme")
     patch.setenv("STRAKE_REPOSITORY", str(sample / "releases"))
