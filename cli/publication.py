@@ -1,40 +1,184 @@
-"""What every command does after it has changed a repository."""
+"""What every command does after it has changed a repository: bring the change to the machines."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from functools import cached_property, partial
 
 from cli.hints import with_caller_options
 from cli.progress.builds import log
-from release.repository import Repository, public, settings
+from cli.progress.byte_bar import DelayedProgressBar
+from release.errors import RefusedError
+from release.publishing.frame import GENERATOR
+from release.publishing.site import security_txt
+from release.publishing.site.publish import FRONT
+from release.repository import Repository, RepositoryError, State, Store, public, served, settings
+from release.repository.edit import Edit
+from release.repository.last_seen import require_current
+from release.repository.mirror import CopyReport, copy_repository
+from release.repository.repository import Publication
+from release.repository.retention import Pruning
+from release.repository.shell_directory import ShellDirectory
 from services.lib.errors import StrakeError
 from services.lib.text.plural import counted
 from services.lib.text.sizes import megabytes
 
 
-def finish_publication(repository: Repository, options: Mapping[str, object]) -> None:
-    """Report the rules' notes and what was pruned, and check the change through the public URL.
+class CommandRepository(Repository):
+    """A repository that collects what one command publishes, until `deliver` passes that on."""
+
+    @cached_property
+    def _undelivered(self) -> list[Publication]:
+        return []
+
+    def publish(self, edit: Edit, prunings: Sequence[Pruning] = ()) -> Publication:
+        """Sign and publish an edit. Raises ThresholdError."""
+        publication = super().publish(edit, prunings)
+        self._undelivered.append(publication)
+        return publication
+
+    def deliver(self, options: Mapping[str, object]) -> None:
+        """Print the notes on the changes, update the served copies, and check the public URL.
+
+        Args:
+            options: the click parameters of the command, for hints.
+
+        Raises:
+            StrakeError: the change is published, but machines do not get it.
+        """
+        publications = self._undelivered.copy()
+        self._undelivered.clear()
+        if not publications:
+            return
+        for note in dict.fromkeys(note for done in publications for note in done.notes):
+            log(note)
+        if pruned := [pruning for done in publications for pruning in done.pruned]:
+            log(_describe_pruning(pruned))
+        try:
+            update_served_copies(self)
+            if url := settings.load(self.store).public_url:
+                written = {path for done in publications for path in done.written}
+                count = public.check(self.store, url, written, log)
+                log(f"checked {counted(count, 'file')} through {url}")
+            elif self.store.is_bucket:
+                command = with_caller_options("./strake repository configure", options)
+                log(
+                    f"warning: not checked as machines see it; set the URL: "
+                    f"{command} --public-url URL"
+                )
+        except StrakeError as error:
+            error.message = f"the change is published, but {error.message}"
+            error.command = with_caller_options(error.command, options)
+            raise
+
+    def deliver_at_exit(self, options: Mapping[str, object]) -> None:
+        """Deliver what is left. If the command has failed, its own error stays the last one."""
+        failure = sys.exc_info()[1]
+        try:
+            self.deliver(options)
+        except StrakeError as error:
+            if not isinstance(failure, StrakeError | OSError):
+                raise
+            log(error.render())
+
+
+def send_copy(
+    source: Store,
+    state: State,
+    destination: ShellDirectory,
+    *,
+    backup: bool = False,
+    checksum: bool = False,
+    dry_run: bool = False,
+) -> CopyReport:
+    """Bring a copy up to a state, with a progress bar. Raises RepositoryError."""
+    with DelayedProgressBar("copying") as bar:
+        return copy_repository(
+            source,
+            state,
+            destination,
+            whole=backup,
+            checksum=checksum or backup,
+            marks={FRONT: GENERATOR, security_txt.PATH: security_txt.MARK},
+            dry_run=dry_run,
+            on_total=bar.set_total,
+            progress=bar.advance,
+        )
+
+
+def update_served_copies(
+    repository: Repository, *, checksum: bool = False
+) -> dict[str, CopyReport]:
+    """Update every served copy that can be reached, and return what each has got.
 
     Raises:
-        StrakeError: the change is published, but machines do not get it.
+        RepositoryError: some copies are behind.
     """
-    for note in dict.fromkeys(repository.notes):
-        log(note)
-    if repository.written is None:
-        return
-    for each in repository.pruned:
-        log(
-            f"retention: {each.version} in {each.channel} loses {counted(len(each.files), 'file')}"
-            f", {megabytes(each.size)}; a refresh removes them after the grace period"
-        )
+    store = repository.store
+    copies = served.load(store)
+    if copies is None or not copies.versions or (state := repository.state()) is None:
+        return {}
+    served.require_confirmed(store, copies)
+    require_current(store, state, ())
+    reports, failures = {}, {}
+    for address in copies.versions:
+        try:
+            send = partial(send_copy, store, checksum=checksum)
+            reports[address] = report = served.update(repository, address, send)
+        except (StrakeError, OSError) as error:
+            failures[address] = error
+            continue
+        log(f"updated {address}")
+        if report.damaged:
+            log(f"warning: {store.directory / report.damaged[0]} is damaged, and was not sent")
+    if failures:
+        raise _behind(failures)
+    return reports
+
+
+@contextmanager
+def passing_on_statements(repository: Repository) -> Iterator[None]:
+    """Update the served copies after a block that adds test results or rebuilders' statements.
+
+    A test host often has no access to them, and the next change catches up, so this only warns.
+    """
     try:
-        if url := settings.load(repository.store).public_url:
-            count = public.check(repository.store, url, repository.written, log)
-            log(f"checked {counted(count, 'file')} through {url}")
-        elif repository.store.is_bucket:
-            command = with_caller_options("./strake repository configure", options)
-            log(f"warning: not checked as machines see it; set the URL: {command} --public-url URL")
-    except StrakeError as error:
-        error.message = f"the change is published, but {error.message}"
-        error.command = with_caller_options(error.command, options)
-        raise
+        yield
+    finally:
+        if not isinstance(sys.exc_info()[1], KeyboardInterrupt):
+            try:
+                update_served_copies(repository)
+            except StrakeError as error:
+                log(f"warning: {error.message}")
+
+
+def may_be_served_elsewhere(store: Store) -> bool:
+    """Return whether nobody has said where machines read a repository."""
+    with suppress(StrakeError):
+        return not (store.is_bucket or served.load(store) or settings.load(store).public_url)
+    return False
+
+
+def _behind(failures: Mapping[str, StrakeError | OSError]) -> RepositoryError:
+    lines = [
+        f"{address} is behind, so its machines see no change: "
+        f"{error.message if isinstance(error, StrakeError) else error}"
+        for address, error in failures.items()
+    ]
+    message = "\n  ".join(lines)
+    for error in failures.values():
+        if isinstance(error, RefusedError):  # Another attempt would not help.
+            return RepositoryError(message, error.advice, command=error.command)
+    hint = "the next change or refresh catches up; to do it sooner, correct the cause and run"
+    return RepositoryError(message, hint, command="./strake repository copy")
+
+
+def _describe_pruning(pruned: Sequence[Pruning]) -> str:
+    first, *others = pruned
+    what = f"{first.version} in {first.channel}"
+    what += f" and {len(others)} more lose" if others else " loses"
+    files = counted(sum(len(pruning.files) for pruning in pruned), "file")
+    size = megabytes(sum(pruning.size for pruning in pruned))
+    return f"retention: {what} {files}, {size}; a refresh removes them after the grace period"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
 _SPECIAL = re.compile(r"[\\`*_<>\[\]&~#|$]")
 _CODE = re.compile(r"(`[^`]+`)")
@@ -17,3 +18,15 @@ def escape_prose(text: str) -> str:
     """Escape text like `escape`, but keep code spans in backticks. Used for commit subjects."""
     parts = enumerate(_CODE.split(text))
     return "".join(part if index % 2 else escape(part) for index, part in parts)
+
+
+def sections_as_markdown(sections: Iterable[tuple[str, Iterable[str]]]) -> str:
+    """Return a heading and a list for each title with its lines of plain text."""
+    return "\n\n".join(
+        "\n".join([f"## {title}", "", *(f"- {_list_item(line)}" for line in lines)])
+        for title, lines in sections
+    )
+
+
+def _list_item(line: str) -> str:
+    return " -> ".join(map(escape_prose, line.split(" -> ")))  # An arrow needs no escape.

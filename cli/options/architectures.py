@@ -25,7 +25,7 @@ _drop_architecture = click.option(
     "dropped",
     multiple=True,
     type=_Architecture(architectures.NAMES[1:]),
-    help="Publish although the release lacks this architecture, which the channel has.",
+    help="The same as --waive architecture:NAME, but needs no reason.",
 )
 
 
@@ -34,7 +34,7 @@ _drop_flavor = click.option(
     "dropped_flavors",
     multiple=True,
     type=click.Choice(flavors.ALL),
-    help="Publish although the release lacks this flavor, which the channel has.",
+    help="The same as --waive flavor:NAME, but needs no reason.",
 )
 
 

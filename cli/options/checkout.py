@@ -13,7 +13,6 @@ from cli.paths import assembled_product
 from release.source_tree.git import WorkTree
 from release.vendor.product import MergedTree
 from release.workflows.hotfix.checkout import Checkout
-from release.workflows.hotfix.guard import FLAG
 from tools.brand import Brand
 from tools.workspace import cache_dir
 
@@ -29,9 +28,9 @@ def open_checkout(root: Path, brand: str) -> Checkout:
 def regressions_option(function: _Command) -> _Command:
     """Add the flag that lets a release take something away from a channel."""
     return click.option(
-        FLAG,
+        "--allow-regressions",
         is_flag=True,
-        help="Publish even if the channel would lose a fix or get an older package.",
+        help="Waive every lost commit, older package and reopened vulnerability.",
     )(function)
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import click
 
 from cli.paths import CallerPath
+from release.assurance.rebuilds import Tally
 from release.signing.keys import KeyDirectory
 from release.signing.keys.keyring import ARTIFACTS, REBUILDERS
 from release.signing.sigstore import BundleError, Verifier, keys_by_hint
@@ -28,6 +29,11 @@ def rebuilders(directory: Path | None, keys: KeyDirectory) -> Verifier:
     return Verifier(
         keys_by_hint([*keys.public_keys(ARTIFACTS, REBUILDERS), *load_rebuilder_keys(directory)])
     )
+
+
+def independent_tally(tally: Tally, keys: KeyDirectory) -> Tally:
+    """Return a tally without the publisher's own rebuilds, as a channel's gate counts it."""
+    return tally.without_publisher(keys_by_hint(keys.public_keys(ARTIFACTS)))
 
 
 def load_rebuilder_keys(directory: Path | None) -> tuple[bytes, ...]:

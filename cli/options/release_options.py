@@ -19,18 +19,18 @@ from cli.options.channel_name import ChannelName
 from cli.options.checkout import open_checkout
 from cli.options.completers import brand_names, complete_brands
 from cli.paths import CallerPath, assembled_product, resolve_from_caller
-from cli.publication import finish_publication
+from cli.publication import CommandRepository
 from release.contents.artifacts import BRANDS, DEFAULT_BRAND, FORMATS_FILE
 from release.publishing import theme as face
 from release.publishing.diff import read_slot
 from release.publishing.site import publish as site
-from release.repository import Repository, RepositoryError, State, Store, lineage
+from release.repository import RepositoryError, State, Store, last_seen
 from release.repository.bucket import BucketError, is_bucket, path_at
 from release.repository.publisher import PublishingCheckout
 from release.rules.requests import ReleaseFacts
 from release.signing.keys import KeyDirectory
+from release.workflows.comparison.fallback import facts_in_emergency
 from release.workflows.hotfix.checkout import Checkout
-from release.workflows.hotfix.fallback import facts_in_emergency
 from services.lib import trust
 from services.lib.errors import StrakeError
 from services.lib.release.version import BRANCHES
@@ -181,7 +181,7 @@ def open_keys(given: Path | None, brand: str) -> KeyDirectory:
     return KeyDirectory(keys_dir(given, brand), prompt_secret)
 
 
-def open_repository(repository: Path | None, keys: Path | None, brand: str) -> Repository:
+def open_repository(repository: Path | None, keys: Path | None, brand: str) -> CommandRepository:
     """Open an existing repository with its signing keys.
 
     Raises:
@@ -191,13 +191,13 @@ def open_repository(repository: Path | None, keys: Path | None, brand: str) -> R
     return _with_keys(existing_repository(repository, brand), keys, brand)
 
 
-def _with_keys(directory: Path, keys: Path | None, brand: str) -> Repository:
+def _with_keys(directory: Path, keys: Path | None, brand: str) -> CommandRepository:
     """Open a repository. What it publishes is checked and reported when the command ends."""
     key_directory, store = open_keys(keys, brand), Store(directory)
     checkout, write_pages = open_checkout(repo_root(), brand), _page_writer(directory, brand)
 
     def on_publish(state: State) -> None:
-        lineage.remember(store, state)
+        last_seen.remember(store, state)
         write_pages(state)
 
     def facts(channel: str, offer: Offer) -> ReleaseFacts:
@@ -206,16 +206,16 @@ def _with_keys(directory: Path, keys: Path | None, brand: str) -> Repository:
     publisher = PublishingCheckout(
         cache(lambda: checkout_gates(key_directory.keyring, load_brand(brand_dir(brand)))),
         cache(lambda: checkout.why_not_current() or _uncommitted_rules(checkout)),
-        lambda: [*lineage.remembered(store), *checkout.sightings()],
+        lambda: [*last_seen.remembered(store), *checkout.seen_states()],
         facts,
     )
-    opened = Repository(directory, key_directory, on_publish, publisher)
+    opened = CommandRepository(directory, key_directory, on_publish, publisher)
     if context := click.get_current_context(silent=True):
         # The collector would walk the metadata of hundreds of releases again and again.
         context.call_on_close(partial(_resume_collector, gc.get_threshold()))
         gc.set_threshold(_GC_THRESHOLD)
         opened.dry_run = bool(context.params.get("dry_run"))
-        context.call_on_close(lambda: finish_publication(opened, context.params))
+        context.call_on_close(partial(opened.deliver_at_exit, context.params))
     return opened
 
 
@@ -268,7 +268,9 @@ def source_location(given: str | None, brand: str) -> str:
     return str(directory.resolve())
 
 
-def open_or_create_repository(repository: Path | None, keys: Path | None, brand: str) -> Repository:
+def open_or_create_repository(
+    repository: Path | None, keys: Path | None, brand: str
+) -> CommandRepository:
     """Open the repository for a cut. The directory may be empty or missing.
 
     Raises:

@@ -1,1 +1,3 @@
 python_sources(overrides={"slot_files.py": {"dependencies": ["os/packages:lock"]}})
+
+python_tests(name="tests")

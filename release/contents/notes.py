@@ -1,53 +1,181 @@
-"""Generate Markdown release notes that list the changes since the previous release.
+"""What has changed in the sources between two commits, as release notes tell it.
 
-Fixes come first. A fix is a commit whose subject starts with "Fix", or a package update from a
-Debian security suite. The full diff of two releases, including CVE IDs, is on the repository's web
-pages instead. The notes depend only on the git history, so every clone generates the same text.
+The engineers' own text comes first, and then the fixes. A fix is a commit whose subject starts with
+"Fix", or a package update from a Debian security suite.
+
+`notes` writes the file that is part of a release. It covers the previous cut, and depends only on
+the git history, so that every clone generates the same text. Each channel also gets notes of its
+own, from `release.workflows.comparison.changes`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import replace
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 
+from release.contents import written_notes
 from release.contents.artifacts import BRANDS
-from release.markdown import escape, escape_prose
-from release.source_tree.git import Commit, WorkTree
+from release.markdown import escape, sections_as_markdown
+from release.source_tree.git import Change, WorkTree
 from release.source_tree.versions import FILE
+from services.lib.release.debian_version import compare
 from services.lib.release.version import Version, VersionError, parse_version_file
+from services.lib.text.controls import replace_unprintable
 from tools.brand import Brand
 from tools.debian import lock
 
 LOCK = Path("os/packages/packages.lock")
+CARRY_SUBJECT = "Take the current keys and channels"
+"""The subject of the commit with which a hotfix branch starts."""
+
 _BRAND_LOCKS = {"packages.lock": "brand", "modules/packages.lock": "modules"}
 """The locks in a brand's directory, and the set of each that a release ships."""
-_CUT, _FIX = "Cut ", "Fix "
+_TOOL_SUBJECT = re.compile(
+    rf"(Cut|Sign the UKI of) \d+\.\d\.\d+|Cut the first release of \S+|{CARRY_SUBJECT}"
+)
+_BUMPED = re.compile(
+    r".+/(packages\.lock|sources\.lock|notices\.json|maintainer-scripts\.toml|inventory\.json)"
+    r"|os/inventory/.+"
+)
+"""The files that `bump` commits."""
+_FIX = "Fix "
 _SECURITY = "-security"
+
+
+@dataclass(frozen=True, slots=True)
+class SourceChanges:
+    """The changes between two commits.
+
+    Attributes:
+        text: what engineers have written for the notes, in Markdown.
+        subjects: those of the commits, newest first.
+        packages: the changed packages, except for the `security_updates`.
+        is_known: False if the history could not be read.
+    """
+
+    text: str = ""
+    subjects: tuple[str, ...] = ()
+    packages: tuple[lock.Change, ...] = ()
+    security_updates: tuple[lock.Change, ...] = ()
+    is_known: bool = True
+
+    def with_packages(self, more: Iterable[lock.Change]) -> SourceChanges:
+        """Return the changes with those of `more` that they do not have yet."""
+        known = {_versions(change) for change in (*self.packages, *self.security_updates)}
+        new = {_versions(change): change for change in more if _versions(change) not in known}
+        packages = sorted((*self.packages, *new.values()), key=_versions)
+        return replace(self, packages=tuple(packages))
+
+    def sections(self) -> Iterator[tuple[str, tuple[str, ...]]]:
+        """Yield the title and the plain-text lines of each section."""
+        fixes = [f"{change}, a security update" for change in self.security_updates]
+        fixes += [subject for subject in self.subjects if subject.startswith(_FIX)]
+        if fixes:
+            yield "Fixes", tuple(fixes)
+        others = tuple(subject for subject in self.subjects if not subject.startswith(_FIX))
+        if self.is_known:
+            yield "Changes", others or ("No others." if fixes else "None.",)
+        if self.packages:
+            yield "Packages", tuple(map(str, self.packages))
+        elif self.is_known:
+            yield "Packages", ("No others changed." if self.security_updates else "None changed.",)
 
 
 def notes(tree: WorkTree, brand: Brand, version: Version) -> str:
     """Return the release notes for the checked-out version. Raises GitError, LockError."""
     tree.require_full_history()
-    start = previous(tree, brand, version)
-    commits = tree.log(f"{start}..HEAD" if start else "HEAD")
-    fixes: list[str] = []
-    packages: list[str] = []
-    for change, is_fix in _package_changes(tree, brand, start) if start else ():
-        (fixes if is_fix else packages).append(change)
-    own = [each for each in commits if not _mentions_base_brand(each.subject, brand)]
-    return render(brand.pretty_name(version), own, packages, bool(start), fixes)
+    start, since = previous_cut(tree, brand, version)
+    changes = source_changes(tree, brand, start, "HEAD")
+    parts = [f"# {escape(brand.pretty_name(version))}", changes.text]
+    if since:
+        parts += [f"Changes from {since} to {version}.", sections_as_markdown(changes.sections())]
+    else:
+        parts.append("The first release.")
+    return "\n\n".join(filter(None, parts)) + "\n"
 
 
-def _package_changes(tree: WorkTree, brand: Brand, start: str) -> Iterator[tuple[str, bool]]:
-    """Yield each change of a package since the commit `start`, and whether it is a security fix."""
+def source_changes(tree: WorkTree, brand: Brand, start: str, end: str) -> SourceChanges:
+    """Compare two commits. Without `start`, only read the text. Raises GitError, LockError."""
+    if not start:
+        return SourceChanges(written_notes.new_text("", [_written(tree, brand, end)]))
+    commits = tree.changes(f"{start}..{end}")
+    # A hotfix has brought these already, as cherry-picks.
+    picked = {(commit.authored, commit.subject) for commit in tree.changes(f"{end}..{start}")}
+    subjects = tuple(
+        _without_base_brand(commit.subject, brand)
+        for commit in commits
+        if (commit.authored, commit.subject) not in picked and _concerns_users(commit, brand)
+    )
+    packages = list(_package_changes(tree, brand, start, end))
+    return SourceChanges(
+        _new_text(tree, brand, start, end, commits),
+        subjects,
+        tuple(change for change, is_fix in packages if not is_fix),
+        tuple(change for change, is_fix in packages if is_fix),
+    )
+
+
+def _concerns_users(commit: Change, brand: Brand) -> bool:
+    """Return False for the tools' own commits, and those for other brands or the notes alone."""
+    if _TOOL_SUBJECT.fullmatch(commit.subject):
+        return False
+    if not commit.paths:
+        return True
+    if commit.subject.startswith("Update ") and all(map(_BUMPED.fullmatch, commit.paths)):
+        return False
+    own = BRANDS / brand.directory.name
+    paths = (path for path in map(Path, commit.paths) if path != own / written_notes.FILE)
+    return any(path.is_relative_to(own) or not path.is_relative_to(BRANDS) for path in paths)
+
+
+def _new_text(tree: WorkTree, brand: Brand, start: str, end: str, commits: Sequence[Change]) -> str:
+    """Return what the file has gained in any of the releases after `start`."""
+    file = (BRANDS / brand.directory.name / written_notes.FILE).as_posix()
+    edits = [commit for commit in commits if file in commit.paths]
+    if not edits:
+        return ""
+    released = [commit.id for commit in reversed(commits) if FILE.as_posix() in commit.paths]
+    reverted = [
+        block
+        for commit in edits
+        if "This reverts commit" in commit.message
+        for block in written_notes.blocks(_written(tree, brand, f"{commit.id}^"))
+        if block not in written_notes.blocks(_written(tree, brand, commit.id))
+    ]
+    versions = [_written(tree, brand, commit) for commit in (*released, end)]
+    return written_notes.new_text(_written(tree, brand, start), versions, reverted)
+
+
+def _written(tree: WorkTree, brand: Brand, commit: str) -> str:
+    path = BRANDS / brand.directory.name / written_notes.FILE
+    if not tree.has_path(commit, path):
+        return ""
+    data = tree.read_object("blob", f"{commit}:{path.as_posix()}")
+    return data[: written_notes.MAX_BYTES].decode("utf-8", "replace")
+
+
+def _package_changes(
+    tree: WorkTree, brand: Brand, start: str, end: str
+) -> Iterator[tuple[lock.Change, bool]]:
+    """Yield each change of a locked package, and whether it is a security fix."""
     directory = BRANDS / brand.directory.name
     shipped = {LOCK: "image", **{directory / path: name for path, name in _BRAND_LOCKS.items()}}
     for path, set_name in shipped.items():
-        before, now = (_locked_set(tree, commit, path, set_name) for commit in (start, "HEAD"))
+        before, now = (_locked_set(tree, commit, path, set_name) for commit in (start, end))
         urgent = {package.name for package in now.packages if package.suite.endswith(_SECURITY)}
         for change in lock.changes(before, now):
-            yield str(change), change.name in urgent and change.before not in ("", change.after)
+            is_update = bool(change.before and change.after) and _is_newer(change)
+            yield change, change.name in urgent and is_update
+
+
+def _is_newer(change: lock.Change) -> bool:
+    return compare(change.after, change.before) > 0
+
+
+def _versions(change: lock.Change) -> tuple[str, str, str]:
+    return change.name, change.before, change.after
 
 
 def _locked_set(tree: WorkTree, commit: str, path: Path, set_name: str) -> lock.Lock:
@@ -57,14 +185,25 @@ def _locked_set(tree: WorkTree, commit: str, path: Path, set_name: str) -> lock.
     return replace(found, packages=tuple(p for p in found.packages if set_name in p.sets))
 
 
-def _mentions_base_brand(subject: str, brand: Brand) -> bool:
-    """Return whether a commit subject would leak the base brand's name into this brand's notes."""
-    return any(word.lower() in subject.lower() for word in brand.clean.words)
+def _without_base_brand(subject: str, brand: Brand) -> str:
+    """Put the brand's name in place of the base's, and hide longer words that contain that."""
+    banned = [word.lower() for word in brand.clean.words]
+
+    def shown(match: re.Match[str]) -> str:
+        word = match[0].lower()
+        if word in banned:
+            return brand.name
+        return "…" if any(part in word for part in banned) else match[0]
+
+    text = re.sub(r"\w+", shown, replace_unprintable(subject))
+    for phrase in banned:  # It may be several words.
+        text = re.sub(re.escape(phrase), "…", text, flags=re.IGNORECASE)
+    return text
 
 
-def previous(tree: WorkTree, brand: Brand, version: Version) -> str:
-    """Return the commit of the brand's previous release, or "" if none. Raises GitError."""
-    return next((commit for commit, found in cuts(tree, brand) if found != version), "")
+def previous_cut(tree: WorkTree, brand: Brand, version: Version) -> tuple[str, Version | None]:
+    """Return the commit and the version of the brand's previous cut, if any. Raises GitError."""
+    return next((cut for cut in cuts(tree, brand) if cut[1] != version), ("", None))
 
 
 def cuts(tree: WorkTree, brand: Brand) -> Iterator[tuple[str, Version]]:
@@ -87,32 +226,4 @@ def cuts(tree: WorkTree, brand: Brand) -> Iterator[tuple[str, Version]]:
 
 def first_cut_subject(brand: Brand) -> str:
     """Return the subject of the empty commit that marks a first release without a version bump."""
-    return f"{_CUT}the first release of {brand.directory.name}"
-
-
-def render(
-    title: str,
-    commits: Sequence[Commit],
-    packages: Sequence[str],
-    has_previous: bool,
-    security_updates: Sequence[str] = (),
-) -> str:
-    """Format the release notes. `security_updates` lists the packages with security fixes."""
-    lines = [f"# {escape(title)}", ""]
-    if not has_previous:
-        return "\n".join([*lines, "The first release.", ""])
-    subjects = [escape_prose(each.subject) for each in commits if not each.subject.startswith(_CUT)]
-    fixes = [f"{line}, a security update" for line in security_updates]
-    fixes += [subject for subject in subjects if subject.startswith(_FIX)]
-    changes = [subject for subject in subjects if not subject.startswith(_FIX)]
-    if fixes:
-        lines += _section("Fixes", fixes)
-    lines += _section("Changes", changes or ["None."])
-    lines += _section(
-        "Packages", packages or ["No others changed." if security_updates else "None changed."]
-    )
-    return "\n".join(lines)
-
-
-def _section(title: str, rows: Sequence[str]) -> list[str]:
-    return [f"## {title}", "", *(f"- {row}" for row in rows), ""]
+    return f"Cut the first release of {brand.directory.name}"

@@ -8,6 +8,7 @@ The parts, from top to bottom:
 
     recovery                         gets a lost or outdated repository back
     salvage                          completes damaged metadata from copies
+    served                           the copies that machines read, which follow every change
     mirror, shell_directory          copies it to a web server or a backup; reaches those
     integrity                        tells a damaged file from a good one
     resign                           replaces the signatures of a revoked key
@@ -15,10 +16,13 @@ The parts, from top to bottom:
     garbage                          removes files that the metadata no longer references
     withdrawn                        reads the manifest and the SBOMs of a withdrawn release
     synthetic                        a large fake channel for tests and benchmarks
-    publish                          the operations (add, promote, roll out, withdraw, refresh), one
-                                     transaction each
+    publish, releases                the operations, one transaction each: roll out, withdraw and
+                                     refresh; add and promote
+    release_files                    the files and deltas that those two publish
+    repository                       a repository with its keys, and the steps of every change
     channel_log                      the history of a channel: its releases with their notes, read
                                      from verified metadata
+    channel_notes                    what a release changes for the machines of one channel
     supplements                      signed files beside the releases, such as advisories
     retention                        takes the images of old releases out of the metadata
     old_collectors                   keeps an old release's `refresh` from deleting a brand's own
@@ -26,7 +30,8 @@ The parts, from top to bottom:
     edit                             versions and signs changed metadata with the keys from
                                      `release.signing.keys`
     publisher                        what the operations need to know about the checkout
-    lineage                          tells a current repository from an old copy
+    current_keys                     takes newer root and targets metadata from the repository
+    last_seen                        tells a current repository from an old copy
     state                            loads and verifies the published metadata
     statements                       folders of signed statements, outside the TUF metadata
     settings                         the public URL and the retention, stored in the repository
@@ -53,15 +58,9 @@ from release.repository.errors import (
     RepositoryError,
 )
 from release.repository.garbage import GRACE_PERIOD, collect_garbage
-from release.repository.publish import (
-    Repository,
-    add,
-    add_supplements,
-    promote,
-    refresh,
-    roll_out,
-    withdraw,
-)
+from release.repository.publish import add_supplements, refresh, roll_out, withdraw
+from release.repository.releases import add, promote
+from release.repository.repository import Repository
 from release.repository.state import State, load_state
 from release.repository.store import Store
 

@@ -57,7 +57,7 @@ class Crash(BaseException):
 @pytest.fixture(autouse=True)
 def _no_time_passes(monkeypatch, tmp_path):
     monkeypatch.setattr(time, "sleep", lambda _: None)
-    monkeypatch.setattr("release.repository.publish.time", FrozenTime)
+    monkeypatch.setattr("release.repository.repository.time", FrozenTime)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
 
 
@@ -487,6 +487,8 @@ def test_a_move_refuses_other_files_and_a_damaged_source(world, local):
 def test_the_public_url_must_serve_the_change(world):
     world.cut(ONE)
     old, publisher, lines = world.path.bucket.read(TIMESTAMP), world.publisher(), []
+    written, publish = set(), publisher.publish
+    publisher.publish = lambda *args: written.update(publish(*args).written)
     world.cut(TWO, publisher)
     stale, hidden = [old, old], []
 
@@ -498,9 +500,9 @@ def test_the_public_url_must_serve_the_change(world):
     with public_url(read) as url:
 
         def check():
-            return public.check(publisher.store, f"{url}/os", publisher.written, lines.append)
+            return public.check(publisher.store, f"{url}/os", written, lines.append)
 
-        assert check() == len(publisher.written) + 1 > 10
+        assert check() == len(written) + 1 > 10
         assert lines == [f"waiting: {url}/{TIMESTAMP} has version 1 instead of 2"]
         hidden.append(".efi")
         with pytest.raises(public.NotPublicError, match=r"strake\.efi.*404"):

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from release.errors import ReleaseError
 from release.manifest import Kind, Manifest, parse_manifest
+from release.repository.channel_notes import recorded_notes
 from release.repository.retention import pruned_names
 from release.rules.fields import read_channel, read_outages
 from release.rules.model import PublishedState
@@ -23,13 +24,16 @@ class Entry:
 
     Attributes:
         since: the time at which the release entered the channel.
-        notes: the release notes in Markdown, without their heading.
+        notes: the channel's notes about the release in Markdown, without a heading. If older
+            tools published it, they are the release's own.
+        skipped_notes: those of withdrawn releases before it, which some machines never got.
     """
 
     channel: str
     since: datetime.datetime
     manifest: Manifest
     notes: str
+    skipped_notes: str = ""
 
     @property
     def version(self) -> Version:
@@ -75,6 +79,9 @@ def is_pruned(session: Session, entry: Entry, kind: str) -> bool:
 def _entry(session: Session, channel: str, offer: Offer) -> Entry:
     target = listed_target(session, channel, offer.version, MANIFEST)
     manifest = parse_manifest(session.read(target), target.path)
+    if recorded := recorded_notes(session.role(release_role(channel, offer.version))):
+        own, *skipped = (notes.markdown() for notes in recorded)
+        return Entry(channel, offer.since, manifest, own, "\n\n".join(skipped))
     notes = ""
     if any(each.kind == Kind.NOTES for each in manifest.artifacts):
         target = listed_target(session, channel, offer.version, manifest.by_kind(Kind.NOTES).name)

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from securesystemslib.signer import Key
 from tuf.api.metadata import DelegatedRole, Delegations, TargetFile, Targets
 
-from release.rules.fields import LEDGER, channel_fields
+from release.rules.fields import HISTORY, channel_fields
 from release.rules.model import ChannelState
 from services.lib.release.flavors import DEFAULT
 from services.lib.release.version import Version, parse_version
@@ -35,8 +35,8 @@ from services.lib.trust.layout import (
     without_labels,
 )
 
-_MAX_LEDGER_BYTES = 2000
-"""A larger ledger goes into the archive role, which machines rarely download."""
+_MAX_HISTORY_BYTES = 2000
+"""A longer history goes into the archive role, which machines rarely download."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,14 +129,14 @@ def split_archive(
         releases, channel, versions[:MAX_RECENT_RELEASES], withdrawn[-MAX_RECENT_RELEASES:], keys
     )
     fits = len(versions) <= MAX_RECENT_RELEASES and len(withdrawn) <= MAX_RECENT_RELEASES
-    fits = fits and len(json.dumps(releases.unrecognized_fields.get(LEDGER))) <= _MAX_LEDGER_BYTES
+    fits = fits and len(json.dumps(releases.unrecognized_fields.get(HISTORY))) <= _MAX_HISTORY_BYTES
     others = [] if fits else [archive_role(channel)]
     newest.delegations = delegations(
         channel, versions[:MAX_RECENT_RELEASES], keys, others, supplements
     )
     if fits:
         return newest, None
-    newest.unrecognized_fields.pop(LEDGER, None)
+    newest.unrecognized_fields.pop(HISTORY, None)
     return newest, _part(
         releases, channel, versions[MAX_RECENT_RELEASES:], withdrawn[:-MAX_RECENT_RELEASES], keys
     )

@@ -8,9 +8,9 @@ import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from tuf.api.exceptions import UnsignedMetadataError
 from tuf.api.metadata import Metadata, MetaFile, Root, Snapshot, Targets, Timestamp
 
+from release.repository.current_keys import with_published_keys
 from release.repository.documents import (
     ChannelKeys,
     expires_in,
@@ -21,7 +21,13 @@ from release.repository.documents import (
     with_state,
 )
 from release.repository.errors import RefusedError, RepositoryError
-from release.repository.lineage import ANCESTORS, IDENTITY, RESTORED, lowest_version, next_ancestors
+from release.repository.last_seen import (
+    ANCESTORS,
+    IDENTITY,
+    RESTORED,
+    lowest_version,
+    next_ancestors,
+)
 from release.repository.state import (
     State,
     delegates,
@@ -35,7 +41,7 @@ from release.repository.transaction import Transaction
 from release.rules.decide import ApprovedChange
 from release.rules.fields import OUTAGES
 from release.rules.model import ChannelState, PublishedState
-from release.signing.keys import KeyDirectory, KeysError, ThresholdError, is_test_key
+from release.signing.keys import KeyDirectory, KeysError, is_test_key
 from release.signing.keys.ceremony import Document, require_channels, sign
 from release.signing.keys.testkeys import known_key_ids
 from services.lib.trust.errors import ClockError
@@ -64,7 +70,11 @@ class Edit:
     An edit starts from the published metadata and from the ceremony's newest root and targets.
     `state` reflects all changes made so far. If the new targets metadata replaces a channel's keys,
     that channel is re-signed. With `trust_clock`, what was signed in the future is due for renewal.
-    With `is_emergency`, the ceremony may lack the published targets metadata, which then stays.
+    Root and targets metadata that are newer in the repository than in the ceremony stay.
+
+    Attributes:
+        keys: the key directory, with that newer metadata.
+        notes: what the user should know once the edit is published.
 
     Raises:
         DamagedError: the published metadata was not signed with our keys.
@@ -83,17 +93,17 @@ class Edit:
         now: datetime.datetime,
         *,
         trust_clock: bool = False,
-        is_emergency: bool = False,
     ) -> None:
         store.refuse_moved()
         self._trust_clock = trust_clock
         self._store = store
-        self._keys = keys
         self.transaction = transaction
         self._now = now
-        self._roots = [root.signed for root in keys.complete_roots()]
-        self._refuse_expired(self.root, keys.complete_targets().signed)
-        published = load_state(store, self._roots)
+        self.notes: list[str] = []
+        published = load_state(store, [root.signed for root in keys.complete_roots()])
+        self.keys = with_published_keys(keys, store, published)
+        self._roots = [root.signed for root in self.keys.complete_roots()]
+        self._refuse_expired(self.root, self.keys.complete_targets().signed)
         self.state = published or self._empty()
         self.is_new = published is None
         self._changed: set[str] = set()
@@ -104,9 +114,7 @@ class Edit:
             self._snapshot_fields[IDENTITY] = secrets.token_hex(8)
         elif self.state.timestamp.signed.is_expired(now) or (trust_clock and has_outages):
             self._snapshot_fields[OUTAGES] = [list(span) for span in self._decided.outages]
-        is_behind = keys.complete_targets().signed.version < self.state.targets.signed.version
-        if not (is_emergency and is_behind):
-            self._adopt_targets()
+        self._adopt_targets()
         if not trust_clock:
             self._check_clock()
         if published is None:
@@ -175,7 +183,7 @@ class Edit:
     def set(self, role: str, content: Targets) -> None:
         """Replace the content of a delegated role."""
         own = copy.copy(content)  # Loaded roles are shared, and signing changes this one.
-        days = self._keys.keyring.lifetime_days(role.partition("-")[0])
+        days = self.keys.keyring.lifetime_days(role.partition("-")[0])
         own.expires = expires_in(self._now, days)
         self.state.roles[role] = Metadata(own)
         self._changed.add(role)
@@ -220,13 +228,15 @@ class Edit:
             return False
         if self._detached(channel):
             return True
-        days = self._keys.keyring.lifetime_days(channel)
+        days = self.keys.keyring.lifetime_days(channel)
         documents = [self.state.roles[name].signed for name in self.state.channel_roles(channel)]
         return any(self._is_due(each.expires, days) for each in documents)
 
     def _is_due(self, expires: datetime.datetime, days: int) -> bool:
         from_future = self._trust_clock and expires > expires_in(self._now, days)
-        return from_future or needs_renewal(expires, self._now, days)
+        timestamp_days = self.keys.keyring.lifetime_days("timestamp")
+        lapses_first = expires < expires_in(self._now, min(days, timestamp_days))
+        return from_future or lapses_first or needs_renewal(expires, self._now, days)
 
     def renew(self, channel: str) -> None:
         """Re-sign a channel and its releases with the channel's current keys.
@@ -234,7 +244,7 @@ class Edit:
         Raises:
             KeysError: the keys are not available.
         """
-        self._keys.signers(channel)
+        self.keys.signers(channel)
         self.set_releases(channel, self.releases(channel))
         for name in self.state.channel_roles(channel):
             self.set(name, self.state.roles[name].signed)
@@ -257,7 +267,7 @@ class Edit:
         self._finish_timestamp()
         roots = {
             f"{each.signed.version}.root.json": encode(each)
-            for each in self._keys.complete_roots()[published_roots(self._store) :]
+            for each in self.keys.complete_roots()[published_roots(self._store) :]
         }
         self.transaction.publish(encode(self.state.timestamp), roots)
         return (*signed, *(name.removesuffix(".json") for name in roots), "timestamp")
@@ -274,8 +284,8 @@ class Edit:
         document.signed.version = max(document.signed.version, lowest_version(self.state))
         for _ in range(_MAX_TAKEN_VERSIONS):
             document.signatures.clear()
-            sign(document, self._keys.signers(signer))
-            _verify_signatures(delegator, signer, document)
+            sign(document, self.keys.signers(signer))
+            self._require_signed(delegator, signer, document)
             name = f"{document.signed.version}.{role}.json"
             if self.transaction.write_metadata(name, encode(document)):
                 return
@@ -290,9 +300,7 @@ class Edit:
         snapshot.signed.meta = self._trim_snapshot_meta(snapshot.signed.meta)
         snapshot.signed.unrecognized_fields[ANCESTORS] = next_ancestors(self._store, self.state)
         snapshot.signed.version += 1
-        snapshot.signed.expires = expires_in(
-            self._now, self._keys.keyring.lifetime_days("snapshot")
-        )
+        snapshot.signed.expires = expires_in(self._now, self.keys.keyring.lifetime_days("snapshot"))
         self._write("snapshot", snapshot, self.root, "snapshot")
         self.state.timestamp.signed.snapshot_meta = meta_of(snapshot)
 
@@ -312,22 +320,21 @@ class Edit:
         timestamp = self.state.timestamp
         timestamp.signed.version = max(timestamp.signed.version + 1, lowest_version(self.state))
         timestamp.signed.expires = expires_in(
-            self._now, self._keys.keyring.lifetime_days("timestamp")
+            self._now, self.keys.keyring.lifetime_days("timestamp")
         )
         timestamp.signed.unrecognized_fields[SIGNED_AT] = format_time(self._now)
         timestamp.signatures.clear()
-        sign(timestamp, self._keys.signers("timestamp"))
-        _verify_signatures(self.root, "timestamp", timestamp)
+        sign(timestamp, self.keys.signers("timestamp"))
+        self._require_signed(self.root, "timestamp", timestamp)
+
+    def _require_signed(self, delegator: Root | Targets, role: str, document: Document) -> None:
+        if not _is_signed(delegator, role, document):
+            raise self.keys.mismatch(role)
 
     def _snapshot_is_old(self) -> bool:
-        snapshot, days = self.state.snapshot, self._keys.keyring.lifetime_days("snapshot")
-        if self._is_due(snapshot.signed.expires, days):
-            return True
-        try:
-            _verify_signatures(self.root, "snapshot", snapshot)
-        except ThresholdError:
-            return True
-        return False
+        snapshot, days = self.state.snapshot, self.keys.keyring.lifetime_days("snapshot")
+        is_due = self._is_due(snapshot.signed.expires, days)
+        return is_due or not _is_signed(self.root, "snapshot", snapshot)
 
     def _detached(self, channel: str) -> list[str]:
         """Return the supplements whose delegation can be restored.
@@ -357,16 +364,12 @@ class Edit:
         role = role or channel
         if role in self._changed:
             return True
-        try:
-            _verify_signatures(self.state.targets.signed, channel, self.state.roles[role])
-        except ThresholdError:
-            return False
-        return True
+        return _is_signed(self.state.targets.signed, channel, self.state.roles[role])
 
     def _empty(self) -> State:
         timestamp, snapshot = Timestamp(), Snapshot(meta={})
         timestamp.version = snapshot.version = 0
-        return State(Metadata(timestamp), Metadata(snapshot), self._keys.complete_targets())
+        return State(Metadata(timestamp), Metadata(snapshot), self.keys.complete_targets())
 
     def _create_channels(self, channels: Sequence[str]) -> None:
         """Create an empty role for each channel whose keys are available.
@@ -377,7 +380,7 @@ class Edit:
             if channel != TEST_KEY_CHANNEL and self._has_test_keys(channel):
                 continue
             try:
-                self._keys.signers(channel)
+                self.keys.signers(channel)
             except KeysError:
                 continue
             self.set(channel, Targets())
@@ -401,27 +404,27 @@ class Edit:
 
     def _adopt_targets(self) -> None:
         """Publish the ceremony's newest targets metadata and the key files that it lists."""
-        newest = self._keys.complete_targets()
+        newest = self.keys.complete_targets()
         meta = self.state.snapshot.signed.meta
         before = meta.get("targets.json")
         if before and before.version > newest.signed.version:
             raise RepositoryError(
                 f"the repository has targets version {before.version}, newer than the ceremony's",
                 "update this checkout with git pull, or "
-                f"copy {before.version}.targets.json into {self._keys.path}",
+                f"copy {before.version}.targets.json into {self.keys.path}",
             )
         if before and before.version == newest.signed.version:
             return
         require_channels(delegated_channels(newest.signed), self.state.targets.signed)
         self.state.targets = newest
         meta["targets.json"] = meta_of(newest)
-        for name, data in self._keys.key_files().items():
+        for name, data in self.keys.key_files().items():
             target = newest.signed.targets[f"{KEYS}/{name}"]
             self.transaction.put(f"{KEYS}/{target.hashes['sha256']}.{name}", data)
         name = f"{newest.signed.version}.targets.json"
         if not self.transaction.write_metadata(name, encode(newest)):
             raise RepositoryError(
-                f"{self._store.metadata / name} differs from the one in {self._keys.path}",
+                f"{self._store.metadata / name} differs from the one in {self.keys.path}",
                 "use the same key directory as the other publishers, or sign a new version",
                 command="./strake keys rotate --renew",
             )
@@ -443,12 +446,5 @@ def _content(role: Targets) -> object:
     return role.targets, role.delegations, role.unrecognized_fields
 
 
-def _verify_signatures(delegator: Root | Targets, role: str, document: Document) -> None:
-    try:
-        delegator.verify_delegate(role, document.signed_bytes, document.signatures)
-    except UnsignedMetadataError as error:
-        raise ThresholdError(
-            f"the keys in the keyring do not meet the threshold of {role}: {error}",
-            "if you changed the keys, rotate them",
-            command="./strake keys rotate",
-        ) from error
+def _is_signed(delegator: Root | Targets, role: str, document: Document) -> bool:
+    return bool(delegator.get_verification_result(role, document.signed_bytes, document.signatures))

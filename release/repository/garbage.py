@@ -31,7 +31,7 @@ from release.repository.bucket import BucketPath
 from release.repository.documents import location
 from release.repository.errors import RefusedError
 from release.repository.old_collectors import record_path
-from release.repository.publish import Repository
+from release.repository.repository import Repository
 from release.repository.state import State, is_root, load_state
 from release.repository.store import Store
 from release.repository.transaction import TIMESTAMP

@@ -31,7 +31,7 @@ from release.repository.bucket.headers import digest_in
 from release.repository.errors import DamagedError
 from release.repository.garbage import live_files
 from release.repository.integrity import is_intact, named_digest
-from release.repository.lineage import COPY, IDENTITY, RESTORED, descends_from
+from release.repository.last_seen import COPY, IDENTITY, RESTORED, descends_from
 from release.repository.move import files_to_copy
 from release.repository.shell_directory import ShellDirectory
 from release.repository.state import State, encode, is_root
@@ -162,7 +162,7 @@ def require_successor(
     if TIMESTAMP_PATH in present:
         timestamp = destination.read(TIMESTAMP_PATH)
         try:
-            problem = next(_objections(source, state, destination, timestamp, needs_proof), "")
+            problem = next(_conflicts(source, state, destination, timestamp, needs_proof), "")
         except (ValueError, LookupError, TypeError, AttributeError) as error:
             raise RefusedError(
                 f"{destination} has damaged metadata, so it may be newer than {source.directory}",
@@ -206,7 +206,7 @@ def _require_no_loss(
             )
 
 
-def _objections(
+def _conflicts(
     source: Store, state: State, destination: ShellDirectory, timestamp: bytes, needs_proof: bool
 ) -> Iterator[str]:
     """The destination's metadata is not verified, because it can only cause a refusal."""

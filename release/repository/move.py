@@ -21,9 +21,9 @@ from release.repository.bucket.headers import digest_in
 from release.repository.bucket_transaction import CREATING, timestamp_version
 from release.repository.errors import ConflictError, DamagedError, RefusedError, RepositoryError
 from release.repository.garbage import is_ahead, live_files
-from release.repository.lineage import require_current
+from release.repository.last_seen import require_current
 from release.repository.old_collectors import stop_old_collectors
-from release.repository.publish import Repository
+from release.repository.repository import Repository
 from release.repository.state import State, is_root
 from release.repository.store import MOVED_HERE, MOVED_TO, Store
 from release.repository.transaction import TIMESTAMP
@@ -63,7 +63,7 @@ def move(
         timestamp, state = source.read(TIMESTAMP), repository.state()
         if timestamp is None or state is None:
             raise RepositoryError(f"no repository in {source.directory}")
-        require_current(source, state, repository.publisher.sightings())
+        require_current(source, state, repository.publisher.seen_states())
         files = files_to_copy(source, state)
         on_total(sum(files.values()))
         if isinstance(destination, BucketPath):

@@ -53,7 +53,8 @@ def test_a_client_finds_a_release_with_its_policy(repository: Repository, tmp_pa
     release = make_release(tmp_path, ONE, repository.keys)
     read: list[int] = []
     policy = Policy(barrier=ONE, rollout=25)
-    offer = add(repository, release, "alpha", policy, NOW, read.append)
+    change = add(repository, release, "alpha", policy, NOW, read.append)
+    offer = change.state.channel("alpha").require(release.version)
     assert sum(read) == sum(
         path.stat().st_size
         for folder in (release.directory, release.statements)
@@ -167,10 +168,13 @@ def test_a_release_is_rolled_out_step_by_step(repository: Repository, tmp_path: 
     files = {path for path in repository.store.targets.rglob("*") if path.is_file()}
     for hours, share in enumerate((50, 0, 100), 1):
         moment = NOW + hours * HOUR
-        offer = roll_out(repository, TWO, "alpha", moment, share)
+        offer = (
+            roll_out(repository, TWO, "alpha", moment, share).state.channel("alpha").require(TWO)
+        )
         assert channel_of(repository, "alpha", moment).current == offer
         assert offer == dataclasses.replace(before, rollout=share)
-    assert roll_out(repository, TWO, "alpha", NOW + 4 * HOUR, barrier=TWO).rollout == 100
+    change = roll_out(repository, TWO, "alpha", NOW + 4 * HOUR, barrier=TWO)
+    assert change.state.channel("alpha").require(TWO).rollout == 100
     assert {path for path in repository.store.targets.rglob("*") if path.is_file()} == files
 
 
@@ -200,7 +204,7 @@ def test_a_withdrawn_release_is_not_offered_and_never_comes_back(
     release = publish(repository, tmp_path, ONE)
     other = publish(repository, tmp_path, TWO)
     promote(repository, TWO, "alpha", "beta", NOW)
-    assert withdraw(repository, TWO, " does\nnot boot ", NOW + HOUR) == ("alpha", "beta")
+    assert withdraw(repository, TWO, " does\nnot boot ", NOW + HOUR).channels == ("alpha", "beta")
     seen = channel_of(repository, "alpha", NOW + HOUR)
     assert seen.current is not None
     assert seen.current.version == ONE

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
-from release.repository.lineage import Sighting
+from release.repository.last_seen import LastSeen
 from release.rules.gates import GateRules
 from release.rules.requests import FactsLookup, ReleaseFacts
 
@@ -17,11 +17,11 @@ class PublishingCheckout:
     Attributes:
         gates: returns the rules that the checkout has for each channel.
         obstacle: returns why those rules must not be published, or "". It may ask `origin`.
-        sightings: returns the evidence of how far the repository has been.
+        seen_states: returns the evidence of how far the repository has been.
         facts: returns what is known about a release that a request does not name.
     """
 
     gates: Callable[[], Mapping[str, GateRules]] = dict
     obstacle: Callable[[], str] = str
-    sightings: Callable[[], Iterable[Sighting]] = tuple
+    seen_states: Callable[[], Iterable[LastSeen]] = tuple
     facts: FactsLookup = lambda *_: ReleaseFacts()

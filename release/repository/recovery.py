@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import datetime
 import tempfile
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -22,7 +22,7 @@ from release.repository.bucket.contents import Progress
 from release.repository.edit import Edit
 from release.repository.garbage import live_files
 from release.repository.integrity import is_intact, named_digest
-from release.repository.lineage import COPY, RESTORING, Sighting, later_sightings
+from release.repository.last_seen import COPY, RESTORING, LastSeen, later_states
 from release.repository.mirror import (
     PACKAGE_ARCHIVE,
     TIMESTAMP_PATH,
@@ -30,16 +30,18 @@ from release.repository.mirror import (
     require_successor,
 )
 from release.repository.old_collectors import stop_old_collectors
-from release.repository.publish import Repository
+from release.repository.repository import Repository
 from release.repository.salvage import SalvagedStore
 from release.repository.shell_directory import ShellDirectory
 from release.repository.state import is_root, published_roots
 from release.repository.statements import INDEX, is_statement_path
-from release.rules.model import PublishedState
+from release.rules.decide import ApprovedChange
 from release.rules.requests import LOST, PauseChannels, RenewChannels, WithdrawRelease
 from release.rules.routes import named_versions
 from services.lib.release.version import parse_version
 from services.lib.trust.layout import CHANNELS, release_role
+
+Log = Callable[[str], None]
 
 _ONLINE = ("snapshot", "timestamp")
 _UNLISTED = (PACKAGE_ARCHIVE, "sources/", "qualifications/", "reproductions/", settings.FILE)
@@ -51,6 +53,7 @@ def take_copy(
     origin: ShellDirectory,
     copies: Sequence[ShellDirectory],
     progress: Progress,
+    log: Log,
     *,
     is_served: bool,
 ) -> list[str]:
@@ -89,7 +92,7 @@ def take_copy(
         for name, data in replacements.items():
             store.replace(store.metadata / name, data)
         _repair(repository, other.directory, names)
-    _set_retention(repository, own_retention)
+    _set_retention(repository, own_retention, log)
     return sorted(
         name
         for name in filter(is_statement_path, {*names, *unshared})
@@ -138,11 +141,11 @@ def _repair(repository: Repository, copy: Path, names: Iterable[str]) -> None:
                 store.set_permissions(path)
 
 
-def _set_retention(repository: Repository, keep: int | None) -> None:
+def _set_retention(repository: Repository, keep: int | None, log: Log) -> None:
     """A copy's setting may be outdated, and would delete images for good."""
     if (found := settings.load(repository.store).keep_releases) != keep:
         settings.change(repository.store, lambda old: replace(old, keep_releases=keep))
-        repository.notes.append(
+        log(
             "note: the copy's retention is not restored; if you still want it, run "
             f"`repository configure --keep-releases {found or 'all'}`"
         )
@@ -153,15 +156,14 @@ def go_on_from_served(repository: Repository, now: datetime.datetime) -> None:
     store = repository.store
     with store.transaction() as transaction:
         state = repository.state()
-        if state and (later := later_sightings(store, state, repository.publisher.sightings())):
+        if state and (later := later_states(store, state, repository.publisher.seen_states())):
             edit = Edit(store, repository.keys, transaction, now)
             _skip_lost_changes(repository, edit, now)
-            repository.publish(edit)
-            repository.notes.append(
+            edit.notes.append(
                 f"warning: {later[0].witness} knows of later changes, which are lost; "
-                "if any machine"
-                " can have seen them, run `repository restore` again without --served"
+                "if any machine can have seen them, run `repository restore` again without --served"
             )
+            repository.publish(edit)
     _resume(repository)
 
 
@@ -174,9 +176,9 @@ def _resume(repository: Repository) -> None:
 
 
 def move_past_lost_state(
-    repository: Repository, now: datetime.datetime, *, pause: bool
-) -> PublishedState:
-    """Publish a state that machines accept whatever they have seen. Return the one before it.
+    repository: Repository, now: datetime.datetime, log: Log, *, pause: bool
+) -> ApprovedChange:
+    """Publish a state that machines accept whatever they have seen.
 
     Withdrawals that this host remembers are repeated. Others are unknown, hence `pause`.
 
@@ -185,22 +187,21 @@ def move_past_lost_state(
     """
     store = repository.store
     _require_new_online_keys(repository)
-    _set_retention(repository, None)
+    _set_retention(repository, None, log)
     with store.transaction() as transaction:
         edit = Edit(store, repository.keys, transaction, now)
         _skip_lost_changes(repository, edit, now)
-        _assume_promotions(repository, edit)
-        before = edit.published
-        names = tuple(name for name, channel in before.channels.items() if channel.offers)
-        repository.approved = repository.change(
+        _assume_promotions(edit)
+        names = tuple(name for name, channel in edit.published.channels.items() if channel.offers)
+        approved = repository.change(
             edit, PauseChannels(names) if pause else RenewChannels(names), now
         )
         repository.publish(edit)
     _resume(repository)
-    return before
+    return approved
 
 
-def _assume_promotions(repository: Repository, edit: Edit) -> None:
+def _assume_promotions(edit: Edit) -> None:
     """Make the images of releases that may have been promoted since follow the safest channel.
 
     A new machine finds its channel by the name of a role, which offers nothing while it is empty.
@@ -221,7 +222,7 @@ def _assume_promotions(repository: Repository, edit: Edit) -> None:
     for version in uncertain:
         edit.set(release_role(safest.name, version), Targets())
     if uncertain:
-        repository.notes.append(
+        edit.notes.append(
             f"note: {named_versions(uncertain)} may have been promoted since the backup, so new "
             f"machines from those images follow {safest.name} unless they set GROUP"
         )
@@ -247,11 +248,11 @@ def _require_new_online_keys(repository: Repository) -> None:
 
 
 def _skip_lost_changes(repository: Repository, edit: Edit, now: datetime.datetime) -> None:
-    sightings = later_sightings(repository.store, edit.state, repository.publisher.sightings())
-    known = max([edit.state.timestamp.signed.version, *(seen.version for seen in sightings)])
+    seen_states = later_states(repository.store, edit.state, repository.publisher.seen_states())
+    known = max([edit.state.timestamp.signed.version, *(seen.version for seen in seen_states)])
     # Caches keep numbered files forever. Each restore has a new root, and so its own numbers.
     edit.skip_versions(max(known + 1, edit.root.version * _VERSIONS_SKIPPED))
-    for seen in sightings:
+    for seen in seen_states:
         _record_lost_releases(repository, edit, seen, now)
         for name, channel in edit.published.channels.items():
             for offer in channel.offers:
@@ -264,7 +265,7 @@ def _skip_lost_changes(repository: Repository, edit: Edit, now: datetime.datetim
 
 
 def _record_lost_releases(
-    repository: Repository, edit: Edit, seen: Sighting, now: datetime.datetime
+    repository: Repository, edit: Edit, seen: LastSeen, now: datetime.datetime
 ) -> None:
     """Machines may run them, and a new machine finds its channel by the name of their role."""
     channels = edit.published.channels
@@ -276,13 +277,11 @@ def _record_lost_releases(
             edit.set(release_role(name, version), Targets())
             why = seen.withdrawn.get(name, {}).get(str(version))
             if version in left and not why:
-                repository.notes.append(
+                edit.notes.append(
                     f"warning: the promotion of {version} to {name} is lost; repeat it"
                 )
                 continue
-            repository.notes.append(
-                f"warning: {version} is lost, and counts as withdrawn from {name}"
-            )
+            edit.notes.append(f"warning: {version} is lost, and counts as withdrawn from {name}")
             request = WithdrawRelease(
                 version, why or LOST, (name,), allow_stranding=True, is_lost=True
             )

@@ -210,15 +210,13 @@ def test_a_clock_that_went_back(repository: Repository, tmp_path: Path) -> None:
         add(repository, release, "alpha", Policy(), NOW - HOUR)
 
 
-def test_a_ceremony_that_is_behind_the_repository(repository: Repository, tmp_path: Path) -> None:
-    old = {path: path.read_bytes() for path in repository.keys.path.glob("1.*")}
+def test_a_ceremony_that_is_behind_undoes_nothing(repository: Repository, tmp_path: Path) -> None:
     repository.keys.draft(NOW, ("targets",))
     repository.keys.sign(repository.keys.ceremony_keys())
     refresh(repository, NOW + HOUR)
     (repository.keys.path / "2.targets.json").unlink()
-    assert old
-    with pytest.raises(RepositoryError, match="newer than the ceremony"):
-        refresh(repository, NOW + 2 * HOUR)
+    assert refresh(repository, NOW + 2 * HOUR) == ("timestamp",)
+    assert repository.state().targets.signed.version == 2
 
 
 def test_the_hint_names_a_missing_key(repository: Repository) -> None:

@@ -16,7 +16,7 @@ from release.repository import supplements
 from release.repository.documents import location
 from release.repository.edit import Edit
 from release.repository.errors import DamagedError
-from release.repository.publish import Repository, retried
+from release.repository.repository import Repository, retried
 from release.repository.state import State
 from release.signing.keys.keyring import ARTIFACTS
 from release.signing.sigstore import (

@@ -5,9 +5,11 @@ A web server needs neither Python nor rsync.
 
 from __future__ import annotations
 
+import io
 import os
 import posixpath
 import re
+import select
 import shlex
 import shutil
 import subprocess
@@ -17,6 +19,7 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from typing import IO, Any, cast
 
 from release.errors import RepositoryError
 from release.repository.bucket.contents import Progress
@@ -29,10 +32,16 @@ _SSH_URL = re.compile(r"(?P<host>ssh://[^/]+)(?P<path>/.+)")
 
 @dataclass(frozen=True, slots=True)
 class ShellDirectory:
-    """A directory. `host` is a destination for `ssh`, or empty. Methods raise RepositoryError."""
+    """A directory. Methods raise RepositoryError.
+
+    Attributes:
+        host: a destination for `ssh`, or empty.
+        timeout_s: how long a script may run, and an upload may stall. None means for ever.
+    """
 
     path: str
     host: str = ""
+    timeout_s: float | None = None
 
     @classmethod
     def parse(cls, text: str, base: Path) -> ShellDirectory:
@@ -72,15 +81,17 @@ class ShellDirectory:
         """Run a script in the directory, and return its output."""
         guard = f"[ -e {shlex.quote(self.path)} ] || exit 0" if if_exists else ":"
         with self._started(guard, script) as process:
-            return process.communicate(os.fsencode(stdin))[0]
+            return process.communicate(os.fsencode(stdin), self.timeout_s)[0]
 
     @contextmanager
     def receiving(self) -> Iterator[tarfile.TarFile]:
         """Yield an archive whose members are unpacked into the directory, which is created."""
         with self._started(f"mkdir -p {shlex.quote(self.path)}", "tar -xof -") as process:
-            with tarfile.open(fileobj=process.stdin, mode="w|") as archive:
+            assert process.stdin is not None
+            pipe = cast("IO[bytes]", _TimedPipe(process.stdin.fileno(), self.timeout_s))
+            with tarfile.open(fileobj=pipe, mode="w|") as archive:
                 yield archive
-            process.communicate()
+            process.communicate(timeout=self.timeout_s)
 
     def download(self, target: Path, progress: Progress) -> None:
         """Copy the regular files into an empty local directory."""
@@ -100,8 +111,12 @@ class ShellDirectory:
         with tempfile.TemporaryFile() as errors:
             try:
                 with subprocess.Popen(argv, stdin=pipe, stdout=pipe, stderr=errors) as process:
-                    yield process
-                if process.returncode:
+                    try:
+                        yield process
+                    except subprocess.TimeoutExpired:
+                        process.kill()
+                        failure = f"no answer for {self.timeout_s} s"
+                if process.returncode and not failure:
                     failure = f"exit status {process.returncode}"
             except (BrokenPipeError, tarfile.TarError) as error:
                 failure = str(error)
@@ -112,6 +127,24 @@ class ShellDirectory:
                     f"{self}: {printable(said or failure)}",
                     "correct that, and run the command again",
                 )
+
+
+class _TimedPipe(io.RawIOBase):
+    """Writes to a pipe, and raises TimeoutExpired if its reader takes nothing for a while."""
+
+    def __init__(self, descriptor: int, timeout_s: float | None) -> None:
+        os.set_blocking(descriptor, False)
+        self._descriptor = descriptor
+        self._timeout_s = timeout_s
+
+    def write(self, data: Any) -> int:
+        rest = memoryview(data)
+        while rest:
+            if not select.select([], [self._descriptor], [], self._timeout_s)[1]:
+                self._timeout_s = 0  # Closing the archive writes again.
+                raise subprocess.TimeoutExpired("tar", 0)
+            rest = rest[os.write(self._descriptor, rest) :]
+        return len(data)
 
 
 def _rows(output: bytes) -> list[tuple[str, str]]:

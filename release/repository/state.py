@@ -109,43 +109,35 @@ def is_root(name: str) -> bool:
     return _ROOT.fullmatch(name) is not None
 
 
+def later_roots(store: Store, root: Root) -> list[Metadata[Root]]:
+    """Return the repository's roots after `root`, as far as each is signed by the one before."""
+    found = []
+    while data := store.read(name := f"{root.version + 1}.root.json"):
+        try:
+            following = _parse(data, Root, name)
+            for signer in (root, following.signed):
+                signer.verify_delegate("root", following.signed_bytes, following.signatures)
+        except (TufError, DamagedError):
+            break
+        if following.signed.version != root.version + 1:
+            break
+        found.append(following)
+        root = following.signed
+    return found
+
+
 def load_state(store: Store, roots: Sequence[Root]) -> State | None:
     """Load and verify the published metadata. Return None if nothing has been published yet.
 
     Every document must be valid under the newest published root, a later root, or the root just
     before it. The earlier root is accepted because a publisher may have crashed between writing a
     new root and the other metadata. Verification ensures that we never re-sign content that someone
-    else wrote.
+    else wrote. `roots` may end earlier than the repository's.
 
     Raises:
         DamagedError: a document is missing, malformed, or not signed with our keys.
     """
-    try:
-        return _load_state(store, roots)
-    except DamagedError as error:
-        if not (roots and _has_successor(store, roots[-1])):
-            raise
-        raise DamagedError(
-            f"the keys of {store.directory} were rotated: it has root {published_roots(store)}, "
-            f"and this key directory ends with root {roots[-1].version}",
-            "update this checkout with git pull, or merge the branch that has the new keys",
-        ) from error
-
-
-def _has_successor(store: Store, root: Root) -> bool:
-    """Return whether the repository has a next root, which the keys of `root` have signed."""
-    name = f"{root.version + 1}.root.json"
-    if (data := store.read(name)) is None:
-        return False
-    try:
-        following = _parse(data, Root, name)
-        root.verify_delegate("root", following.signed_bytes, following.signatures)
-    except (TufError, DamagedError):
-        return False
-    return following.signed.version == root.version + 1
-
-
-def _load_state(store: Store, roots: Sequence[Root]) -> State | None:
+    roots = [*roots, *(root.signed for root in later_roots(store, roots[-1]))] if roots else []
     data = store.read(TIMESTAMP)
     if data is None:
         return None

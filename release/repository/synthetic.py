@@ -8,7 +8,7 @@ from tuf.api.metadata import Targets
 
 from release.repository.documents import delegations, release_targets, with_offer
 from release.repository.edit import Edit
-from release.repository.publish import Repository
+from release.repository.repository import Repository
 from services.lib.release.version import Version
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import Blob, Offer, release_role

@@ -8,7 +8,8 @@ From top to bottom:
     decide       the published state and a request give the new state, or a refusal
     violations   the rules that a published state already breaks
     fields       the encoding of a channel's state in its TUF roles
-    objections   what has come to speak against a release that a channel has
+    blockers     what has come to speak against a release that a channel has
+    losses       what a release may take away from machines, and the published reasons
     admission    whether a release is qualified, and how many machines get it
     barriers     update barriers
     pruning      the releases that must keep their images

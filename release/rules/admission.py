@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
 from release.errors import AlreadyPublishedError, NotQualifiedError, RefusedError
@@ -18,7 +18,16 @@ from release.rules.exposure import time_offered
 from release.rules.gates import stricter
 from release.rules.model import ChannelState, PublishedState
 from release.rules.record import Finding, Record, Status
-from release.rules.requests import AddRelease, Proposal, ReleaseFacts
+from release.rules.requests import (
+    ARCHITECTURE,
+    FLAVOR,
+    LINE,
+    AddRelease,
+    Loss,
+    Proposal,
+    ReleaseFacts,
+    variant_loss,
+)
 from release.signing.keys.policy import ALL, DAYS, EXEMPT, REBUILDERS, RESERVED
 from services.lib.release import variants
 from services.lib.release.version import STABLE, Version
@@ -27,6 +36,7 @@ from services.lib.trust.layout import CHANNELS, Offer, previous_channel
 
 DAMAGED = "damaged results"
 WITHDRAWAL = "withdrawal"
+_ABSENT, _STOPPED = "is not there", "was paused or superseded there"
 
 
 def require_unpublished(state: PublishedState, name: str, offer: Offer) -> None:
@@ -49,31 +59,31 @@ def require_unpublished(state: PublishedState, name: str, offer: Offer) -> None:
                 raise AlreadyPublishedError(message, "cut a new version")
 
 
-def require_same_line(channel: ChannelState, request: AddRelease) -> None:
-    """Raise RefusedError if a long-term line would move to another system unasked."""
+def line_losses(channel: ChannelState, request: AddRelease) -> Iterator[Loss]:
+    """Yield the loss if a long-term line would move to another system. Raises RefusedError."""
     version = request.offer.version
     if channel.name in CHANNELS or not channel.versions:
         return
     current = channel.offers[0].version if channel.offers else channel.versions[-1]
-    is_meant = request.overrides.move_line and request.source in ("", STABLE)
-    if current.build == version.build or is_meant:
+    if current.build == version.build:
         return
-    what = f"this tree is another line: it would be cut as {version}"
-    way = f"pass --version {version}"
-    if request.source:
-        what = f"{version} is another line"
-        way = "promote it from stable with --move-line"
-    raise RefusedError(
-        f"{channel.name} is at {current}, and {what}",
-        f"to move the channel on purpose, {way}; otherwise, run",
-        command=f"./strake hotfix {channel.name}",
+    summary = f"is another line: {channel.name} is at {current}"
+    command = f"./strake hotfix {channel.name}"
+    if request.source not in ("", STABLE):
+        hint = "to move the channel on purpose, promote it from stable; otherwise, run"
+        raise RefusedError(f"{version} {summary}", hint, command=command)
+    yield Loss(
+        name=f"{LINE}:{current.build}",
+        summary=summary,
+        remedy="to stay on that line, run",
+        command=command,
     )
 
 
-def require_variants(channel: ChannelState, offer: Offer, dropped: Collection[str]) -> None:
-    """Raise RefusedError if a release leaves an architecture or a flavor behind unasked."""
+def variant_losses(channel: ChannelState, offer: Offer, waived: Collection[str]) -> Iterator[Loss]:
+    """Yield the architectures and flavors that a release leaves behind. Raises RefusedError."""
     has = {files.variant.name for files in offer.all_files}
-    if kept := sorted(has.intersection(dropped)):
+    if kept := sorted(name for name in has if variant_loss(name) in waived):
         is_default = kept[0] == variants.DEFAULT.name
         change = "set metal_only in" if is_default else f"remove {kept[0]} from"
         raise RefusedError(
@@ -83,16 +93,24 @@ def require_variants(channel: ChannelState, offer: Offer, dropped: Collection[st
     if (previous := upgraded_from(channel.listing, offer.version)) is None:
         return
     for variant in (files.variant for files in previous.all_files):
-        if variant.name not in has and variant.name not in dropped:
-            kind = "flavor" if variant.is_x86 else "architecture"
-            setting = f'with {kind}s = ["{variant}"] in [add] of brand.toml'
-            if variant == variants.DEFAULT:
-                setting = "without metal_only in brand.toml"
-            raise RefusedError(
-                f"{offer.version} lacks {variant}, which {previous.version} in {channel.name} has,"
-                f" so the {variant} machines on {channel.name} would get no more updates",
-                f"cut a release {setting}, or pass --drop-{kind} {variant} if you mean to end it",
-            )
+        if variant.name in has:
+            continue
+        kind = FLAVOR if variant.is_x86 else ARCHITECTURE
+        setting = f'with {kind}s = ["{variant}"] in [add] of brand.toml'
+        if variant == variants.DEFAULT:
+            setting = "without metal_only in brand.toml"
+        yield Loss(
+            name=variant_loss(variant.name),
+            summary=f"lacks {variant}, which {previous.version} in {channel.name} has, so the "
+            f"{variant} machines on {channel.name} would get no more updates",
+            remedy=f"cut a release {setting}",
+            release=previous.version,
+        )
+
+
+def is_hotfix_of(version: Version, base: Version) -> bool:
+    """Return whether a release is a hotfix of another. A second alpha of one day is not."""
+    return version.branch > 0 and version.build == base.build and base < version
 
 
 def inherited_rollout(
@@ -112,7 +130,7 @@ def inherited_rollout(
         if offer and (channel.name == source or (is_between and not offer.rollout)):
             limits.append((offer.rollout, f"{version} in {channel.name}"))
     for channel in (state.channel(name), *(() if source else upstream)):
-        if bases := [v for v in channel.versions if v.build == version.build and v < version]:
+        if bases := [v for v in channel.versions if is_hotfix_of(version, v)]:
             limits.append((channel.history_of(bases[-1]).rollout, f"{bases[-1]} in {channel.name}"))
             break
     return min(limits)
@@ -122,7 +140,7 @@ def inherited_cohort(channel: ChannelState, version: Version) -> Version | None:
     """Return the release whose unfinished rollout a hotfix continues, if there is one."""
     cohort = None
     for base in reversed(channel.versions):
-        if base.build == version.build and base < version:
+        if is_hotfix_of(version, base):
             if channel.history_of(base).rollout == 100:
                 break
             if offer := channel.listing.offer(base):
@@ -176,15 +194,13 @@ def judge_days(
     before = state.channel(previous_channel(name))
     wanted = f"it needs {counted(days, 'day')} in {before.name}"
     if before.listing.offer(version) is None:
-        return Finding(DAYS, Status.MISSING, f"{wanted}, and is not there")
+        return Finding(DAYS, Status.MISSING, f"{wanted}, and {_ABSENT}")
     history = before.history_of(version)
     offered = time_offered(history, state.outages, now)
     if offered.days >= days:
         return Finding(DAYS, Status.PASSED, f"{counted(offered.days, 'day')} in {before.name}")
     if not history.offered_since:
-        detail = (
-            f"{wanted}, and was paused or superseded there after {counted(offered.days, 'day')}"
-        )
+        detail = f"{wanted}, and {_STOPPED} after {counted(offered.days, 'day')}"
         return Finding(DAYS, Status.MISSING, detail)
     detail = f"{wanted}, until {now + datetime.timedelta(days=days) - offered:%Y-%m-%d %H:%M} UTC"
     if offered < time_offered(history, (), now):
@@ -259,4 +275,13 @@ def _refusal(
     if REBUILDERS in names:
         hint = f"{urgent} the holder of a key with the role rebuilders runs"
         return NotQualifiedError(message, hint, command=f"./strake reproduce {version} --key URI")
+    days, before = blocking[-1].detail, previous_channel(name)
+    if _ABSENT in days:
+        return NotQualifiedError(message, f"{urgent} promote it to {before} first")
+    if _STOPPED in days:
+        hint = (
+            f"{urgent} waiting does not help: resume it in {before} if it is paused, or promote "
+            "the release that has replaced it there; see"
+        )
+        return NotQualifiedError(message, hint, command="./strake channels")
     return NotQualifiedError(message, f"{urgent} wait while it is offered")

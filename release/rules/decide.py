@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from release.errors import RefusedError, RepositoryError
 from release.manifest import Policy
-from release.rules import admission, barriers, objections
+from release.rules import admission, barriers, blockers, losses
 from release.rules.checks import upgraded_from
 from release.rules.exposure import advanced, live_offers
 from release.rules.gates import GateRules, loosenings, stricter
@@ -20,6 +20,8 @@ from release.rules.requests import (
     ChangeRequest,
     ChangeRules,
     FactsLookup,
+    Loss,
+    Overrides,
     PauseChannels,
     Proposal,
     PruneReleases,
@@ -41,6 +43,7 @@ class ApprovedChange:
     """The result of a request.
 
     Attributes:
+        before: the state that the request has found.
         channels: the channels that the request was about.
         changed: the channels to sign. They include those whose rules the checkout has tightened.
         record: what admits the release, if the request adds one to a channel with a gate.
@@ -48,6 +51,7 @@ class ApprovedChange:
     """
 
     state: PublishedState
+    before: PublishedState
     channels: tuple[str, ...]
     changed: tuple[str, ...]
     record: Record | None
@@ -100,7 +104,14 @@ def decide(
         draft.put(advanced(channel, now))
     names = tuple(channel.name for channel in channels)
     draft.warn_of_weaker_rules(published.channels if isinstance(request, RenewChannels) else names)
-    return ApprovedChange(draft.state, names, tuple(draft.changed), draft.record, (*draft.notes,))
+    return ApprovedChange(
+        state=draft.state,
+        before=before,
+        channels=names,
+        changed=tuple(draft.changed),
+        record=draft.record,
+        notes=tuple(draft.notes),
+    )
 
 
 @dataclass(slots=True)
@@ -150,14 +161,17 @@ class _Draft:
             upstream = [self.state.channel(request.source), *upstream]
             upstream[0].require_images(version, "promoted")
         channel.require_images(request.policy.barrier, "a barrier")
-        admission.require_same_line(channel, request)
-        admission.require_variants(channel, request.offer, request.overrides.dropped)
-        self._require_no_loss(version, request)
+        lost = (
+            *admission.line_losses(channel, request),
+            *admission.variant_losses(channel, request.offer, request.overrides.for_losses.names),
+            *request.facts.losses,
+        )
+        channel = self._with_losses_accepted(channel, version, lost, request.overrides)
         judged = admission.qualification(
             self.state, self.proposal, name, version, request.facts, self.now
         )
         record = admission.require_qualified(
-            judged, name, version, request.facts, request.overrides.waiver
+            judged, name, version, request.facts, request.overrides.for_checks
         )
         if record.findings:
             self.record = record
@@ -179,8 +193,9 @@ class _Draft:
         is_limit = percent == 0 or percent < offer.rollout
         if not is_limit:
             channel.require_images(version, "offered")
-            self._require_no_loss(version, request)
-            channel = objections.requalified(self.state, self.proposal, request, self.now)
+            lost = request.facts.losses
+            self.put(self._with_losses_accepted(channel, version, lost, request.overrides))
+            channel = blockers.requalified(self.state, self.proposal, request, self.now)
         channel = channel.with_offers([replace(offer, rollout=percent)])
         if not is_limit:
             channel = self._with_bases_paused(channel, version)
@@ -306,7 +321,7 @@ class _Draft:
     def with_others_judged(
         self, old: ChannelState, new: ChannelState, request: ChangeRequest, facts_of: FactsLookup
     ) -> ChannelState:
-        """Keep machines from the releases with objections that a request does not name."""
+        """Keep machines from the releases with blockers that a request does not name."""
         subject = request.offer.version if isinstance(request, AddRelease) else None
         is_limit = False
         if isinstance(request, SetRollout | WithdrawRelease):
@@ -314,10 +329,10 @@ class _Draft:
             before = old.listing.offer(subject)
             after = new.listing.offer(subject)
             is_limit = before is not None and (after is None or after.rollout < before.rollout)
-        new, notes = objections.with_safe_fallback(self.state, new, subject, facts_of)
+        new, notes = blockers.with_safe_fallback(self.state, new, subject, facts_of)
         self.notes += notes
         if not is_limit or new.barriers != old.barriers:
-            objections.require_sound_detours(self.state, new, subject, facts_of)
+            blockers.require_sound_detours(self.state, new, subject, facts_of)
         return new
 
     def warn_of_later_channels(self, old: ChannelState, new: ChannelState) -> None:
@@ -356,25 +371,28 @@ class _Draft:
             )
         return percent
 
-    def _require_no_loss(self, version: Version, request: AddRelease | SetRollout) -> None:
-        for loss in request.facts.losses:
-            if not request.overrides.regressions:
-                raise RefusedError(f"{version} would take away {loss.description}", loss.hint)
-            self.notes.append(f"warning: {version} takes away {loss.description}")
+    def _with_losses_accepted(
+        self, channel: ChannelState, version: Version, lost: Sequence[Loss], overrides: Overrides
+    ) -> ChannelState:
+        channel, notes = losses.with_losses_accepted(
+            self.state, channel, version, lost, overrides.for_losses, self.now
+        )
+        self.notes += notes
+        return channel
 
     def _with_bases_paused(self, channel: ChannelState, version: Version) -> ChannelState:
         """Let a hotfix take over a partial rollout, which would otherwise go on beside its own."""
         bases = {
             offer.version
             for offer in live_offers(channel)
-            if offer.version.build == version.build and offer.version < version
+            if admission.is_hotfix_of(version, offer.version)
             if offer.rollout < 100
         }
         if not (bases and channel.require(version).rollout):
             return channel
         self.notes.append(
-            f"note: {version} takes over the rollout of {named_versions(bases)}, which is now "
-            "paused. It goes to the same machines, but older agents select their share again."
+            f"note: {version} takes over the rollout of {named_versions(bases)}, which is "
+            "now paused"
         )
         return channel.with_paused(bases)
 

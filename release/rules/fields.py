@@ -24,7 +24,7 @@ from services.lib.trust.layout import Channel, archive_role, release_role
 
 RULES = "x-strake-rules"
 """The field of a channel's role with its requirements and barriers."""
-LEDGER = "x-strake-ledger"
+HISTORY = "x-strake-ledger"
 """The field with what a channel remembers. It grows, so it moves to the archive role."""
 PRUNED = "x-strake-pruned"
 """The field of a release role that lists the names of the files that retention has removed."""
@@ -69,7 +69,7 @@ def read_outages(
 
 
 def channel_fields(channel: ChannelState) -> dict[str, Any]:
-    """Return the fields `RULES` and `LEDGER`."""
+    """Return the fields `RULES` and `HISTORY`."""
     gate = channel.gate
     rules = {
         "format": _FORMAT,
@@ -86,7 +86,7 @@ def channel_fields(channel: ChannelState) -> dict[str, Any]:
             for barrier in channel.barriers
         ],
     }
-    ledger = {
+    stored = {
         "releases": {str(v): _history_fields(past) for v, past in (channel.history or {}).items()},
         "lifted": sorted(map(str, channel.lifted)),
         "abandoned": sorted(map(str, channel.abandoned)),
@@ -95,15 +95,15 @@ def channel_fields(channel: ChannelState) -> dict[str, Any]:
         "decisions_revision": channel.decisions.revision,
         "retracted": sorted(channel.decisions.retracted),
     }
-    return {RULES: rules, LEDGER: _without_empty(ledger)}
+    return {RULES: rules, HISTORY: _without_empty(stored)}
 
 
 def with_fields(channel: ChannelState, found: Mapping[str, Any]) -> ChannelState:
     """Return a channel with what `channel_fields` has encoded."""
-    rules, ledger = found[RULES], found.get(LEDGER, {})
+    rules, stored = found[RULES], found.get(HISTORY, {})
     if rules["format"] != _FORMAT:
         raise ValueError(f"format {rules['format']}")
-    history = {parse_version(v): _history(past) for v, past in ledger.get("releases", {}).items()}
+    history = {parse_version(v): _history(past) for v, past in stored.get("releases", {}).items()}
     return replace(
         channel,
         gate=_gate(rules["gate"]) if rules["gate"] else None,
@@ -111,14 +111,14 @@ def with_fields(channel: ChannelState, found: Mapping[str, Any]) -> ChannelState
             Barrier(parse_version(barrier["version"]), parse_version(barrier["needed_from"]))
             for barrier in rules["barriers"]
         ),
-        history=history if LEDGER in found else None,
-        lifted=frozenset(map(parse_version, ledger.get("lifted", ()))),
-        abandoned=frozenset(map(parse_version, ledger.get("abandoned", ()))),
-        exemptions=tuple(Exemption(**entry) for entry in ledger.get("exemptions", ())),
+        history=history if HISTORY in found else None,
+        lifted=frozenset(map(parse_version, stored.get("lifted", ()))),
+        abandoned=frozenset(map(parse_version, stored.get("abandoned", ()))),
+        exemptions=tuple(Exemption(**entry) for entry in stored.get("exemptions", ())),
         decisions=PublishedDecisions(
-            int(ledger.get("decisions_revision", 0)),
-            dict(ledger.get("decisions", {})),
-            frozenset(ledger.get("retracted", ())),
+            int(stored.get("decisions_revision", 0)),
+            dict(stored.get("decisions", {})),
+            frozenset(stored.get("retracted", ())),
         ),
     )
 

@@ -8,8 +8,21 @@ from dataclasses import dataclass, field
 from release.manifest import Policy
 from release.rules.checks import Results, Waiver
 from release.rules.gates import GateRules
+from services.lib.release import variants
 from services.lib.release.version import Version
 from services.lib.trust.layout import Offer
+
+PACKAGE, VULNERABILITY, COMMIT, UNKNOWN = REGRESSIONS = (
+    "package",
+    "vulnerability",
+    "commit",
+    "unknown",
+)
+FLAVOR, ARCHITECTURE, LINE = "flavor", "architecture", "line"
+LOSS_KINDS = (*REGRESSIONS, FLAVOR, ARCHITECTURE, LINE)
+"""A waiver names a loss as KIND:WHAT. No check has a colon in its name."""
+ANY = "*"
+"""As WHAT, it stands for every loss of a kind."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,12 +40,29 @@ class Proposal:
     unsignable: frozenset[str] = frozenset()
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Loss:
-    """Fixes that machines would lose by an update, and what to do about it."""
+    """One thing that machines would lose by an update.
 
-    description: str
-    hint: str = ""
+    Attributes:
+        name: what a waiver calls it, such as `package:podman`.
+        summary: continues a sentence about the new release. Losses may share it.
+        detail: a line below the summary.
+        remedy: how to avoid the loss. `command` may go with it.
+        release: the release that has what is lost.
+        before: for a package, its version in that release. `after` is the one in the new release.
+        reason: why it is meant, if the release's sources say so.
+    """
+
+    name: str
+    summary: str
+    detail: str = ""
+    remedy: str = ""
+    command: str = ""
+    release: Version | None = None
+    before: str = ""
+    after: str = ""
+    reason: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,12 +91,37 @@ FactsLookup = Callable[[str, Offer], ReleaseFacts]
 
 @dataclass(frozen=True, slots=True)
 class Overrides:
-    """What the user has explicitly accepted. `dropped` names architectures and flavors."""
+    """What the user has explicitly accepted.
+
+    The fields after `waiver` are other spellings of some of its names, for which no reason is
+    needed. `dropped` names architectures and flavors.
+    """
 
     waiver: Waiver = field(default_factory=Waiver)
     regressions: bool = False
     dropped: tuple[str, ...] = ()
     move_line: bool = False
+
+    @property
+    def for_checks(self) -> Waiver:
+        """The part of the waiver that is about the channel's requirements."""
+        return Waiver(tuple(n for n in self.waiver.names if ":" not in n), self.waiver.reason)
+
+    @property
+    def for_losses(self) -> Waiver:
+        """The part of the waiver that is about losses, in whichever spelling."""
+        names = [name for name in self.waiver.names if ":" in name]
+        names += map(variant_loss, self.dropped)
+        if self.regressions:
+            names += (f"{kind}:{ANY}" for kind in REGRESSIONS)
+        if self.move_line:
+            names.append(f"{LINE}:{ANY}")
+        return Waiver(tuple(names), self.waiver.reason)
+
+
+def variant_loss(name: str) -> str:
+    """Return what a waiver calls the end of a flavor or an architecture."""
+    return f"{FLAVOR if variants.named(name).is_x86 else ARCHITECTURE}:{name}"
 
 
 NO_OVERRIDES = Overrides()

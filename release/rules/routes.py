@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from fractions import Fraction
 from itertools import groupby
@@ -27,6 +27,9 @@ class UpdateRoute:
         steps: the releases that they install, in order.
         is_stranded: they do not reach the release that is meant for them.
         variant: the flavor or architecture, if its machines differ from the first one's.
+        first_in_line: the starts whose machines a hotfix reaches before the others, so that more
+            than `percent` of them update. The channel no longer knows how many.
+        older_percent: the share among machines with an agent that knows no cohorts, if it differs.
     """
 
     starts: tuple[Version, ...]
@@ -34,6 +37,8 @@ class UpdateRoute:
     percent: float
     is_stranded: bool = False
     variant: str = ""
+    first_in_line: tuple[Version, ...] = ()
+    older_percent: float | None = None
 
     def __str__(self) -> str:
         start = " … ".join(map(str, sorted({self.starts[0], self.starts[-1]})))
@@ -42,28 +47,46 @@ class UpdateRoute:
             text += ": STRANDED"
         elif not self.steps:
             text += ": no update"
-        return f"{text}, for {self.percent:g} %" + (f" of {self.variant}" if self.variant else "")
+        text += f", for {self.percent:g} %"
+        if self.variant:
+            text += f" of {self.variant}"
+        if self.older_percent is not None:
+            text += f" (older agents: {self.older_percent:g} %)"
+        if self.first_in_line:
+            text += (
+                f" ({'more' if self.steps else 'fewer'} on {named_versions(self.first_in_line)})"
+            )
+        return text
 
     def as_json(self) -> dict[str, object]:
         """Return the route as `--json` prints it."""
-        return {
+        fields: dict[str, object] = {
             "from": [str(version) for version in self.starts],
             "steps": [str(version) for version in self.steps],
             "percent": self.percent,
             "stranded": self.is_stranded,
             "variant": self.variant or None,
         }
+        if self.first_in_line:
+            fields["first_in_line"] = [str(version) for version in self.first_in_line]
+        if self.older_percent is not None:
+            fields["older_agents_percent"] = self.older_percent
+        return fields
 
 
-def update_routes(channel: ChannelState) -> list[UpdateRoute]:
-    """Return the routes from every release that the channel has carried."""
+def update_routes(channel: ChannelState, before: ChannelState | None = None) -> list[UpdateRoute]:
+    """Return the routes from every release that the channel has carried.
+
+    `before` is the channel before a change. It knows how far a rollout got that is now paused.
+    """
+    before = before or channel
     main, *others = _variants(channel)
-    found = list(_routes(channel, main))
+    found = list(_routes(channel, before, main))
     usual = {(start, route.steps, route.percent) for route in found for start in route.starts}
     for variant in others:
         found += (
             replace(route, variant=variant.name)
-            for route in _routes(channel, variant)
+            for route in _routes(channel, before, variant)
             if any((start, route.steps, route.percent) not in usual for start in route.starts)
         )
     return found
@@ -105,17 +128,58 @@ def _starts(channel: ChannelState, variant: Variant) -> list[Version]:
     return [offer.version for offer in reversed(channel.offers) if offer.of_variant(variant)]
 
 
-def _routes(channel: ChannelState, variant: Variant) -> Iterator[UpdateRoute]:
-    starts = _starts(channel, variant)
+def _routes(channel: ChannelState, before: ChannelState, variant: Variant) -> Iterator[UpdateRoute]:
+    """Yield a variant's routes.
+
+    The machines on a release whose rollout a hotfix continues are the first of their cohort. If
+    the release got to 50 %, a hotfix at 50 % reaches all of them, and one at 10 % a fifth.
+    """
+    offers = [offer for offer in channel.offers if offer.of_variant(variant)]
+    live = {offer.version for offer in live_offers(channel)}
+
+    def continued_rollout(start: Version) -> tuple[Version, int] | None:
+        own = channel.listing.offer(start)
+        cohort = (own and own.cohort) or start
+        later = (offer for offer in offers if offer.version > start and offer.version in live)
+        if not any(offer.cohort == cohort and offer.rollout < 100 for offer in later):
+            return None
+        return cohort, max(state.history_of(start).rollout for state in (channel, before))
+
+    rollouts = {start: continued_rollout(start) for start in _starts(channel, variant)}
+    known = {start: found for start, found in rollouts.items() if found and found[1]}
+    unknown = {start for start, found in rollouts.items() if found and start not in known}
+    for continued, group in groupby(rollouts, known.get):
+        starts = list(group)
+        independent = list(_routes_from(channel, variant, starts, offers))
+        if continued is None:
+            for route in independent:
+                first = tuple(start for start in route.starts if start in unknown)
+                yield replace(route, first_in_line=first)
+            continue
+        cohort, reach = continued
+        scaled = [
+            replace(offer, rollout=min(100, round(100 * offer.rollout / reach)))
+            if (offer.cohort or offer.version) == cohort
+            else offer
+            for offer in offers
+        ]
+        older = {route.steps: route.percent for route in independent}
+        for route in _routes_from(channel, variant, starts, scaled):
+            share = older.get(route.steps, 0)
+            yield route if share == route.percent else replace(route, older_percent=share)
+
+
+def _routes_from(
+    channel: ChannelState, variant: Variant, starts: Sequence[Version], offers: Sequence[Offer]
+) -> Iterator[UpdateRoute]:
     left = dict.fromkeys(starts, 100.0)
-    shares = machine_shares(offer for offer in channel.offers if offer.of_variant(variant))
     remaining = Fraction(100)
-    for version, exact in shares.items():
+    for version, exact in machine_shares(offers).items():
         remaining -= exact
         if not (share := round(float(exact), 1)):
             continue
         goal = channel.require(version)
-        paths = _paths(channel, goal, variant)
+        paths = {v: steps for v, steps in _paths(channel, goal, variant).items() if v in left}
         left |= dict.fromkeys(paths, round(float(remaining), 1))
         for steps, group in groupby(paths, paths.__getitem__):
             yield UpdateRoute(tuple(group), steps, share, goal.version not in steps)

@@ -278,7 +278,9 @@ class _Team:
         before, blob = self._channel(name), Blob("file", str(version), 1)
         barrier = self._pick(name) if before.offers and self._chance(0.35) else None
         policy = Policy(barrier, self.dice.choice((None, None, None, 100, 10, 0)))
-        losses = (Loss("a fix"),) if self._chance(0.05) else ()
+        losses = (
+            (Loss(name="commit:0", summary="would take away a fix"),) if self._chance(0.05) else ()
+        )
         facts = ReleaseFacts(
             self.results[version], rebuilders=self.dice.randint(0, 3), losses=losses
         )

@@ -7,18 +7,18 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from release.rules.admission import DAMAGED, WITHDRAWAL, judge_days
+from release.rules.admission import DAMAGED, WITHDRAWAL, is_hotfix_of, judge_days
 from release.rules.barriers import (
     barrier_for,
     overruled_rollouts,
     removal_command,
     with_offered_barriers,
 )
+from release.rules.blockers import describe_blocker, open_blockers
 from release.rules.checks import upgraded_from
 from release.rules.exposure import installed_offers, reconciled
 from release.rules.gates import GateRules
 from release.rules.model import ChannelState, PublishedState
-from release.rules.objections import describe_objection, open_objections
 from release.rules.record import Record
 from release.rules.requests import ReleaseFacts
 from release.rules.routes import named_versions, stranded_versions
@@ -76,8 +76,8 @@ def find_violations(
             if bypassed := ", ".join(channel.history_of(version).bypassed):
                 yield Violation(name, f"older tools published {version} despite {bypassed}", again)
             known = facts.get(version, ReleaseFacts())
-            for finding in open_objections(state, channel, version, known):
-                problem = f"{version} is offered although {describe_objection(finding)}"
+            for finding in open_blockers(state, channel, version, known):
+                problem = f"{version} is offered although {describe_blocker(finding)}"
                 repair = f"./strake qualify {version} --channel {name} --retry"
                 if finding.name == DAMAGED:
                     repair = "./strake repository restore --served COPY"
@@ -112,8 +112,8 @@ def _bypassed(state: PublishedState, channel: ChannelState, offer: Offer) -> Ite
     if REBUILDERS not in waived and (int(count[0]) if count else 0) < gate.rebuilders:
         yield f"rebuilders = {gate.rebuilders}"
     if previous := upgraded_from(channel.listing, offer.version):
-        is_hotfix = previous.version.build == offer.version.build
+        is_hotfix = is_hotfix_of(offer.version, previous.version)
         if is_hotfix and channel.history_of(previous.version).rollout < offer.rollout:
             yield f"the limit of {previous.rollout} % on {previous.version}"
-        if not is_hotfix and channel.name not in CHANNELS:
+        if previous.version.build != offer.version.build and channel.name not in CHANNELS:
             yield f"the line being at {previous.version}"

@@ -250,6 +250,13 @@ class WorkTree:
             return self._line("symbolic-ref", "--quiet", "HEAD").removeprefix("refs/heads/")
         return ""
 
+    def default_branch(self) -> str:
+        """Return the name of the default branch of `origin`, or "" if it is not known."""
+        with suppress(GitError):
+            head = self._line("symbolic-ref", "--quiet", "refs/remotes/origin/HEAD")
+            return head.removeprefix("refs/remotes/origin/")
+        return ""
+
     def tips(self) -> tuple[str, ...]:
         """Return the commits of HEAD and all tags and branches, newest first. Raises GitError."""
         return tuple(self._line("rev-list", "--no-walk", "--all").split())

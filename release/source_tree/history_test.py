@@ -13,7 +13,7 @@ import pytest
 from release.contents import notes
 from release.contents.artifacts import artifact_set
 from release.source_tree import versions
-from release.source_tree.git import Commit, GitError, WorkTree
+from release.source_tree.git import GitError, WorkTree
 from release.vendor.brand import create
 from release.workflows.cut.testkit import FakeTree, make_tree
 from services.lib.release.version import Version
@@ -300,7 +300,8 @@ def test_notes_list_changes_and_packages(tree: FakeTree) -> None:
     commit(tree, "Cut 331.0.0")
     text = notes.notes(WorkTree(tree.root), tree.brand, Version(331, 0, 0))
     assert text == (
-        "# Strake 331.0.0\n\n## Changes\n\n- Take a newer bash\n\n"
+        "# Strake 331.0.0\n\nChanges from 330.0.0 to 331.0.0.\n\n"
+        "## Changes\n\n- Take a newer bash\n\n"
         "## Packages\n\n- bash 5.2 -> 5.3\n- vi 5.2 (gone)\n"
     )
 
@@ -337,8 +338,8 @@ def test_releases_before_a_brand_was_added_do_not_count(tree: FakeTree) -> None:
     commit(tree, "Add Acme")
     versions.record(tree.root, Version(331, 0, 0))
     commit(tree, "Cut 331.0.0")
-    assert notes.previous(WorkTree(tree.root), tree.brand, Version(331, 0, 0))
-    assert not notes.previous(WorkTree(tree.root), acme, Version(331, 0, 0))
+    assert notes.previous_cut(WorkTree(tree.root), tree.brand, Version(331, 0, 0))[0]
+    assert not notes.previous_cut(WorkTree(tree.root), acme, Version(331, 0, 0))[0]
 
 
 def test_notes_begin_with_fixes(tree: FakeTree) -> None:
@@ -353,15 +354,15 @@ def test_notes_begin_with_fixes(tree: FakeTree) -> None:
     commit(tree, "Cut 330.0.0")
     text = notes.notes(WorkTree(tree.root), tree.brand, Version(330, 0, 0))
     assert text == (
-        "# Strake 330.0.0\n\n"
+        "# Strake 330.0.0\n\nChanges from 324.0.0 to 330.0.0.\n\n"
         "## Fixes\n\n- bash 5.2 -> 5.3, a security update\n- Fix the login of `a_b`\n\n"
         "## Changes\n\n- Take a newer bash\n\n## Packages\n\n- No others changed.\n"
     )
 
 
 def test_notes_without_changes() -> None:
-    text = notes.render("Acme 1.0.0", [Commit("a", 0, "Cut 1.0.0")], [], True)
-    assert text == "# Acme 1.0.0\n\n## Changes\n\n- None.\n\n## Packages\n\n- None changed.\n"
+    sections = dict(notes.SourceChanges().sections())
+    assert sections == {"Changes": ("None.",), "Packages": ("None changed.",)}
 
 
 def test_artifacts_of_the_default_brand_and_of_another(tree: FakeTree) -> None:

@@ -2,8 +2,10 @@
 
 The parts, from top to bottom:
 
-    cut      runs every step from a git commit to a published release
-    hotfix   branches off a published release, and finds the fixes that another release lacks
-    bump     updates the Debian packages, checks the result and commits it
-    sources  archives a release's binary packages, and collects its source code
+    promotion   publishes a release in a further channel
+    cut         runs every step from a git commit to a published release
+    comparison  finds what a release gives a channel's machines, and what it takes away
+    hotfix      branches off a published release
+    bump        updates the Debian packages, checks the result and commits it
+    sources     archives a release's binary packages, and collects its source code
 """

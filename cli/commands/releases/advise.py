@@ -11,6 +11,7 @@ from pathlib import Path
 import click
 
 from cli.commands import schedule
+from cli.commands.releases.effects import detail_log, verbose_option
 from cli.hints import suggest
 from cli.options.checkout import open_checkout
 from cli.options.feeds import FeedFlags, feed_options, open_feeds
@@ -26,6 +27,7 @@ from cli.options.release_options import (
 from cli.options.repository_reader import history_session
 from cli.paths import assembled_product
 from cli.progress.builds import log
+from cli.publication import may_be_served_elsewhere
 from release.assurance.advisories import names, publish, statements
 from release.assurance.advisories.baseline import AuditBaseline
 from release.assurance.advisories.publish import MAX_RELEASES, Outcome
@@ -34,11 +36,13 @@ from release.assurance.audit.model import Basis, Contents, Report
 from release.errors import RefusedError
 from release.repository import Repository, RepositoryError
 from release.rules.requests import RecordDecisions
+from release.rules.routes import named_versions
 from release.workflows.hotfix.checkout import Checkout
 from services.lib.cli.table import format_table
 from services.lib.errors import StrakeError
 from services.lib.release import architectures, variants
 from services.lib.release.version import Version, parse_version
+from services.lib.text.plural import counted
 from services.lib.trust import Session, TrustError
 from services.lib.trust.layout import MAX_RECENT_RELEASES, format_time
 from tools.brand import load_brand
@@ -74,6 +78,7 @@ from tools.workspace import repo_root
 )
 @click.option("--skip-empty", is_flag=True, help="Skip a CHANNEL without a release; do not fail.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@verbose_option
 @repository_option
 @keys_option
 def publish_advisories(
@@ -85,6 +90,7 @@ def publish_advisories(
     why: str,
     skip_empty: bool,
     as_json: bool,
+    verbose: bool,
     repository: Path | None,
     keys: Path | None,
     brand: str,
@@ -126,12 +132,14 @@ def publish_advisories(
     where = {version: name for name, versions in chosen.items() for version in versions}
     root = pinned_root(None, keys, brand)
 
+    detail = detail_log(verbose)
+    log(f"audit {counted(len(where), 'release')}")
     decided: list[Report] = []
 
     def reports() -> Iterator[Report]:
         with history_session(str(repo.store.directory), brand, root) as session:
             for number, version in enumerate(sorted(where), 1):
-                log(f"audit {version}, {number}/{len(where)}")
+                detail(f"audit {version}, {number}/{len(where)}")
                 for each in contents.of_published(session, where[version], version):
                     report = assess.assess(each, data, config.decisions, now().date())
                     if number == 1 and not force:
@@ -141,20 +149,30 @@ def publish_advisories(
                     yield report
 
     drafts = statements.drafts(reports(), now())
-    for note in assess.idle_decisions(config.decisions, decided, now().date()):
+    for note in dict.fromkeys(assess.idle_decisions(config.decisions, decided, now().date())):
         click.echo(f"warning: {note}", err=True)
-    log("sign and publish")
+    detail("sign and publish")
     outcomes = publish.publish(repo, own, drafts, chosen, now(), force=force, decisions=decisions)
     rows = [_row(own.id, each) for each in reversed(outcomes)]
     if as_json:
         click.echo(json.dumps({"releases": rows}, indent=2))
         return
-    click.echo(format_table([_HEADINGS, *map(_cells, rows)]))
-    for gap in dict.fromkeys(f"{d.version}: {gap}" for d in drafts for gap in d.assessment.gaps):
-        click.echo(f"warning: {gap}", err=True)
+    newest = {str(versions[0]) for versions in chosen.values()}
+    shown = [row for row in rows if verbose or row["version"] in newest]
+    click.echo(format_table([_HEADINGS, *map(_cells, shown)]))
+    if older := {row["version"] for row in rows} - {row["version"] for row in shown}:
+        click.echo(f"and {counted(len(older), 'older release')}, which --verbose lists")
+    gaps: dict[str, set[Version]] = {}
+    for draft in drafts:
+        for gap in draft.assessment.gaps:
+            gaps.setdefault(gap, set()).add(draft.version)
+    for gap, versions in gaps.items():
+        click.echo(f"warning: {named_versions(versions)}: {gap}", err=True)
+    repo.deliver(click.get_current_context().params)
     for name in chosen:
         click.echo(f"published {repo.store.directory / names.fixed_path(name, '')}")
-    text = "verify it" if repo.store.is_bucket else "verify it, and then upload the repository"
+    is_uploaded = not may_be_served_elsewhere(repo.store)
+    text = "verify it" if is_uploaded else "verify it, and then upload the repository"
     suggest(text, command="./strake verify", err=True)
 
 

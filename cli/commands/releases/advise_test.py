@@ -57,7 +57,7 @@ def test_it_publishes_what_an_audit_finds(tmp_path, monkeypatch):
         text = (top / f"advisories/alpha/strake-{version}-default.openvex.json").read_text()
         return [each["status"] for each in json.loads(text)["statements"]]
 
-    assert run().splitlines()[2].split() == [str(ONE), "default", "alpha", "1", "2", "1"]
+    assert run("--verbose").splitlines()[2].split() == [str(ONE), "default", "alpha", "1", "2", "1"]
     assert [statuses(ONE), statuses(TWO)] == [
         ["affected", "not_affected"],
         ["fixed", "not_affected"],

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
@@ -12,8 +12,14 @@ from pathlib import Path
 import click
 
 from cli.commands import schedule
-from cli.commands.releases.effects import effect_options, offer_fields, report_change
-from cli.commands.releases.gate import parse_waiver, print_admission, waiver_options
+from cli.commands.releases.effects import (
+    effect_options,
+    log_without_repeats,
+    offer_fields,
+    report_change,
+    time_left,
+)
+from cli.commands.releases.gate import parse_overrides, print_admission, waiver_options
 from cli.hints import suggest, with_caller_options
 from cli.options.architectures import drop_option
 from cli.options.channel_name import refuse_channel_as_version, require_channel
@@ -38,23 +44,20 @@ from release.assurance.qualification.published import in_directory
 from release.assurance.verify.rules import violations_in_directory
 from release.contents.delta.sandboxed import generate_delta
 from release.manifest import Policy
-from release.repository import DeltaGenerator, Repository, RepositoryError, State, retention
+from release.repository import DeltaGenerator, Repository, RepositoryError, State, retention, served
 from release.repository.garbage import require_grace_period
 from release.rules.record import Record
-from release.rules.requests import Overrides
 from release.signing.keys import KeysError
 from release.signing.keys.policy import EXEMPT
-from release.source_tree.git import WorkTree
-from release.workflows.cut.cut import refuse_committed_key
-from release.workflows.cut.promotion import Promotion, approve, examiner
-from release.workflows.hotfix.guard import Guard, Lack
-from release.workflows.hotfix.regressions import listing
+from release.workflows import promotion as promotions
+from release.workflows.comparison.guard import Guard, Lack
+from release.workflows.comparison.regressions import listing
 from services.lib.cli.table import table_lines
 from services.lib.errors import StrakeError
 from services.lib.release.version import Version, parse_version
 from services.lib.text.plural import counted
 from services.lib.text.sizes import mebibytes, megabytes
-from services.lib.trust.layout import TEST_KEY_CHANNEL, Channel, delta_flavor, format_time
+from services.lib.trust.layout import Channel, format_time
 from services.lib.trust.vulnerabilities import STALE_AFTER
 from tests.runner.release_check import boot_problems
 from tools.brand import Brand, load_brand
@@ -69,7 +72,7 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     """Show each channel's current release, its rollout, what it passed, and the expiry dates.
 
     Also lists the fixes of an older line, such as a hotfix in stable, that a newer one still lacks,
-    and the rules that the repository breaks.
+    the rules that the repository breaks, and the served copies that are behind.
 
     Reads the repository directory without verifying it. To check the repository as a machine would,
     use ./strake verify.
@@ -81,6 +84,8 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     guard = Guard(repo.store, open_checkout(repo_root(), brand), lambda _: None, fetch=False)
     lacking = list(guard.lacking(state))
     violations = violations_in_directory(repo, state, now())
+    copies = served.load(repo.store)
+    behind = copies.behind(state) if copies else []
     passed = {
         (name, offer.version): in_directory(repo.store, state, name, offer)
         for name, channel in entries
@@ -97,6 +102,7 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
             "channels": {name: _as_json(channel, passed, own) for name, channel in entries},
             "lacking": [_lack_as_json(each) for each in lacking],
             "violations": [asdict(violation) for violation in violations],
+            "behind": behind,
             "expires": {role: format_time(time) for role, time in expiry.items()},
         }
         click.echo(json.dumps(document, indent=2))
@@ -106,6 +112,36 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
         *(_row(name, channel) for name, channel in entries),
     ]
     click.echo("\n".join(table_lines(table, min_widths=(8, 12, 17), right=(3, 4))))
+    _print_releases(state, entries, passed)
+    for violation in violations:
+        click.echo(f"{violation.channel} breaks a rule: {violation}")
+    for each in lacking:
+        click.echo(
+            f"{each.channel} {each.version} lacks what {each.of_channel} has in "
+            f"{each.of_version}:{listing(each.regressions)}"
+        )
+    for name in own.lines:
+        if name not in state.channel_names():
+            click.echo(f"{name} is defined in brand.toml, but not published yet")
+        elif end := own.support_end(name):
+            has = "has had no support since" if end <= now().date() else "has no support from"
+            click.echo(f"{name} {has} {end}")
+    for address in behind:
+        suggest(
+            f"{address} is behind, so its machines see an older state",
+            command="./strake repository copy",
+        )
+    click.echo(
+        ", ".join(f"{role} expires {time_left(time, now())}" for role, time in expiry.items())
+    )
+
+
+def _print_releases(
+    state: State,
+    entries: Sequence[tuple[str, Channel | None]],
+    passed: Mapping[tuple[str, Version], Record | None],
+) -> None:
+    """Print what the table has no column for."""
     currents = [(name, each.current) for name, each in entries if each and each.current]
     if any(offer.architectures for _, offer in currents):
         for name, offer in currents:
@@ -127,20 +163,6 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     for name, offer in currents:
         if offer.barrier:
             click.echo(f"{offer.version} in {name} has the barrier {offer.barrier}")
-    for violation in violations:
-        click.echo(f"{violation.channel} breaks a rule: {violation}")
-    for each in lacking:
-        click.echo(
-            f"{each.channel} {each.version} lacks what {each.of_channel} has in "
-            f"{each.of_version}:{listing(each.regressions)}"
-        )
-    for name in own.lines:
-        if name not in state.channel_names():
-            click.echo(f"{name} is defined in brand.toml, but not published yet")
-        elif end := own.support_end(name):
-            has = "has had no support since" if end <= now().date() else "has no support from"
-            click.echo(f"{name} {has} {end}")
-    click.echo(", ".join(f"{role} expires {_time_left(time)}" for role, time in expiry.items()))
 
 
 @click.command()
@@ -152,7 +174,9 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
 @drop_option
 @waiver_options
 @regressions_option
-@click.option("--move-line", is_flag=True, help="Move a long-term line to another BUILD of stable.")
+@click.option(
+    "--move-line", is_flag=True, help="Waive the move of a long-term line to a new BUILD."
+)
 @effect_options
 @repository_option
 @keys_option
@@ -181,7 +205,8 @@ def promote(
     have no signed result, are run here.
 
     A release is refused if it lacks a fix that DESTINATION has, or has an older version of a
-    package. That comparison reads the git history of both releases.
+    package. A waiver accepts such a loss, once for all channels. That comparison, and the notes of
+    DESTINATION, read the git history of both releases.
 
     Every file is checked against the digests signed for SOURCE, then signed with the key of
     DESTINATION. The release keeps its percentage and its barrier, and gets the barriers of
@@ -194,50 +219,51 @@ def promote(
     ./strake promote 400.0.1 beta stable --waive days --why "Fixes a remote crash"
     """
     policy = Policy(parse_version(barrier) if barrier else None, rollout)
-    overrides = Overrides(
-        parse_waiver(waive, why), allow_regressions, dropped + dropped_flavors, move_line
+    overrides = parse_overrides(
+        waive,
+        why,
+        regressions=allow_regressions,
+        dropped=dropped + dropped_flavors,
+        move_line=move_line,
     )
     repo = open_repository(repository, keys, brand)
-    promotion = Promotion(parse_version(version), source, destination, overrides, policy)
     own = load_brand(brand_dir(brand))
     require_channel(destination, own, repo.keys.keyring)
-    if destination != TEST_KEY_CHANNEL and not own.keys.test:
-        refuse_committed_key(own, WorkTree(repo_root()))
-    guard = Guard(repo.store, open_checkout(repo_root(), brand), log)
-    manifest = approve(repo, promotion, now(), boot_problems, log, guard)
-    if (followed := manifest.channel_followed(destination)) != destination:
+    say = log_without_repeats()
+    promotion = promotions.Promotion(
+        version=parse_version(version),
+        source=source,
+        destination=destination,
+        brand=own,
+        guard=Guard(repo.store, open_checkout(repo_root(), brand), say),
+        overrides=overrides,
+        policy=policy,
+    )
+    with DelayedProgressBar("checking the release's files") as bar:
+        effects = promotions.PromotionEffects(
+            boot_test=boot_problems,
+            log=say,
+            clock=now,
+            progress=bar.advance,
+            on_total=bar.set_total,
+            delta_generator=DeltaGenerator(generate_delta, log),
+        )
+        promoted = promotions.promote(repo, promotion, effects)
+    if (followed := promoted.manifest.channel_followed(destination)) != destination:
         suggest(
             f"warning: its images follow {followed} unless update.conf says GROUP={destination}; "
             f"for images that follow {destination}, cut a release after",
             command=f"./strake hotfix {destination}",
             err=True,
         )
-    if dry_run:
-        report_change(repo, "", as_json, **offer_fields(repo, destination, promotion.version))
-        return
-    files = (repo.store.targets / source / version).glob("*")
-    size = sum(path.stat().st_size for path in files if delta_flavor(path.name) is None)
-    with DelayedProgressBar("checking the release's files") as bar:
-        bar.set_total(size)
-        offer = repositories.promote(
-            repo,
-            parse_version(version),
-            source,
-            destination,
-            now(),
-            rollout,
-            policy.barrier,
-            bar.advance,
-            DeltaGenerator(generate_delta, log),
-            examiner(repo, promotion.version, source, destination, guard),
-            overrides,
-        )
-    summary = f"published {offer.version} in {destination}, {megabytes(size)}"
-    report_change(repo, summary, as_json, **offer_fields(repo, destination, offer.version))
-    print_admission(repo.approved.record if repo.approved else None, destination)
-    _update_feeds(repo, brand, [destination])
-    warn_if_unsupported(own, destination, now())
-    suggest("verify it", command=f"./strake verify --channel {destination}", err=True)
+    if not dry_run:
+        print_admission(promoted.change.record, destination)
+        _update_feeds(repo, brand, [destination])
+        warn_if_unsupported(own, destination, now())
+        suggest("verify it", command=f"./strake verify --channel {destination}", err=True)
+    summary = f"published {promotion.version} in {destination}, {megabytes(promoted.size)}"
+    fields = offer_fields(promoted.change, destination, promotion.version)
+    report_change(repo, promoted.change, summary, as_json=as_json, fields=fields)
 
 
 @click.command()
@@ -280,18 +306,20 @@ def rollout(
     """
     repo = open_repository(repository, keys, brand)
     guard = Guard(repo.store, open_checkout(repo_root(), brand), log)
-    offer = repositories.roll_out(
+    wanted = parse_version(version)
+    change = repositories.roll_out(
         repo,
-        parse_version(version),
+        wanted,
         channel,
         now(),
-        percent,
-        parse_version(barrier) if barrier else None,
-        examiner(repo, parse_version(version), channel, channel, guard),
-        Overrides(parse_waiver(waive, why), allow_regressions),
+        rollout=percent,
+        barrier=parse_version(barrier) if barrier else None,
+        examine=promotions.examiner(repo, wanted, channel, channel, guard),
+        overrides=parse_overrides(waive, why, regressions=allow_regressions),
     )
-    summary = f"{channel} offers {offer.version} to {offer.rollout} % of its machines"
-    report_change(repo, summary, as_json, **offer_fields(repo, channel, offer.version))
+    summary = f"{channel} offers {wanted} to {percent} % of its machines"
+    fields = offer_fields(change, channel, wanted)
+    report_change(repo, change, summary, as_json=as_json, fields=fields)
 
 
 @click.command()
@@ -328,23 +356,29 @@ def withdraw(
     """Withdraw VERSION from each CHANNEL, or else from all channels that offer it.
 
     Machines are no longer offered VERSION. Machines that already run it keep it until there is
-    another release. A withdrawn version cannot be published again.
+    another release. A withdrawn version cannot be published again, or promoted any further. To undo
+    a promotion that came too early, pause it with ./strake rollout.
 
     The withdrawal of a release that machines still need, such as an update barrier, is refused.
     If machines would fall back to a release that has failed or lacks a fix, that one is paused.
     """
     repo = open_repository(repository, keys, brand)
     names = tuple(dict.fromkeys(listed + names))
-    withdrawn_from = repositories.withdraw(
-        repo, parse_version(version), why, now(), names, allow_stranding
-    )
-    summary = f"{version} is withdrawn from {', '.join(withdrawn_from)}"
-    report_change(repo, summary, as_json, version=version, channels=withdrawn_from)
-    if dry_run:
-        return
-    state = _state(repo)
-    _warn_without_images(state, withdrawn_from)
-    _update_feeds(repo, brand, withdrawn_from)
+    wanted = parse_version(version)
+    change = repositories.withdraw(repo, wanted, why, now(), names, allow_stranding=allow_stranding)
+    if any(channel.listing.offer(wanted) for channel in change.state.channels.values()):
+        suggest(
+            f"warning: {wanted} can never be promoted again, to {change.channels[0]} or to any "
+            "other channel; to hold a release back for a while, pause it instead",
+            command=f"./strake rollout {wanted} {change.channels[0]} 0",
+            err=True,
+        )
+    if not dry_run:
+        _warn_without_images(_state(repo), change.channels)
+        _update_feeds(repo, brand, change.channels)
+    summary = f"{version} is withdrawn from {', '.join(change.channels)}"
+    fields: dict[str, object] = {"version": version, "channels": change.channels}
+    report_change(repo, change, summary, as_json=as_json, fields=fields)
 
 
 @click.command()
@@ -392,6 +426,8 @@ def refresh(
     removes files that have been unreferenced for --keep-days, such as withdrawn releases. If
     the repository has a retention setting, the images of old releases become unreferenced.
 
+    The served copies are updated too. The expiry that is printed is the earliest of all metadata.
+
     \b
     ./strake refresh
     ./strake refresh --daily systemd         print a script that installs a timer
@@ -415,9 +451,7 @@ def refresh(
     require_grace_period(repo, datetime.timedelta(days=keep_days))
     signed = repositories.refresh(repo, now(), trust_clock=trust_clock)
     state = _state(repo)
-    expires = state.timestamp.signed.expires
     say = partial(click.echo, err=as_json)
-    say(f"signed {', '.join(signed)}; the timestamp expires {_time_left(expires)}")
     warnings = list(_upkeep_warnings(repo, state))
     for warning in warnings:
         say(f"warning: {warning}")
@@ -427,6 +461,9 @@ def refresh(
     if collected.pending:
         files = counted(collected.pending, "unreferenced file")
         say(f"{files} will be removed after {keep_days} days")
+    repo.deliver(click.get_current_context().params)
+    role, expires = _earliest_expiry(repo, state, brand)
+    say(f"signed {', '.join(signed)}; {role} expires {time_left(expires, now())}")
     for name in [channel] if channel else _expired_in_support(brand, state):
         try:
             repo.keys.require_threshold(name)
@@ -448,14 +485,16 @@ def refresh(
 def _upkeep_warnings(repo: Repository, state: State) -> Iterator[str]:
     """Yield what is due in the repository, but beyond the keys or the job of a refresh."""
     options = click.get_current_context().params
+    if repo.keys.is_behind:
+        yield f"the repository has newer root or targets metadata than {repo.keys.path}: git pull"
     for offline in (repo.keys.complete_roots()[-1].signed, state.targets.signed):
         if offline.expires - now() < datetime.timedelta(days=30):
             renew = with_caller_options(command="./strake keys rotate --renew", options=options)
-            yield f"{offline.type} expires {_time_left(offline.expires)}: {renew}"
+            yield f"{offline.type} expires {time_left(offline.expires, now())}: {renew}"
     for name in state.channel_names():
         found = state.channel(name)
         if found and found.expires - now() < datetime.timedelta(days=14):
-            yield f"{name} expires {_time_left(found.expires)}; renewing it needs its key"
+            yield f"{name} expires {time_left(found.expires, now())}; renewing it needs its key"
         if (as_of := advisories.as_of(state, name)) and now() - as_of > STALE_AFTER:
             publish = with_caller_options(
                 command=f"./strake publish-advisories {name}", options=options
@@ -465,13 +504,30 @@ def _upkeep_warnings(repo: Repository, state: State) -> Iterator[str]:
         yield f"{name} has old releases to prune; that needs its key"
 
 
+def _earliest_expiry(repo: Repository, state: State, brand: str) -> tuple[str, datetime.datetime]:
+    """Return the metadata that machines will refuse first, and when."""
+    expiry = {
+        "the timestamp": state.timestamp.signed.expires,
+        "the snapshot": state.snapshot.signed.expires,
+        "the targets metadata": state.targets.signed.expires,
+        "the root metadata": repo.keys.complete_roots()[-1].signed.expires,
+    }
+    for channel in filter(None, map(state.channel, state.channel_names())):
+        if channel.expires < expiry["the timestamp"] and _is_supported(brand, channel.name):
+            expiry[channel.name] = channel.expires
+    return min(expiry.items(), key=lambda item: item[1])
+
+
 def _expired_in_support(brand: str, state: State) -> Iterator[str]:
     for channel in filter(None, map(state.channel, state.channel_names())):
-        if channel.expires <= now():
-            own = load_brand(brand_dir(brand))
-            end = own.support_end(channel.name) if channel.name in own.lines else None
-            if end is None or now().date() < end:
-                yield channel.name
+        if channel.expires <= now() and _is_supported(brand, channel.name):
+            yield channel.name
+
+
+def _is_supported(brand: str, channel: str) -> bool:
+    own = load_brand(brand_dir(brand))
+    end = own.support_end(channel) if channel in own.lines else None
+    return end is None or now().date() < end
 
 
 def _warn_without_images(state: State, names: Iterable[str]) -> None:
@@ -529,7 +585,14 @@ def _row(name: str, channel: Channel | None) -> tuple[object, ...]:
         return name, "nothing", "", "", "", ""
     since = f"{current.since:%Y-%m-%d %H:%M}"
     rollout = f"{current.rollout} %"
-    return name, current.version, since, rollout, len(channel.offers), _time_left(channel.expires)
+    return (
+        name,
+        current.version,
+        since,
+        rollout,
+        len(channel.offers),
+        time_left(channel.expires, now()),
+    )
 
 
 def _lack_as_json(lack: Lack) -> dict[str, object]:
@@ -561,12 +624,3 @@ def _as_json(
         ],
         "withdrawn": [each.as_fields() for each in channel.withdrawn],
     }
-
-
-def _time_left(time: datetime.datetime) -> str:
-    left = time - now()
-    if left < datetime.timedelta():
-        return f"{time:%Y-%m-%d}, EXPIRED"
-    if left < datetime.timedelta(days=2):
-        return f"in {left // datetime.timedelta(hours=1)} h"
-    return f"in {left.days} days"

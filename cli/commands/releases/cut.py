@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+import sys
 import textwrap
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 
 import click
 
-from cli.commands.releases.effects import effect_options, offer_fields, print_effect, report_change
+from cli.commands.releases.effects import (
+    detail_log,
+    effect_options,
+    log_without_repeats,
+    offer_fields,
+    report_change,
+    verbose_option,
+)
 from cli.commands.releases.gate import (
-    parse_waiver,
+    parse_overrides,
     print_admission,
     staged_qualifier,
     waiver_options,
@@ -24,7 +32,7 @@ from cli.options.architectures import drop_option
 from cli.options.channel_name import require_channel
 from cli.options.checkout import open_checkout, regressions_option, warn_if_unsupported
 from cli.options.quantities import Percentage
-from cli.options.rebuilders import rebuilders, rebuilders_option
+from cli.options.rebuilders import independent_tally, rebuilders, rebuilders_option
 from cli.options.release_options import (
     CHANNEL,
     barrier_option,
@@ -44,21 +52,20 @@ from release.contents.delta.sandboxed import generate_delta
 from release.errors import RefusedError
 from release.manifest import Policy
 from release.repository import Repository
-from release.repository.lineage import Sighting
-from release.rules.requests import Overrides
+from release.repository.last_seen import LastSeen
 from release.signing.keys import has_own_keys, open_rsa
 from release.signing.sigstore import ArtifactSigner, KeySigner, find_token, keyless_signer
 from release.source_tree import versions
 from release.source_tree.git import GitError
 from release.vendor.brand.packages import debian_architectures
 from release.workflows import cut as cuts
+from release.workflows.comparison.guard import Guard
 from release.workflows.cut.cut import hold_check, plan_cut
 from release.workflows.cut.older_tree import cut_older_tree, with_gate_waived
 from release.workflows.cut.push import push_commit, require_pushable
 from release.workflows.hotfix import contents
 from release.workflows.hotfix.carry import Tools
 from release.workflows.hotfix.checkout import Checkout
-from release.workflows.hotfix.guard import Guard
 from release.workflows.sources import archive
 from services.lib.cli.table import table_lines
 from services.lib.errors import StrakeError
@@ -100,6 +107,7 @@ from tools.workspace import repo_root, store_dir
     "--push", is_flag=True, help="Push the commits to origin before publishing, and then the tag."
 )
 @effect_options
+@verbose_option
 def cut(
     channel: str,
     requested: str | None,
@@ -119,6 +127,7 @@ def cut(
     push: bool,
     dry_run: bool,
     as_json: bool,
+    verbose: bool,
 ) -> None:
     """Cut a release of the current commit and publish it in CHANNEL.
 
@@ -131,7 +140,10 @@ def cut(
 
     CHANNEL is alpha, beta, stable, or a channel that the brand defines. A cut into any but alpha
     also qualifies its staged files, as ./strake qualify would. A cut is refused if the channel
-    would lose a fix or get an older package.
+    would lose a fix or get an older package, unless a hold or a waiver gives the reason.
+
+    What release-notes.md in the brand's directory has gained heads the release notes. On a branch
+    that is neither the main one nor a hotfix branch, the command asks first, or warns in a script.
 
     \b
     ./strake cut alpha
@@ -141,12 +153,14 @@ def cut(
     selected = load_brand(brand_dir(brand))
     repo = open_or_create_repository(repository, keys, brand)
     require_channel(channel, selected, repo.keys.keyring)
-    overrides = Overrides(
-        parse_waiver(waive, why),
-        allow_regressions,
-        dropped + dropped_flavors,
+    overrides = parse_overrides(
+        waive,
+        why,
+        regressions=allow_regressions,
+        dropped=dropped + dropped_flavors,
         move_line=bool(requested),
     )
+    say, detail = log_without_repeats(), detail_log(verbose)
     checkout = open_checkout(root, brand)
     if not (new_repository or repo.store.exists()):
         _require_first_release(checkout, selected, repo)
@@ -161,15 +175,18 @@ def cut(
         now=now(),
         version=parse_version(requested) if requested else None,
         policy=Policy(parse_version(barrier) if barrier else None, rollout),
-        guard=Guard(repo.store, checkout, log),
+        guard=Guard(repo.store, checkout, say),
         overrides=overrides,
     )
     is_older_tree = not Tools.at(checkout.built, "HEAD").has_lines
     if is_older_tree:
         request = with_gate_waived(request, checkout.own.root)
+    _confirm_branch(checkout, channel, may_ask=not dry_run)
     if dry_run:
-        version, _ = plan_cut(request)
-        report_change(repo, "", as_json, **offer_fields(repo, channel, version))
+        version, change = plan_cut(request)
+        report_change(
+            repo, change, "", as_json=as_json, fields=offer_fields(change, channel, version)
+        )
         return
     if push:
         require_pushable(checkout.own)
@@ -181,12 +198,13 @@ def cut(
             build=_build,
             package=make_packages,
             boot_test=boot_problems,
-            log=log,
+            log=say,
+            detail=detail,
             clock=now,
             progress=bar.advance,
             on_total=bar.set_total,
             generate_delta=generate_delta,
-            archive=lambda: _archive(root, selected, repo),
+            archive=lambda: _archive(root, selected, repo, detail),
             restore=lambda: _restore(checkout, selected, repo),
             qualify=staged_qualifier(repo, checks, request.overrides.waiver),
         )
@@ -201,34 +219,51 @@ def cut(
         else:
             result = cuts.cut(request, effects)
     tag = _tag(checkout, selected, result, repo)
+    if tag:
+        detail(f"tagged the commit as {tag}")
     if push:
         _push_tags(checkout, sorted(checkout.release_tags().keys() - earlier_tags), result.version)
+    found = Store(repo.store.directory).tally(result.manifest, rebuilders(trusted, repo.keys))
+    tally = independent_tally(found, repo.keys)
+    if verbose and not as_json:
+        click.echo(render(result, tally))
+        suggest("verify it", command="./strake verify", err=True)
+        if not tally.signers:
+            suggest("not reproduced yet", command=f"./strake reproduce {result.version}", err=True)
     print_admission(result.qualification, channel)
-    tally = Store(repo.store.directory).tally(result.manifest, rebuilders(trusted, repo.keys))
-    if as_json:
-        fields = _as_json(result, tally) | offer_fields(repo, channel, result.version)
-        report_change(repo, "", as_json, **fields, tag=tag)
+    if not as_json:
+        _suggest_next_steps(checkout, result.version, unpushed_tag=None if push else tag)
+    size = megabytes(sum(artifact.size for artifact in result.manifest.artifacts))
+    summary = f"{result.version} is in {channel}, {size}, published in {repo.store.directory}"
+    fields = _as_json(result, tally) | offer_fields(result.change, channel, result.version)
+    fields["tag"] = tag
+    report_change(repo, result.change, summary, as_json=as_json, fields=fields, err=True)
+
+
+def _confirm_branch(checkout: Checkout, channel: str, *, may_ask: bool) -> None:
+    """Name a side branch. At a terminal, raise RefusedError unless the user means it."""
+    if not (place := checkout.side_branch()):
         return
-    click.echo(render(result, tally))
-    directory = repo.store.directory
-    size = sum(each.size for each in result.manifest.artifacts)
-    click.echo(
-        f"{result.version} is in {channel}, {megabytes(size)}, published in {directory}",
-        err=True,
-    )
-    print_effect(repo)
-    if tag and checkout.own.origin() and not push:
+    log(f"warning: this cuts {place}")
+    if may_ask and _is_terminal() and not click.confirm(f"Publish it in {channel}?", err=True):
+        raise RefusedError("nothing was cut", "switch to your main branch, or start a hotfix")
+
+
+def _is_terminal() -> bool:
+    return sys.stdin.isatty() and sys.stderr.isatty()
+
+
+def _suggest_next_steps(checkout: Checkout, version: Version, unpushed_tag: str | None) -> None:
+    suggest("collect its sources", command=f"./strake sources {version} --publish", err=True)
+    if checkout.hotfix_channel():
+        suggest("see which newer lines still lack the fix", command="./strake channels", err=True)
+    if unpushed_tag and checkout.own.origin():
         if not checkout.origin_has_brand():
             text = f"origin is {checkout.own.origin()}, which lacks this brand; if it is not yours"
             suggest(text, command="git remote set-url origin URL", err=True)
         branch = "HEAD " if checkout.own.branch() else ""
-        suggest("push its commit and tag", command=f"git push origin {branch}{tag}", err=True)
-    if checkout.hotfix_channel():
-        suggest("see which newer lines still lack the fix", command="./strake channels", err=True)
-    suggest("verify it", command="./strake verify", err=True)
-    suggest("collect its sources", command=f"./strake sources {result.version} DIR", err=True)
-    if not any(tally.count(each.name) for each in result.manifest.artifacts):
-        suggest("not reproduced yet", command=f"./strake reproduce {result.version}", err=True)
+        command = f"git push origin {branch}{unpushed_tag}"
+        suggest("push its commit and tag", command=command, err=True)
 
 
 def render(result: cuts.Result, tally: Tally) -> str:
@@ -291,12 +326,11 @@ def _tag(
     try:
         message = brand.pretty_name(result.version)
         if state := repository.state():
-            message += f"\n\n{Sighting.of(repository.store, state).trailer(result.version)}"
+            message += f"\n\n{LastSeen.of(repository.store, state).trailer(result.version)}"
         checkout.tag(result.version, result.commit, message)
     except StrakeError as error:
         log(f"warning: {error.message}" + (f"; {error.hint}" if error.hint else ""))
         return None
-    log(f"tagged the commit as {checkout.tag_name(result.version)}")
     return checkout.tag_name(result.version)
 
 
@@ -336,9 +370,13 @@ def _restore(checkout: Checkout, brand: Brand, repository: Repository) -> None:
         log(f"took {counted(count, 'package')} from the repository's archive")
 
 
-def _archive(root: Path, brand: Brand, repository: Repository) -> None:
-    log(f"archive the Debian packages in {repository.store.directory / archive.DIRECTORY}")
-    with download_bar("archive") as (_, progress):
+def _archive(
+    root: Path, brand: Brand, repository: Repository, detail: Callable[[str], None]
+) -> None:
+    detail(f"archive the Debian packages in {repository.store.directory / archive.DIRECTORY}")
+    # The build has downloaded them already, so a script's log needs no progress.
+    bar = download_bar("archive") if _is_terminal() else nullcontext((None, lambda _: None))
+    with bar as (_, progress):
         missing = archive.save(root, brand, repository.store, store_dir(), progress)
     if missing:
         names = ", ".join(f"{each.name} {each.version}" for each in missing)

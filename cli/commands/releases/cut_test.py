@@ -16,7 +16,7 @@ from release.assurance.audit.testkit import cyclonedx, with_driver
 from release.assurance.rebuilds import Store, report, statement
 from release.assurance.rebuilds.published import find
 from release.publishing.serve.testkit import serving
-from release.signing.keys.source import generate
+from release.signing.keys.source import generate, open_signer
 from release.signing.sigstore import KeySigner
 from release.signing.sigstore.trusted import release_signers
 from release.source_tree.versions import load
@@ -35,8 +35,8 @@ def tree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeTree:
     return made
 
 
-def test_a_cut_prints_a_table(tree: FakeTree) -> None:
-    done = call("cut", "alpha")
+def test_a_verbose_cut_prints_a_table(tree: FakeTree) -> None:
+    done = call("cut", "alpha", "--verbose")
     assert done.exception is None, done.output
     lines = done.stdout.splitlines()
     assert lines[0].split() == ["artifact", "bytes"]
@@ -64,10 +64,22 @@ def test_a_rebuild_shows_in_the_status(tree: FakeTree, tmp_path: Path) -> None:
     Store(request.repository.store.directory).add(
         found.manifest.version, signer.sign_statement(statement(rebuild_report))
     )
-    done = call("reproduce", "324.0.0", "--status")
+    own = call("reproduce", "324.0.0", "--status")
+    assert own.exit_code == 1 and "an artifacts key has signed is not counted" in own.stderr
+    assert call("verify", "--reproduced-by", "1").exit_code == 1
+
+    (tmp_path / "trusted").mkdir()
+    generate(tmp_path / "other.pem")
+    other = open_signer("file:other.pem", tmp_path, str)
+    (tmp_path / "trusted/other.pem").write_text(other.public_key.keyval["public"])
+    Store(request.repository.store.directory).add(
+        found.manifest.version, KeySigner(other).sign_statement(statement(rebuild_report))
+    )
+    status = ("reproduce", "324.0.0", "--status", "--rebuilders", str(tmp_path / "trusted"))
+    done = call(*status)
     assert done.exit_code == 0, done.output
     assert "1 of 1 required" in done.stdout
-    assert call("reproduce", "324.0.0", "--status", "--threshold", "2").exit_code == 1
+    assert call(*status, "--threshold", "2").exit_code == 1
 
 
 def test_diff_shows_an_unreleased_driver(tree: FakeTree) -> None:

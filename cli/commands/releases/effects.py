@@ -1,15 +1,23 @@
-"""Show what a change of the repository does to machines."""
+"""Show what a change of the repository does to machines, once it has reached them."""
 
 from __future__ import annotations
 
+import datetime
 import json
 from collections.abc import Callable
+from typing import TypeVar
 
 import click
 
-from release.repository import Repository
-from release.rules.routes import update_routes
+from cli.hints import suggest
+from cli.progress.builds import log
+from cli.publication import CommandRepository, may_be_served_elsewhere
+from release.rules.decide import ApprovedChange
+from release.rules.routes import UpdateRoute, update_routes
+from services.lib.errors import StrakeError
 from services.lib.release.version import Version
+
+_Command = TypeVar("_Command", bound=Callable[..., object])
 
 
 def effect_options(function: Callable[..., None]) -> Callable[..., None]:
@@ -21,45 +29,93 @@ def effect_options(function: Callable[..., None]) -> Callable[..., None]:
     return dry_run(as_json(function))
 
 
-def effect_as_json(repository: Repository) -> dict[str, object]:
-    """Describe the last change that the rules have approved."""
-    change = repository.approved
-    assert change is not None
-    channels = [change.state.channels[name] for name in change.channels]
+def verbose_option(function: _Command) -> _Command:
+    """Add `--verbose`."""
+    return click.option("--verbose", is_flag=True, help="Also print each step and each file.")(
+        function
+    )
+
+
+def log_without_repeats() -> Callable[[str], None]:
+    """Return a function that prints each message only the first time."""
+    said: set[str] = set()
+
+    def say(text: str) -> None:
+        if text not in said:
+            said.add(text)
+            log(text)
+
+    return say
+
+
+def detail_log(verbose: bool) -> Callable[[str], None]:
+    """Return the function that prints the smaller steps of a command."""
+    return log if verbose else lambda _: None
+
+
+def effect_as_json(change: ApprovedChange, *, dry_run: bool) -> dict[str, object]:
+    """Describe a change that the rules have approved."""
     return {
-        "dry_run": repository.dry_run,
-        "effect": {c.name: [route.as_json() for route in update_routes(c)] for c in channels},
+        "dry_run": dry_run,
+        "effect": {
+            name: [route.as_json() for route in _routes(change, name)] for name in change.channels
+        },
         "qualification": change.record.as_json() if change.record else None,
         "notes": list(change.notes),
     }
 
 
-def print_effect(repository: Repository) -> None:
-    """Print the routes of machines after the last change. They are a dry run's only output."""
-    change = repository.approved
-    assert change is not None
+def print_effect(change: ApprovedChange, *, dry_run: bool) -> None:
+    """Print the routes of machines after a change. They are a dry run's only output."""
     for name in change.channels:
-        routes = [str(route) for route in update_routes(change.state.channels[name])]
+        routes = [str(route) for route in _routes(change, name)]
         text = "\n  ".join([f"machines on {name}:", *(routes or ["no release is offered"])])
-        click.echo(text, err=not repository.dry_run)
-    if repository.dry_run:
+        click.echo(text, err=not dry_run)
+    if dry_run:
         click.echo("\n".join([*change.notes, "nothing was changed"]), err=True)
 
 
-def report_change(repository: Repository, summary: str, as_json: bool, **fields: object) -> None:
-    """Print the result of a command, or what it would be. `fields` go into the JSON."""
+def report_change(
+    repository: CommandRepository,
+    change: ApprovedChange,
+    summary: str,
+    *,
+    as_json: bool,
+    fields: dict[str, object],
+    err: bool = False,
+) -> None:
+    """Bring a change to the machines, and print its effect. `fields` go into the JSON.
+
+    With `err`, the summary goes to standard error, as the effect does.
+
+    Raises:
+        StrakeError: machines do not get the change. Only the JSON is then printed.
+    """
+    failure = None
+    try:
+        repository.deliver(click.get_current_context().params)
+    except StrakeError as error:
+        failure = error
+    if not repository.dry_run and may_be_served_elsewhere(repository.store):
+        suggest(
+            "note: no copy was updated; name the one that machines read, or `none`",
+            command="./strake repository configure --served COPY",
+            err=True,
+        )
     if as_json:
-        click.echo(json.dumps(fields | effect_as_json(repository), indent=2))
-        return
-    if not repository.dry_run:
-        click.echo(summary)
-    print_effect(repository)
+        document = fields | effect_as_json(change, dry_run=repository.dry_run)
+        click.echo(json.dumps(document, indent=2))
+    if failure:
+        raise failure
+    if not as_json:
+        if not repository.dry_run:
+            click.echo(summary, err=err)
+        print_effect(change, dry_run=repository.dry_run)
 
 
-def offer_fields(repository: Repository, channel: str, version: Version) -> dict[str, object]:
-    """Return the JSON fields of a release's offer after the last change."""
-    assert repository.approved is not None
-    offer = repository.approved.state.channel(channel).require(version)
+def offer_fields(change: ApprovedChange, channel: str, version: Version) -> dict[str, object]:
+    """Return the JSON fields of a release's offer after a change."""
+    offer = change.state.channel(channel).require(version)
     barrier = str(offer.barrier) if offer.barrier else None
     return {
         "version": str(version),
@@ -67,3 +123,17 @@ def offer_fields(repository: Repository, channel: str, version: Version) -> dict
         "rollout": offer.rollout,
         "barrier": barrier,
     }
+
+
+def time_left(time: datetime.datetime, now: datetime.datetime) -> str:
+    """Say when something expires, as in `in 3 days`."""
+    left = time - now
+    if left < datetime.timedelta():
+        return f"{time:%Y-%m-%d}, EXPIRED"
+    if left < datetime.timedelta(days=2):
+        return f"in {left // datetime.timedelta(hours=1)} h"
+    return f"in {left.days} days"
+
+
+def _routes(change: ApprovedChange, name: str) -> list[UpdateRoute]:
+    return update_routes(change.state.channels[name], change.before.channels[name])

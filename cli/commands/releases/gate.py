@@ -15,11 +15,13 @@ from cli.options.completers import complete_checks
 from cli.options.repository_reader import history_session
 from release.assurance.qualification.evidence import RESULTS
 from release.assurance.qualification.gate import TURN_ON
+from release.errors import RefusedError
 from release.manifest import Manifest
 from release.repository import Repository
 from release.rules.checks import Waiver
 from release.rules.gates import stricter
 from release.rules.record import Record
+from release.rules.requests import LOSS_KINDS, Overrides
 from release.signing.keys.policy import EXEMPT, QualificationPolicy
 from services.lib.text.controls import replace_unprintable
 from tests.runner import runs
@@ -31,22 +33,40 @@ _Command = TypeVar("_Command", bound=Callable[..., object])
 
 def waiver_options(function: _Command) -> _Command:
     """Add `--waive NAME` and `--why TEXT`."""
-    why = click.option("--why", default="", help="The reason for --waive, which is published.")
+    why = click.option("--why", default="", help="The reason for a waiver, which is published.")
     return click.option(
         "--waive",
         metavar="NAME",
         multiple=True,
         shell_complete=complete_checks,
-        help="For an urgent fix: let a check, days, rebuilders or all go unmet; may be repeated.",
+        help="Let a check, days, rebuilders or all of those go unmet, or accept a loss such as "
+        "package:podman; may be repeated.",
     )(why(function))
 
 
-def parse_waiver(waive: Sequence[str], why: str) -> Waiver:
-    """Return the waiver that the options give. Raises click.UsageError."""
-    if why and not waive:
+def parse_overrides(
+    waive: Sequence[str],
+    why: str,
+    *,
+    regressions: bool = False,
+    dropped: tuple[str, ...] = (),
+    move_line: bool = False,
+) -> Overrides:
+    """Return what the options accept. Raises click.UsageError and RefusedError."""
+    if why and not (waive or regressions or dropped or move_line):
         raise click.UsageError("--why is the reason for --waive")
-    names = tuple(name for listed in waive for name in listed.split(","))
-    return Waiver(names, " ".join(replace_unprintable(why).split()))
+    names = tuple(name.strip() for listed in waive for name in listed.split(","))
+    waiver = Waiver(names, " ".join(replace_unprintable(why).split()))
+    for name in names:
+        kind, colon, what = name.partition(":")
+        if not colon:
+            continue
+        if kind not in LOSS_KINDS or not what:
+            kinds = ", ".join(LOSS_KINDS)
+            raise click.UsageError(f"{name!r} is not KIND:NAME of a loss; the kinds are {kinds}")
+        if not waiver.reason:
+            raise RefusedError("a waiver needs a reason", "give one with --why")
+    return Overrides(waiver, regressions=regressions, dropped=dropped, move_line=move_line)
 
 
 def staged_qualifier(

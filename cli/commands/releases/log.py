@@ -44,8 +44,9 @@ def log(
 ) -> None:
     """Show the releases of each CHANNEL with their notes, newest first.
 
-    The default is all channels. Withdrawn releases are listed after the others. To see what
-    changed between two releases, use ./strake diff.
+    A release's notes name the changes since the one that the channel had before. The default is all
+    channels. Withdrawn releases are listed after the others. To compare any two releases, use
+    ./strake diff.
     """
     with history_session(repository, brand, pinned_root(root, keys, brand)) as session:
         channels = {
@@ -72,6 +73,10 @@ def log(
     click.echo("\n".join(lines).rstrip() or "no release has been published")
 
 
+def _notes(entry: channel_log.Entry) -> str:
+    return f"{entry.notes}\n\n{entry.skipped_notes}".rstrip()
+
+
 def _one_line(entry: channel_log.Entry) -> str:
     cells = (entry.channel, entry.version, f"{entry.since:%Y-%m-%d}", entry.title)
     return table_row(cells, (7, 11, 11), gap=1)
@@ -81,7 +86,7 @@ def _paragraphs(entry: channel_log.Entry) -> Iterator[str]:
     yield click.style(f"release {entry.version} ({entry.channel})", fg="yellow")
     yield f"Date:     {entry.since:%Y-%m-%d %H:%M:%S %z}"
     yield f"Manifest: {entry.manifest.digest}"
-    text = f"{entry.title}\n\n{entry.notes}".rstrip()
+    text = f"{entry.title}\n\n{_notes(entry)}".rstrip()
     yield f"\n{textwrap.indent(text, '    ')}\n"
 
 
@@ -92,7 +97,7 @@ def _as_json(entries: Sequence[channel_log.Entry], withdrawn: Sequence[Withdrawa
             "since": format_time(entry.since),
             "manifest": entry.manifest.digest,
             "title": entry.title,
-            "notes": entry.notes,
+            "notes": _notes(entry),
         }
         for entry in entries
     ]

@@ -8,6 +8,7 @@ import re
 import shlex
 import sys
 from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from pathlib import Path
@@ -30,16 +31,17 @@ from cli.options.release_options import (
 )
 from cli.options.repository_reader import history_session, location_option
 from cli.paths import CallerPath, assembled_product, resolve_from_caller
+from cli.publication import passing_on_statements
 from release.assurance.qualification.evidence import RESULTS
 from release.assurance.qualification.gate import TURN_ON
 from release.contents.artifacts import DEFAULT_BRAND
-from release.repository import Store
+from release.repository import Repository, Store
 from release.repository.bucket import BucketError, path_at
 from release.repository.channel_log import read_published
 from release.rules.checks import standing_failures
 from release.rules.gates import GateRules, stricter
 from release.rules.record import Status
-from release.signing.keys import open_signer
+from release.signing.keys import KeyDirectory, open_signer
 from release.signing.keys.keyring import QUALIFIERS
 from release.signing.keys.policy import GATED, LONG, SHORT, QualificationPolicy
 from release.source_tree.git import WorkTree
@@ -236,7 +238,16 @@ def qualify(
         if release := _find(session, version, request.channel, choice):
             following = dict(pairwise(CHANNELS)).get(release.channel, release.channel)
             request = replace(request, channel=channel or following)
-            _qualify_release(request, policy, choice, release, location, additions)
+            with _passing_on_results(session, location, key_directory, choice):
+                _qualify_release(request, policy, choice, release, location, additions)
+
+
+def _passing_on_results(
+    session: Session, location: str, keys: KeyDirectory, choice: _Choice
+) -> AbstractContextManager[None]:
+    if choice.list_only or is_url(location) or session.source.is_export:
+        return nullcontext()
+    return passing_on_statements(Repository(path_at(location), keys))
 
 
 def _find(

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import json
 import shlex
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import asdict, replace
+from functools import partial
 from pathlib import Path
 
 import click
@@ -17,14 +20,17 @@ from cli.options.release_options import (
     RepositoryPath,
     keys_option,
     now,
+    open_or_create_repository,
     open_repository,
     repository_dir,
     repository_option,
     writable_store,
 )
+from cli.paths import resolve_from_caller
 from cli.progress.builds import log
 from cli.progress.byte_bar import DelayedProgressBar
-from release.repository import Repository, RepositoryError, Store, public, settings
+from cli.publication import send_copy
+from release.repository import Repository, RepositoryError, Store, public, served, settings
 from release.repository import move as moves
 from release.repository.garbage import live_files
 from release.repository.settings import Settings
@@ -44,7 +50,8 @@ def repository() -> None:
     """Configure, copy, restore or move a release repository.
 
     \b
-    ./strake repository copy web.example.org:/srv/releases
+    ./strake repository configure --served web.example.org:/srv/releases
+    ./strake repository copy backup.example.org:/srv/backup --backup
     ./strake repository move s3://acme-os/releases --public-url https://os.example.org
     ./strake repository configure --keep-releases 5
     ./strake repository probe --repository s3://acme-os/releases
@@ -64,6 +71,14 @@ def _count(context: click.Context, parameter: click.Parameter, text: str | None)
 
 @repository.command()
 @click.option(
+    "--served",
+    "addresses",
+    metavar="COPY",
+    multiple=True,
+    help="A copy that machines read, as DIR or HOST:DIR, or `none`. Each change then updates it. "
+    "Repeat the option to name all of them.",
+)
+@click.option(
     "--public-url",
     metavar="URL",
     help="Where machines read the repository, or `none`. Each change is then checked there.",
@@ -79,6 +94,7 @@ def _count(context: click.Context, parameter: click.Parameter, text: str | None)
 @repository_option
 @keys_option
 def configure(
+    addresses: tuple[str, ...],
     public_url: str | None,
     keep_releases: str | None,
     dry_run: bool,
@@ -89,11 +105,14 @@ def configure(
 ) -> None:
     """Show or change the settings, which are stored in the repository for all its publishers.
 
+    A new served copy is filled at once, and remembered only if that works.
+
     With --keep-releases, each cut, promotion and refresh takes the images of older releases out of
     the metadata. That cannot be undone, so the releases that are due are listed. Their manifests,
     SBOMs, signatures and sources stay, and so does every image that machines still need.
 
     \b
+    ./strake repository configure --served web.example.org:/srv/releases
     ./strake repository configure --public-url https://os.example.org
     ./strake repository configure --keep-releases 5 --dry-run
     """
@@ -111,17 +130,22 @@ def configure(
         click.echo(f"note: nothing has been published in {store.directory} yet", err=True)
     due = []
     kept: dict[str, list[Version]] = {}
-    opened = None
+    effect = None
     if new.keep_releases and exists:
         opened = open_repository(store.directory, keys, brand)
         state = opened.state()
         due = opened.to_prune(state, now(), new.keep_releases) if state else []
         names = state.channel_names() if state else ()
-        after = opened.preview(state, PruneReleases(new.keep_releases, names), now()).state
-        reasons = kept_releases(after, Proposal(opened.gates()), new.keep_releases, now().date())
+        effect = opened.preview(state, PruneReleases(new.keep_releases, names), now())
+        proposal = Proposal(opened.gates())
+        reasons = kept_releases(effect.state, proposal, new.keep_releases, now().date())
         for version, reason in sorted(reasons.items()):
             if reason:
                 kept.setdefault(reason, []).append(version)
+    if addresses:
+        copies = _set_served(open_or_create_repository(store.directory, keys, brand), addresses)
+    else:
+        copies = list((served.load(store) or served.ServedCopies()).versions)
     if not dry_run and (public_url, keep_releases) != (None, None):
         new = settings.change(writable_store(store.directory, brand), change)
     if keep_releases and new.keep_releases == 1:
@@ -132,11 +156,12 @@ def configure(
             for e in due
         ]
         also = {str(version): reason for reason, versions in kept.items() for version in versions}
-        effect = effect_as_json(opened) if opened else {}
-        click.echo(
-            json.dumps({**asdict(new), "to_prune": rows, "also_kept": also, **effect}, indent=2)
-        )
+        document = {**asdict(new), "served": copies, "to_prune": rows, "also_kept": also}
+        if effect:
+            document |= effect_as_json(effect, dry_run=dry_run)
+        click.echo(json.dumps(document, indent=2))
         return
+    click.echo(f"served copies:  {', '.join(copies) or 'none'}")
     click.echo(f"public URL:     {new.public_url or 'none'}")
     click.echo(f"releases kept:  {new.keep_releases or 'all'}")
     for each in due:
@@ -144,15 +169,31 @@ def configure(
         click.echo(f"{each.version} in {each.channel} will lose {files}")
     for reason, versions in kept.items():
         click.echo(f"also kept:      {named_versions(versions)} ({reason})")
-    if opened:
-        print_effect(opened)
+    if effect:
+        print_effect(effect, dry_run=dry_run)
     if dry_run:
-        if opened is None:
+        if effect is None:
             click.echo("nothing was changed", err=True)
     elif due:
         suggest("apply it now", command="./strake refresh", err=True)
     elif public_url and new.public_url and exists:
         suggest("try the URL", command="./strake repository probe", err=True)
+
+
+def _set_served(opened: Repository, texts: Sequence[str]) -> list[str]:
+    """Replace the list of served copies, except in a dry run. Return the new one."""
+    if "none" in texts and len(texts) > 1:
+        raise click.UsageError("--served none excludes other copies")
+    here = resolve_from_caller(Path())
+    named = (served.address_of(text, here) for text in texts if text != "none")
+    addresses = list(dict.fromkeys(named))
+    with suppress(RepositoryError):  # This command is what replaces a damaged list.
+        before = served.load(opened.store) or served.ServedCopies()
+        for address in sorted(before.versions.keys() - set(addresses)):
+            log(f"warning: machines that read {address} get no more changes from here")
+    if not opened.dry_run:
+        served.remember(opened, addresses, partial(send_copy, opened.store))
+    return addresses
 
 
 @repository.command()
@@ -243,6 +284,11 @@ def move(
         f"export STRAKE_REPOSITORY={shlex.quote(str(destination))}",
         err=True,
     )
+    if (copies := served.load(source.store)) and copies.versions:
+        log(
+            f"warning: {', '.join(copies.versions)} gets no more changes; redirect it, or name it "
+            "again with `repository configure --served`"
+        )
     if not (url := settings.load(store).public_url):
         command = f"{_CONFIGURE} --repository {destination} --public-url URL"
         if store.is_bucket:

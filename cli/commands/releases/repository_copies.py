@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
@@ -22,14 +23,13 @@ from cli.options.release_options import (
 from cli.paths import resolve_from_caller
 from cli.progress.builds import log
 from cli.progress.byte_bar import DelayedProgressBar
+from cli.publication import may_be_served_elsewhere, send_copy, update_served_copies
 from release.assurance import rebuilds
 from release.assurance.qualification.evidence import RESULTS
-from release.publishing.frame import GENERATOR
-from release.publishing.site import security_txt
-from release.publishing.site.publish import FRONT
-from release.repository import DamagedError, Repository, recovery
-from release.repository.lineage import require_restored
-from release.repository.mirror import PACKAGE_ARCHIVE, copy_repository
+from release.repository import DamagedError, Repository, RepositoryError, recovery
+from release.repository import served as served_copies
+from release.repository.last_seen import COPY, require_restored
+from release.repository.mirror import PACKAGE_ARCHIVE
 from release.repository.resign import resign as resign_releases
 from release.repository.shell_directory import ShellDirectory
 from release.rules.exposure import live_offers
@@ -40,7 +40,7 @@ from services.lib.text.sizes import megabytes
 
 
 @click.command()
-@click.argument("destination")
+@click.argument("destination", required=False)
 @click.option("--backup", is_flag=True, help="Also copy the package archive and the settings.")
 @click.option(
     "--checksum",
@@ -52,7 +52,7 @@ from services.lib.text.sizes import megabytes
 @repository_option
 @keys_option
 def copy(
-    destination: str,
+    destination: str | None,
     backup: bool,
     checksum: bool,
     dry_run: bool,
@@ -67,28 +67,30 @@ def copy(
     The command refuses to replace another repository, or a newer state of this one. If it is
     interrupted, run it again. It needs no private key, and copies none.
 
+    DESTINATION is not remembered; `repository configure --served` does that. Without DESTINATION,
+    the served copies catch up.
+
     \b
-    ./strake repository copy web.example.org:/srv/releases
+    ./strake repository copy
     ./strake repository copy /mnt/backup/releases --backup
     """
+    if destination is None:
+        if backup or dry_run:
+            raise click.UsageError("--backup and --dry-run need a DESTINATION")
+        _catch_up(open_repository(repository, keys, brand), checksum=checksum, as_json=as_json)
+        return
     place = ShellDirectory.parse(destination, resolve_from_caller(Path()))
     source = open_repository(repository, keys, brand)
     source.store.refuse_moved()
     require_restored(source.store)
     state = source.state()
     assert state is not None
-    with DelayedProgressBar("copying") as bar:
-        done = copy_repository(
-            source.store,
-            state,
-            place,
-            whole=backup,
-            checksum=checksum or backup,
-            marks={FRONT: GENERATOR, security_txt.PATH: security_txt.MARK},
-            dry_run=dry_run,
-            on_total=bar.set_total,
-            progress=bar.advance,
-        )
+    done = send_copy(source.store, state, place, backup=backup, checksum=checksum, dry_run=dry_run)
+    if not dry_run:
+        served_copies.note_arrival(source.store, place, state)
+    if not (backup or dry_run) and may_be_served_elsewhere(source.store):
+        command = f"./strake repository configure --served {shlex.quote(destination)}"
+        suggest("if machines read it, let every change update it", command=command, err=True)
     if backup:
         _warn_without_archive(source)
     if as_json:
@@ -137,6 +139,9 @@ def restore(
     here = resolve_from_caller(Path())
     copies = [ShellDirectory.parse(text, here) for text in (served, backup) if text is not None]
     repo = (open_or_create_repository if copies else open_repository)(repository, keys, brand)
+    is_foreign = not copies or (repo.store.directory / COPY).exists()
+    if is_foreign and served_copies.forget(repo.store):
+        log("note: the list of served copies may have come with the backup, so it is not restored")
     names: set[str] = set()
     for origin in copies:
         log(f"read {origin}")
@@ -145,7 +150,8 @@ def restore(
             names.update(sizes)
             bar.set_total(sum(sizes.values()))
             is_served = bool(served) and origin is copies[0]
-            for path in recovery.take_copy(repo, origin, copies, bar.advance, is_served=is_served):
+            taken = recovery.take_copy(repo, origin, copies, bar.advance, log, is_served=is_served)
+            for path in taken:
                 _list_statement(repo, path)
     if lost := recovery.lost_packages(repo, names):
         log(f"warning: the package archive, which hotfixes need, has {_describe_damage(lost)}")
@@ -154,10 +160,12 @@ def restore(
     if served:
         recovery.go_on_from_served(repo, now())
     else:
-        before = recovery.move_past_lost_state(repo, now(), pause=not no_pause)
-        print_effect(repo)
-        for channel in () if no_pause else before.channels.values():
-            _suggest_resuming(channel)
+        change = recovery.move_past_lost_state(repo, now(), log, pause=not no_pause)
+        repo.deliver(click.get_current_context().params)
+        print_effect(change, dry_run=False)
+        if not no_pause:
+            for channel in change.before.channels.values():
+                _suggest_resuming(channel)
         log("warning: repeat the promotions, withdrawals and barriers that came after the backup")
     if damaged := recovery.damaged_files(repo) + lost:
         raise DamagedError(
@@ -165,9 +173,10 @@ def restore(
             "restore from another copy too, or withdraw the release",
         )
     click.echo(f"{repo.store.directory} is restored")
-    suggest(
-        "refresh it, copy it to your web server, and check it", command="./strake verify", err=True
-    )
+    if may_be_served_elsewhere(repo.store):
+        command = f"./strake repository configure --served {shlex.quote(served or 'COPY')}"
+        suggest("machines get its changes once you name their copy", command=command, err=True)
+    suggest("then renew its timestamp", command="./strake refresh", err=True)
 
 
 @click.command()
@@ -183,6 +192,20 @@ def resign(
     """
     roles = resign_releases(open_repository(repository, keys, brand), channels, now())
     click.echo(f"signed again: {', '.join(roles) or 'nothing'}")
+
+
+def _catch_up(repository: Repository, *, checksum: bool, as_json: bool) -> None:
+    repository.store.refuse_moved()
+    reports = update_served_copies(repository, checksum=checksum)
+    if not reports:
+        raise RepositoryError(
+            f"{repository.store.directory} has no served copy",
+            "name a DESTINATION, or let every change update one",
+            command="./strake repository configure --served COPY",
+        )
+    if as_json:
+        rows = [{"destination": address, **asdict(done)} for address, done in reports.items()]
+        click.echo(json.dumps({"copies": rows}, indent=2))
 
 
 def _describe_damage(names: Sequence[str]) -> str:

@@ -13,15 +13,17 @@ from pathlib import Path
 
 import click
 
-from cli.options.rebuilders import rebuilders
+from cli.options.rebuilders import independent_tally, rebuilders
 from cli.options.release_options import now, open_keys, open_repository, pinned_root, prompt_secret
 from cli.options.repository_reader import history_session
 from cli.paths import resolve_from_caller
 from cli.progress.build_monitor import monitor_build
 from cli.progress.builds import Durations
+from cli.publication import passing_on_statements
 from release.assurance.rebuilds import (
     Outcome,
     Store,
+    Tally,
     compare,
     parse_report,
     rebuild,
@@ -36,7 +38,6 @@ from release.signing.sigstore import (
     SUFFIX,
     BundleError,
     KeySigner,
-    Verifier,
     parse_bundle,
     parse_statement,
 )
@@ -79,17 +80,23 @@ def reproduce_release(version: Version, options: Options) -> None:
     published = find(repo, version, release_signers(repo.keys))
     store = Store(repo.store.directory)
     if options.add:
-        path = store.add(version, _read_statement(options.add, published))
+        statement_file = _read_statement(options.add, published)
+        with passing_on_statements(repo):
+            path = store.add(version, statement_file)
         click.echo(f"added: {path}", err=True)
     outcomes: tuple[Outcome, ...] = ()
     if not (options.status or options.add):
         signer = _signer(options)
         _restore_packages(published, repo.store.directory)
-        outcomes = _rebuild(published, options, signer, partial(store.add, version))
-    _show(published, outcomes, store, trusted_verifier, options)
+        with passing_on_statements(repo):
+            outcomes = _rebuild(published, options, signer, partial(store.add, version))
+    everyone = store.tally(published.manifest, trusted_verifier)
+    tally = independent_tally(everyone, repo.keys)
+    _show(published, outcomes, tally, options)
+    if tally.signers != everyone.signers:
+        click.echo("note: a rebuild that an artifacts key has signed is not counted", err=True)
     if outcomes:
         _conclude(version, outcomes)
-    tally = store.tally(published.manifest, trusted_verifier)
     below_threshold = [
         a.name for a in published.manifest.artifacts if tally.count(a.name) < options.threshold
     ]
@@ -227,11 +234,9 @@ def _signer(options: Options) -> KeySigner:
 def _show(
     published: PublishedRelease,
     outcomes: tuple[Outcome, ...],
-    store: Store,
-    trusted_verifier: Verifier,
+    tally: Tally,
     options: Options,
 ) -> None:
-    tally = store.tally(published.manifest, trusted_verifier)
     now_same = {each.name: each.reproduced for each in outcomes}
     if options.as_json:
         rows = [

@@ -78,12 +78,13 @@ def rules(
     if publish or loosen or barriers:
         names = tuple(c.name for c in chosen if barriers or _differences(c, gates))
         request = ChangeRules(names, loosen, tuple(map(parse_version, barriers)), why)
-        after = submit(repo, lambda _: request, now()).state
+        change = submit(repo, lambda _: request, now())
+        after = change.state
         summary = (
             f"published the rules of {', '.join(names)}" if names else "the rules are the same"
         )
         described = {c.name: _as_json(after.channels.get(c.name, c), gates) for c in chosen}
-        report_change(repo, summary, as_json, channels=described)
+        report_change(repo, change, summary, as_json=as_json, fields={"channels": described})
     elif as_json:
         click.echo(json.dumps({"channels": {c.name: _as_json(c, gates) for c in chosen}}, indent=2))
     else:

@@ -636,10 +636,10 @@ def test_the_machines_of_a_withdrawn_release_keep_its_fixes(vendor):
     vendor.run("withdraw 325.0.0 --why slow")
     vendor.has_openssl("3.5-1")
     vendor.next_day()
+    assert "openssl would go back" in vendor.refused("cut alpha")
     vendor.run("cut alpha --allow-regressions")
-    promote = f"promote 326.0.0 alpha stable --rollout 10 {URGENT}"
-    assert "openssl would go back" in vendor.refused(promote)
-    vendor.run(f"{promote} --allow-regressions")
+    promoted = vendor.run(f"promote 326.0.0 alpha stable --rollout 10 {URGENT}")
+    assert "takes away package:openssl from stable: no reason was given" in promoted
     vendor.run("rollout 326.0.0 stable 100")
 
 
@@ -655,7 +655,7 @@ def test_an_emergency_needs_no_healthy_checkout(vendor, tmp_path):
     vendor.run("rollout 324.0.0 stable 5")
     vendor.tree.git("switch", "-q", "stale")
     vendor.run("rollout 324.0.0 stable 0")
-    assert "git pull" in vendor.refused("rollout 324.0.0 stable 5")
+    assert "git pull" in vendor.run("refresh")
     (vendor.tree.brand.directory / "brand.toml").write_text("<<<<<<< HEAD\n")
     vendor.run("withdraw 324.0.0 --why bad")
     vendor.tree.git("switch", "-qf", "main")

@@ -26,7 +26,7 @@ from release.assurance.advisories.statements import Draft, with_first_times
 from release.assurance.audit.model import LINUX, PYPI
 from release.repository import RefusedError, Repository, RepositoryError, State, Store, supplements
 from release.repository.edit import Edit
-from release.repository.publish import retried
+from release.repository.repository import retried
 from release.repository.supplements import DECISIONS, Change, File
 from release.rules.requests import RecordDecisions
 from services.lib.release.version import Version, parse_version

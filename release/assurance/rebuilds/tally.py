@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field, replace
 
 from release.assurance.rebuilds.statement import Report, parse_report
 from release.manifest import Manifest
@@ -32,6 +32,11 @@ class Tally:
     def count(self, name: str) -> int:
         """Return the number of trusted rebuilders that reproduced an artifact."""
         return len(self.signers.get(name, ()))
+
+    def without_publisher(self, keys: Collection[str]) -> Tally:
+        """Return the tally in which the publisher's own keys can only dispute a release."""
+        others = {name: found.difference(keys) for name, found in self.signers.items()}
+        return replace(self, signers={name: found for name, found in others.items() if found})
 
     def min_count(self, manifest: Manifest) -> int:
         """Return the lowest rebuilder count among all artifacts of a release."""

@@ -22,6 +22,7 @@ from release.assurance.verify.rules import violations_in_session
 from release.errors import ManifestError
 from release.manifest import Kind, Manifest, belongs_to, parse_manifest
 from release.repository.bucket import is_bucket
+from release.repository.channel_notes import ChannelNotes, recorded_notes
 from release.repository.retention import pruned_names
 from release.signing.keys.keyring import QUALIFIERS
 from release.signing.sigstore import (
@@ -142,6 +143,7 @@ class _Release:
     rebuilds: list[tuple[str, bytes]] = field(default_factory=list)
     tally: Tally = field(default_factory=Tally)
     audit: Audit = field(default_factory=Audit)
+    notes: tuple[ChannelNotes, ...] = ()
 
     @property
     def to_read(self) -> Iterator[Target]:
@@ -193,8 +195,10 @@ def verify(
             left_out.append((channel.name, offer.version))
             continue
         release = _check_signatures(session, channel.name, offer, signers.artifacts, omission)
-        _count_rebuilds(session, release, signers.rebuilders, rebuilders.threshold)
+        _count_rebuilds(session, release, signers, rebuilders.threshold)
         release.audit = audit(session, channel.name, offer, signers.qualifiers)
+        with suppress(TrustError):  # A role that cannot be read is among the problems already.
+            release.notes = recorded_notes(session.role(release_role(channel.name, offer.version)))
         for text in release.audit.problems:
             release.fail(MANIFEST, text)
         releases.append(release)
@@ -428,16 +432,15 @@ def _record_statement(
         release.predicate_types.setdefault(subject, set()).add(statement.predicate_type)
 
 
-def _count_rebuilds(
-    session: Session, release: _Release, rebuilders: Verifier, threshold: int
-) -> None:
+def _count_rebuilds(session: Session, release: _Release, signers: _Signers, threshold: int) -> None:
     """Count the rebuilder statements in the release itself and in `reproductions/`."""
     fetch_errors: tuple[str, ...] = ()
     try:
         release.rebuilds.extend(fetch_statements(release.version, session.unsigned))
     except TrustError as error:
         fetch_errors = (f"rebuilder statements: {error.message}",)
-    found = tally(release.manifest, release.rebuilds, rebuilders)
+    found = tally(release.manifest, release.rebuilds, signers.rebuilders)
+    found = found.without_publisher(signers.artifacts.keys)
     release.tally = replace(found, rejected=(*found.rejected, *fetch_errors))
     short = [each for each in release.manifest.artifacts if found.count(each.name) < threshold]
     if short:
@@ -552,4 +555,5 @@ def _report(release: _Release) -> ReleaseReport:
         release.audit.notes,
         tuple(sorted(pruned)),
         tuple(sorted(release.left_out - pruned)),
+        release.notes,
     )

@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass
 
 from release.assurance.rebuilds.tally import Tally
 from release.canonical import Json
+from release.repository.channel_notes import ChannelNotes
 from release.rules.record import Record
 from release.rules.violations import Violation
 from services.lib.release.version import Version
@@ -47,6 +48,7 @@ class ReleaseReport:
         qualification_notes: the test results that are absent or do not count.
         pruned: the names of the files that retention has removed. They are not in `files`.
         left_out: the same for the files that an export has left out.
+        notes: what the release changes for the channel's machines.
     """
 
     channel: str
@@ -60,6 +62,7 @@ class ReleaseReport:
     qualification_notes: tuple[str, ...] = ()
     pruned: tuple[str, ...] = ()
     left_out: tuple[str, ...] = ()
+    notes: tuple[ChannelNotes, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -116,6 +116,7 @@ def _with_report(entry: Entry, release: ReleaseReport) -> Entry:
         deltas=release.deltas,
         rebuilds=_rebuilds(release, release.rebuilds),
         qualification=release.qualification,
+        notes=release.notes,
     )
 
 

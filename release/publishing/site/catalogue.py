@@ -12,6 +12,7 @@ from release.assurance.advisories import names
 from release.errors import ReleaseError
 from release.manifest import Artifact, Manifest, parse_manifest
 from release.publishing import diff
+from release.repository.channel_notes import ChannelNotes
 from release.repository.documents import file_target, location
 from release.rules.record import Record
 from services.lib.errors import StrakeError
@@ -66,6 +67,7 @@ class Entry:
         sources: the URL of the page with its source code, or empty.
         is_pruned: retention has removed files, which `files` then lacks.
         follows: what a machine from these images follows, if that is not this channel.
+        notes: what it changes for the channel's machines. Older tools have not recorded that.
     """
 
     channel: str
@@ -79,6 +81,7 @@ class Entry:
     sources: str = ""
     is_pruned: bool = False
     follows: str = ""
+    notes: tuple[ChannelNotes, ...] = ()
 
     @property
     def version(self) -> Version:

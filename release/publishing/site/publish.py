@@ -34,6 +34,7 @@ from release.publishing.site.page import (
 )
 from release.publishing.theme import Theme
 from release.repository import supplements
+from release.repository.channel_notes import recorded_notes
 from release.repository.documents import location
 from release.repository.retention import pruned_names
 from release.repository.state import State
@@ -204,7 +205,8 @@ def _entries(
             if delta_flavor(path) == flavor and (origin := parse_delta(path, file.custom))
         )
         record = in_directory(store, state, name, entry.offer)
-        yield replace(entry.without(pruned_names(role)), deltas=found, qualification=record)
+        entry = entry.without(pruned_names(role))
+        yield replace(entry, deltas=found, qualification=record, notes=recorded_notes(role))
 
 
 def _pairs(releases: Mapping[str, tuple[Entry, ...]]) -> Iterator[tuple[str, tuple[Entry, Entry]]]:

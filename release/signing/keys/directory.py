@@ -14,9 +14,10 @@ is needed only for signing. A replacement key must therefore have a new name.
 
 from __future__ import annotations
 
+import copy
 import datetime
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeVar
@@ -64,6 +65,15 @@ class MetadataDraft:
         return all(each.complete for each in self.signatures)
 
 
+@dataclass(frozen=True, slots=True)
+class PublishedKeys:
+    """A repository's verified root and targets metadata, and a reader of its key files."""
+
+    roots: tuple[Metadata[Root], ...]
+    targets: Metadata[Targets]
+    key_file: Callable[[str], bytes]
+
+
 class KeyDirectory:
     """The key ceremony stored in `path`. `prompt` asks the user for a passphrase or PIN.
 
@@ -76,6 +86,32 @@ class KeyDirectory:
         self.keyring: Keyring = load_keyring(path)
         self._prompt = prompt
         self._opened: dict[str, Signer] = {}
+        self._published: PublishedKeys | None = None
+
+    def following(self, published: PublishedKeys) -> KeyDirectory:
+        """Return a view in which the published metadata counts wherever it is newer."""
+        view = copy.copy(self)
+        view._published = published
+        return view
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether the repository has root or targets metadata that this directory lacks."""
+        return self._published is not None
+
+    def mismatch(self, role: str) -> ThresholdError:
+        """Return the error for available keys that are not those which the metadata lists."""
+        if self.is_behind:
+            return ThresholdError(
+                f"the keys of {role} were rotated, and {self.path} has the old ones",
+                "update this checkout with git pull, and get the new private key from whoever "
+                "rotated it",
+            )
+        return ThresholdError(
+            f"the keys in the keyring do not meet the threshold of {role}",
+            "if you changed the keys, rotate them",
+            command="./strake keys rotate",
+        )
 
     def signer(self, entry: KeyEntry) -> Signer:
         """Return the signer for a key, opening the key on first use.
@@ -139,11 +175,7 @@ class KeyDirectory:
         found = {signer.public_key.keyid for signer in self.signers(role)}
         signed_role = roles.get(role)
         if signed_role is None or len(found & set(signed_role.keyids)) < signed_role.threshold:
-            raise ThresholdError(
-                f"the keys in the keyring do not meet the threshold of {role}",
-                "if you changed the keys, rotate them",
-                command="./strake keys rotate",
-            )
+            raise self.mismatch(role)
 
     def roots(self) -> list[Metadata[Root]]:
         """Return all roots, oldest first, including a draft. Raises KeysError if one is damaged."""
@@ -156,6 +188,8 @@ class KeyDirectory:
             ThresholdError: not even the first root is fully signed.
         """
         roots = _complete(self.roots())
+        if self._published and len(self._published.roots) > len(roots):
+            return list(self._published.roots)
         if not roots:
             raise ThresholdError(
                 f"no root in {self.path} is fully signed",
@@ -171,7 +205,10 @@ class KeyDirectory:
             ThresholdError: no version of the targets metadata is fully signed.
         """
         root = self.complete_roots()[-1].signed
-        for targets in reversed(self._targets()):
+        known = self._targets()
+        if self._published:  # Of two with the same version, the published one counts.
+            known.insert(self._published.targets.signed.version, self._published.targets)
+        for targets in reversed(known):
             if _accepts(root, targets):
                 return targets
         raise ThresholdError(
@@ -186,10 +223,14 @@ class KeyDirectory:
             KeysError: a file is missing or damaged.
         """
         found = {}
-        for path, target in self.complete_targets().signed.targets.items():
+        targets = self.complete_targets()
+        published = (
+            self._published if self._published and self._published.targets is targets else None
+        )
+        for path, target in targets.signed.targets.items():
             file = self.path / path
             try:
-                data = file.read_bytes()
+                data = published.key_file(file.name) if published else file.read_bytes()
                 target.verify_length_and_hashes(data)
             except (OSError, RepositoryError) as error:
                 raise KeysError(f"{file} is missing or damaged", "restore it") from error

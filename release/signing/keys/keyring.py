@@ -133,7 +133,10 @@ class Keyring:
 
     def lifetime_days(self, role: str) -> int:
         """Return the number of days for which a role's metadata is valid."""
-        return self.days.get(role, DEFAULT_LIFETIME_DAYS.get(role, DEFAULT_LIFETIME_DAYS[STABLE]))
+        default = DEFAULT_LIFETIME_DAYS.get(role, DEFAULT_LIFETIME_DAYS[STABLE])
+        if role == "snapshot":  # The same job signs both, and machines need both.
+            default = max(default, self.lifetime_days("timestamp"))
+        return self.days.get(role, default)
 
     def keys_for(self, role: str) -> tuple[KeyEntry, ...]:
         """Return the keys of a role, in file order."""

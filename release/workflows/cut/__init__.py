@@ -11,10 +11,8 @@ The parts, from top to bottom:
     older_tree       publishes what the commands of an early release have cut
     cut              runs the steps in order
     signatures       verifies the cut's own signatures
-    downgrades       finds older packages in the locks, before the build
     push             pushes the cut's commits before it publishes
     stage            manages the staging directory
-    promotion        asks the gate and runs the checks that a cut skipped, before a promotion
     checks, modules  the checks that run before signing; the one for unused modules
     architectures    refuses a release that lacks an architecture which its channel has
     secureboot       signs EFI binaries with a Secure Boot key that is not committed

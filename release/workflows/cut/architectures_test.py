@@ -8,10 +8,14 @@ from release.assurance.verify import Selection, verify
 from release.manifest import Kind, belongs_to
 from release.repository import DeltaGenerator, RefusedError, promote, roll_out
 from release.rules.requests import Overrides
+from release.source_tree.git import WorkTree
 from release.testkit import channel_of, pinned_root
+from release.workflows import promotion
+from release.workflows.comparison.guard import Guard
 from release.workflows.cut import CutError, cut
-from release.workflows.cut.promotion import Promotion, approve
 from release.workflows.cut.testkit import FIRST, NOW, assert_nothing_published
+from release.workflows.hotfix.checkout import Checkout
+from release.workflows.promotion import Promotion, PromotionEffects
 from services.lib import trust
 from services.lib.release import variants
 from services.lib.trust.layout import CUSTOM_KEY
@@ -52,9 +56,13 @@ def test_one_version_and_one_promotion_cover_both_architectures(tree, tmp_path):
         booted.append((image / "disk.raw.zst").read_text())
         return ()
 
-    approve(repository, Promotion(new, "alpha", "beta"), NOW, boot, print)
+    guard = Guard(repository.store, Checkout(WorkTree(tree.root), tree.name), print)
+    promotion.promote(
+        repository,
+        Promotion(version=new, source="alpha", destination="beta", brand=tree.brand, guard=guard),
+        PromotionEffects(boot_test=boot, log=print, clock=lambda: NOW, delta_generator=deltas),
+    )
     assert booted == [f"disk {new}", f"disk {new}", f"disk {new} for arm64"]
-    promote(repository, new, "alpha", "beta", NOW, delta_generator=deltas)
     roll_out(repository, new, "beta", NOW, 50)
     offer = channel_of(repository, "beta").current
     assert offer.of_variant(variants.ARM64).slot.name == f"strake_{new}-arm64.root"
@@ -117,23 +125,13 @@ def test_an_architecture_is_dropped_only_on_request(tree):
     tree.built.clear()
     with pytest.raises(RefusedError, match=f"lacks arm64, which {FIRST} in alpha has") as error:
         cut_one(tree)
-    assert "--drop-architecture arm64" in error.value.hint
+    assert "--waive architecture:arm64 --why" in error.value.hint
     assert not tree.built
     cut_one(tree, overrides=Overrides(dropped=("arm64",)))
     new = cut_one(tree).version  # alpha has ended it, so nobody is asked again
-
-    def ask(*dropped):
-        approve(
-            repository,
-            Promotion(new, "alpha", "beta", Overrides(dropped=dropped)),
-            NOW,
-            lambda _: (),
-            print,
-        )
-
-    with pytest.raises(RefusedError, match=f"lacks arm64, which {FIRST} in beta has"):
-        ask()
-    ask("arm64")
+    change = promote(repository, new, "alpha", "beta", NOW)  # Nor is anyone for beta.
+    (exemption,) = change.state.channel("beta").exemptions
+    assert exemption.what == f"{new} takes away architecture:arm64"
 
 
 def test_the_secure_boot_certificate_is_for_every_architecture():

@@ -6,19 +6,21 @@ import datetime
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 from release.assurance.qualification.gate import gather_facts
 from release.canonical import Json
 from release.contents import notes as release_notes
-from release.contents import provenance
+from release.contents import provenance, written_notes
 from release.contents.artifacts import BRANDS, ArtifactSet, artifact_set
 from release.contents.drivers import signatures as modules
 from release.errors import NotQualifiedError, ReleaseError
 from release.manifest import CHOOSES_CHANNEL, LINE, Artifact, Kind, Manifest, Policy, Release
 from release.repository import DeltaGenerator, GenerateDelta, Repository, State, add
-from release.repository.lineage import Sighting
-from release.repository.publish import offer_of
+from release.repository.last_seen import LastSeen
+from release.repository.release_files import offer_of
+from release.repository.releases import Describe
 from release.rules.decide import ApprovedChange
 from release.rules.record import Record
 from release.rules.requests import NO_OVERRIDES, AddRelease, Loss, Overrides, ReleaseFacts
@@ -28,7 +30,10 @@ from release.source_tree import versions
 from release.source_tree.git import WorkTree
 from release.vendor.brand.consistency import find_inconsistencies
 from release.vendor.brand.hold_check import HoldCheck
-from release.workflows.cut import architectures, downgrades, secureboot
+from release.workflows.comparison import downgrades
+from release.workflows.comparison.changes import channel_notes
+from release.workflows.comparison.guard import Guard
+from release.workflows.cut import architectures, secureboot
 from release.workflows.cut.checks import BOOT, CHECKS, Candidate, CheckResult, run_checks
 from release.workflows.cut.signatures import require_trusted_signer, verify_release
 from release.workflows.cut.stage import (
@@ -41,7 +46,6 @@ from release.workflows.cut.stage import (
 )
 from release.workflows.hotfix import contents
 from release.workflows.hotfix.carry import Tools, require_current_keys
-from release.workflows.hotfix.guard import Guard
 from services.lib.release.version import Version
 from services.lib.runtime import locks
 from services.lib.trust.layout import TEST_KEY_CHANNEL
@@ -90,7 +94,12 @@ class Result:
     manifest: Manifest
     check_results: tuple[CheckResult, ...]
     commit: str
-    qualification: Record | None = None
+    change: ApprovedChange
+
+    @property
+    def qualification(self) -> Record | None:
+        """What has admitted the release, if its channel has a gate."""
+        return self.change.record
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +110,8 @@ class SideEffects:
         build: builds the given Pants targets.
         package: builds the Python packages.
         boot_test: boots the disk image in a directory and returns the problems found.
-        log: prints a progress message.
+        log: prints a message that every user sees.
+        detail: prints a message about a smaller step.
         clock: returns the current time.
         progress: receives the number of additional bytes that were published.
         on_total: receives the total number of bytes to publish.
@@ -117,6 +127,7 @@ class SideEffects:
     boot_test: Callable[[Path], tuple[str, ...]]
     log: Log
     clock: Callable[[], datetime.datetime]
+    detail: Log = lambda _: None
     progress: Callable[[int], None] = lambda _: None
     on_total: Callable[[int], None] = lambda _: None
     generate_delta: GenerateDelta | None = None
@@ -140,13 +151,15 @@ def cut(request: Request, effects: SideEffects) -> Result:
         tree.require_full_history()
         _require_clean_tree(tree)
         _require_complete_brand(request.root, request.brand)
+        request.repository.state()  # This learns whether the keys were rotated.
+        require_current_keys(request.repository.keys)
         _check_keys(request, tree)
         version, planned = plan_cut(request)
         with request.signing() as signer:
             require_trusted_signer(request.repository.keys, signer)
         effects.restore()
         line = versions.line_of(request.channel)
-        new_version = _commit_version(tree, version, line, effects.log)
+        new_version = _commit_version(tree, version, line, effects.detail)
         if not new_version and not any(release_notes.cuts(tree, request.brand)):
             tree.commit(release_notes.first_cut_subject(request.brand))
         try:
@@ -165,7 +178,8 @@ def plan_cut(request: Request) -> tuple[Version, ApprovedChange]:
     if repository.keys.keyring.gates(request.channel) and not repository.publisher.gates():
         raise CutError(f"{request.channel} takes only qualified releases", "supply its rules")
     state = repository.state()
-    require_current_keys(repository.keys, state)
+    require_current_keys(repository.keys)
+    written_notes.require_readable(request.brand.directory)
     holds = hold_check(request)
     holds.require_current()
     holds.require_met()
@@ -188,6 +202,11 @@ def hold_check(request: Request) -> HoldCheck:
     merged = request.guard.checkout.product if request.guard else None
     product = merged.product.root if merged else None
     return HoldCheck(request.root, log, product, request.brand.directory.name)
+
+
+def describer(request: Request, new: contents.Contents) -> Describe | None:
+    """Return the function that writes the channel's notes about a staged release."""
+    return partial(channel_notes, request.guard, request.brand, new) if request.guard else None
 
 
 def _losses(request: Request, state: State | None, new: contents.Contents) -> tuple[Loss, ...]:
@@ -214,11 +233,10 @@ def _build_and_publish(
     effects.log(f"build {len(built.targets)} targets of {request.brand.pretty_name(version)}")
     effects.build(built.targets)
     if built.packages:
-        effects.log(f"build {len(built.packages)} Python packages")
+        effects.detail(f"build {len(built.packages)} Python packages")
         effects.package()
-    _require_clean_tree(
-        tree
-    )  # The build reads the work tree, but the release must match the commit.
+    # The build reads the work tree, but the release must match the commit.
+    _require_clean_tree(tree)
     _require_same_head(tree, commit)
     finished = effects.clock()
     directory = request.repository.store.local_directory
@@ -232,7 +250,7 @@ def _build_and_publish(
             _preview(request, state, manifest, untested, effects.clock())
             verdicts = _check(request, effects, built, stage, manifest, gate)
             record = _qualify(request, effects, stage, manifest) if gate else None
-            effects.log(f"sign {len(manifest.artifacts)} artifacts and their provenance")
+            effects.detail(f"sign {len(manifest.artifacts)} artifacts and their provenance")
             statement = _provenance(request, tree, built, manifest, started, finished)
             _require_same_head(tree, commit)  # The manifest and provenance were derived from HEAD.
             with request.signing() as signer:
@@ -246,14 +264,16 @@ def _build_and_publish(
         moment = effects.clock()
         effects.on_total(sum(artifact.size for artifact in manifest.artifacts))
         delta_generator = (
-            DeltaGenerator(effects.generate_delta, effects.log) if effects.generate_delta else None
+            DeltaGenerator(effects.generate_delta, effects.detail)
+            if effects.generate_delta
+            else None
         )
 
         def examine(current: State) -> ReleaseFacts:
             facts = gather_facts(request.repository, manifest)
             return replace(facts, losses=_losses(request, current, staged))
 
-        add(
+        change = add(
             request.repository,
             release,
             request.channel,
@@ -261,10 +281,11 @@ def _build_and_publish(
             moment,
             effects.progress,
             delta_generator,
-            examine,
-            request.overrides,
+            examine=examine,
+            describe=describer(request, staged),
+            overrides=request.overrides,
         )
-    return Result(version, manifest, _with_boot(verdicts, record), commit, record)
+    return Result(version, manifest, _with_boot(verdicts, record), commit, change)
 
 
 def _stage(
@@ -275,7 +296,7 @@ def _stage(
     stage: Stage,
     version: Version,
 ) -> Manifest:
-    effects.log(f"stage {len(built.specs)} artifacts")
+    effects.detail(f"stage {len(built.specs)} artifacts")
     artifacts = collect(built.specs, request.root, stage)
     text = release_notes.notes(tree, request.brand, version)
     named = (f"{request.brand.id}_{version}.md", text)
@@ -308,12 +329,12 @@ def _check(
     # A gate that requires `boot` runs it itself, and signs the result.
     is_deferred = gate and any(finding.name == BOOT.name for finding in gate.findings)
     checks = [check for check in CHECKS if not (is_deferred and check is BOOT)]
-    verdicts = run_checks(candidate, effects.log, checks)
+    verdicts = run_checks(candidate, effects.detail, checks)
     _require_checks_passed(verdicts)
     for variant in request.brand.variants[1:]:
         tree = built.output(variant.role("tree"), "root.tar", request.root)
         own = replace(candidate, tree=tree, archives={}, variant=variant)
-        found = run_checks(own, _prefixed(effects.log, variant.name), checks)
+        found = run_checks(own, _prefixed(effects.detail, variant.name), checks)
         _require_checks_passed(found, f" ({variant})")
     return verdicts
 
@@ -322,7 +343,7 @@ def _qualify(
     request: Request, effects: SideEffects, stage: Stage, manifest: Manifest
 ) -> Record | None:
     """Qualify the staged files. Return the record, or raise CutError."""
-    effects.log(f"qualify the staged files for {request.channel}")
+    effects.detail(f"qualify the staged files for {request.channel}")
     effects.qualify(stage.files, manifest)
     facts = gather_facts(request.repository, manifest)
     state = request.repository.state()
@@ -374,7 +395,7 @@ def _sign_for_secure_boot(
     # A new version always needs a signature, so open the key before building to fail early.
     signer = request.boot_signing() if new_version else None
     built = artifact_set(request.root, brand, version)
-    effects.log(f"build the UKI of {brand.pretty_name(version)} to find what needs signing")
+    effects.detail(f"build the UKI of {brand.pretty_name(version)} to find what needs signing")
     has_iso = brand.formats is None or "iso" in brand.formats
     signed = ("uki", "live") if has_iso else ("uki",)
     roles = [variant.role(role) for variant in brand.variants for role in signed]
@@ -393,11 +414,11 @@ def _sign_for_secure_boot(
     try:
         signer = signer or request.boot_signing()
         if digests:
-            effects.log(f"sign the kernel modules with {brand.keys.key_uri}")
+            effects.detail(f"sign the kernel modules with {brand.keys.key_uri}")
             secureboot.sign_digests(brand, digests, signer)
             modules.require_signed(request.root, brand, effects.build)
             payloads = build_unsigned()
-        effects.log(f"sign the UKI and its TPM policy with {brand.keys.key_uri}")
+        effects.detail(f"sign the UKI and its TPM policy with {brand.keys.key_uri}")
         secureboot.sign(brand, payloads, signer)
         secureboot.sign(brand, build_unsigned(), signer)
         tree.commit(f"Sign the UKI of {version}", file)
@@ -415,7 +436,7 @@ def _choose_version(request: Request, state: State | None) -> Version:
     taken = contents.published_versions(state)
     if state and request.guard:  # Machines may run a release that a restored backup lacks.
         taken |= request.guard.checkout.tagged_versions(
-            Sighting.of(request.repository.store, state)
+            LastSeen.of(request.repository.store, state)
         )
     tree = versions.load(request.root)
     if request.version is not None:

@@ -414,7 +414,8 @@ def test_a_der_certificate_is_accepted(tree: FakeTree) -> None:
 def test_promotion_does_not_change_the_manifest(tree: FakeTree) -> None:
     request = tree.request()
     result = cut(request, tree.effects())
-    offer = promote(request.repository, FIRST, "alpha", "beta", NOW)
+    change = promote(request.repository, FIRST, "alpha", "beta", NOW)
+    offer = change.state.channel("beta").require(FIRST)
     assert offer.manifest.sha256 == result.manifest.digest
 
 

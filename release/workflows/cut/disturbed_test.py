@@ -37,7 +37,10 @@ def test_an_interrupted_cut_reports_the_commit_that_it_keeps(tree: FakeTree) -> 
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
-        cut(tree.request(now=NOW + datetime.timedelta(days=1)), replace(tree.effects(), log=say))
+        cut(
+            tree.request(now=NOW + datetime.timedelta(days=1)),
+            replace(tree.effects(), log=say, detail=say),
+        )
     assert messages[-1] == "keeping the commit for 325.0.0: the next cut will reuse it"
 
 
@@ -58,7 +61,7 @@ def _at(tree: FakeTree, moment: str, action: Callable[[], object]) -> SideEffect
         if text.startswith(moment):
             action()
 
-    return replace(tree.effects(), log=say)
+    return replace(tree.effects(), log=say, detail=say)
 
 
 def _clone(tree: FakeTree, place: Path) -> FakeTree:

@@ -26,6 +26,7 @@ from release.workflows.cut.cut import (
     Request,
     Result,
     SideEffects,
+    describer,
     hold_check,
     plan_cut,
 )
@@ -45,7 +46,9 @@ def with_gate_waived(request: Request, own_root: Path) -> Request:
     if not (gate and gate.policy and launcher.is_without_gate(own_root)):
         return request
     reason = request.overrides.waiver.reason or "A hotfix of a release from before the gate"
-    return replace(request, overrides=replace(request.overrides, waiver=Waiver((ALL,), reason)))
+    losses = (name for name in request.overrides.waiver.names if ":" in name)
+    waiver = Waiver((ALL, *losses), reason)
+    return replace(request, overrides=replace(request.overrides, waiver=waiver))
 
 
 def cut_older_tree(request: Request, effects: SideEffects, options: Sequence[str] = ()) -> Result:
@@ -71,19 +74,21 @@ def cut_older_tree(request: Request, effects: SideEffects, options: Sequence[str
         effects.push(staged.commit)
         effects.log(f"publish in {request.channel}")
         effects.on_total(sum(artifact.size for artifact in manifest.artifacts))
-        add(
+        change = add(
             repository,
             Release(version, stage.files, stage.statements, True, manifest.digest),
             request.channel,
             request.policy,
             effects.clock(),
             effects.progress,
-            DeltaGenerator(effects.generate_delta, effects.log) if effects.generate_delta else None,
-            examine,
-            request.overrides,
+            DeltaGenerator(effects.generate_delta, effects.detail)
+            if effects.generate_delta
+            else None,
+            examine=examine,
+            describe=describer(request, staged),
+            overrides=request.overrides,
         )
-    record = repository.approved.record if repository.approved else None
-    return Result(version, manifest, (), staged.commit, record)
+    return Result(version, manifest, (), staged.commit, change)
 
 
 def _run_own_cut(request: Request, version: Version, into: Path, options: Sequence[str]) -> None:

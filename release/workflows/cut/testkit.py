@@ -256,6 +256,7 @@ class FakeTree:
             package=lambda: None,  # `build` also writes the Python packages.
             boot_test=lambda _: self.boot_problems,
             log=self.messages.append,
+            detail=self.messages.append,
             clock=lambda: NOW,
         )
 

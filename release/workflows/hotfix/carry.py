@@ -18,7 +18,8 @@ from pathlib import Path
 
 from release.assurance.audit import settings as audit_settings
 from release.contents.artifacts import BRANDS
-from release.repository import RepositoryError, State
+from release.contents.notes import CARRY_SUBJECT
+from release.repository import RepositoryError
 from release.signing.keys import KeyDirectory, Keyring, load_keyring
 from release.signing.keys import keyring as keyrings
 from release.signing.keys.service.uri import COMMAND, ServiceUri, is_service_uri
@@ -28,7 +29,6 @@ from release.vendor.brand import holds
 from release.vendor.brand.secureboot_service import certified_key
 from release.workflows.hotfix import brand_settings, launcher, own_entries
 from release.workflows.hotfix.checkout import Checkout
-from release.workflows.hotfix.commits import CARRY_SUBJECT
 from release.workflows.hotfix.errors import HotfixError
 from services.lib.errors import StrakeError
 from services.lib.release.version import BRANCHES
@@ -62,12 +62,11 @@ class Tools:
         return cls(*(tree.has_path(commit, Path("release", name)) for name in packages))
 
 
-def require_current_keys(keys: KeyDirectory, state: State | None) -> None:
-    """Raise RepositoryError if the repository has newer targets metadata than the key directory."""
-    published = state.targets.signed.version if state else 0
-    if published > keys.complete_targets().signed.version:
+def require_current_keys(keys: KeyDirectory) -> None:
+    """Raise RepositoryError if the repository has newer keys, which the image would then lack."""
+    if keys.is_behind:
         raise RepositoryError(
-            f"the repository has targets version {published}, newer than the ceremony's",
+            "the repository has root or targets metadata that is newer than the ceremony's",
             f"{keys.path} is out of date: pull, or on a hotfix branch, switch to your main branch "
             "and start the hotfix again, which brings the current keys",
         )

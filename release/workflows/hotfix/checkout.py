@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from release.contents.artifacts import BRANDS, DEFAULT_BRAND
-from release.repository.lineage import Sighting
+from release.repository.last_seen import LastSeen
 from release.source_tree import versions
 from release.source_tree.git import GitError, WorkTree
 from release.vendor.product import MergedTree
@@ -83,6 +83,20 @@ class Checkout:
             return f"is at a commit that {main} does not have"
         return ""
 
+    def side_branch(self) -> str:
+        """Describe where HEAD is, if that is neither the main branch nor a hotfix branch."""
+        tree = self.own
+        branch = tree.branch()
+        mains = list(filter(self._has_brand, _MAIN_BRANCHES))
+        names = {name.removeprefix("origin/") for name in mains} | {tree.default_branch()}
+        if not mains or branch.startswith("hotfix/") or (branch and branch in names):
+            return ""
+        if branch:
+            return f"the branch {branch}, which is neither the main one nor a hotfix branch"
+        if any(tree.is_ancestor("HEAD", main) for main in mains):
+            return ""
+        return f"commit {tree.head()[:12]}, which is not on the main branch"
+
     def origin_has_brand(self) -> bool:
         """Return False if `origin` is only where the sources came from, and not the team's."""
         return any(self._has_brand(name) for name in _MAIN_BRANCHES if name.startswith("origin/"))
@@ -93,16 +107,16 @@ class Checkout:
             return self.own.annotated_tags(f"{self._prefix}v[0-9]*.[0-2].[0-9]*")
         return {}
 
-    def sightings(self) -> list[Sighting]:
+    def seen_states(self) -> list[LastSeen]:
         """Return how far the tags say that repositories have been."""
-        return list(filter(None, itertools.starmap(Sighting.in_tag, self.release_tags().items())))
+        return list(filter(None, itertools.starmap(LastSeen.in_tag, self.release_tags().items())))
 
-    def tagged_versions(self, repository: Sighting) -> set[Version]:
+    def tagged_versions(self, repository: LastSeen) -> set[Version]:
         """Return the versions that the tags say were published in a repository."""
         return {
             parse_version(name.rpartition("v")[2])
             for name, message in self.release_tags().items()
-            if (seen := Sighting.in_tag(name, message)) and seen.identity == repository.identity
+            if (seen := LastSeen.in_tag(name, message)) and seen.identity == repository.identity
         }
 
     def earlier_release(self, brand: Brand) -> str:

@@ -18,16 +18,16 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 
+from release.contents.notes import CARRY_SUBJECT
 from release.source_tree.git import Change, WorkTree
-
-CARRY_SUBJECT = "Take the current keys and channels"
 
 _PICKED = re.compile(r"cherry picked from commit ([0-9a-f]{7,64})")
 _REVERTS = re.compile(r"This reverts commit ([0-9a-f]{40,64})")
 _BOOKKEEPING = re.compile(
     r"release/version\.toml|os/rootfs/maintainer-scripts\.toml|os/inventory/[^/]+\.json"
     r"|os/(packages|brands/[^/]+)/([a-z0-9]+/)?(packages\.lock|sources\.lock|notices\.json)"
-    r"|os/brands/[^/]+/((audit|holds)\.toml|inventory\.json|keys/secure-boot\.json|trust/.+)"
+    r"|os/brands/[^/]+/((audit|holds)\.toml|release-notes\.md|inventory\.json)"
+    r"|os/brands/[^/]+/(keys/secure-boot\.json|trust/.+)"
     r"|\.github/.+|\.gitlab-ci\.yml"
 )
 _BRAND = re.compile(r"os/brands/([^/]+)/.+")

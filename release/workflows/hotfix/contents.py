@@ -16,7 +16,7 @@ from release.assurance.rebuilds.published import PROVENANCE
 from release.assurance.rebuilds.statement import commit_of
 from release.manifest import Artifact, Manifest, parse_manifest
 from release.repository import State, Store, supplements
-from release.repository.publish import published_file
+from release.repository.release_files import published_file
 from release.signing.sigstore import BundleError, parse_bundle, parse_statement
 from release.signing.sigstore.bundle import Envelope
 from services.lib.errors import StrakeError

@@ -10,9 +10,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from release.contents.notes import CARRY_SUBJECT
 from release.source_tree import settings
 from release.source_tree.git import WorkTree
-from release.workflows.hotfix.commits import CARRY_SUBJECT
 from release.workflows.hotfix.errors import HotfixError
 
 _Entry = dict[str, Any]

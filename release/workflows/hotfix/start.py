@@ -84,7 +84,7 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
     state = request.repository.state()
     if state is None:
         raise HotfixError("nothing is published yet", command="./strake cut alpha")
-    carry.require_current_keys(request.repository.keys, state)
+    carry.require_current_keys(request.repository.keys)
     version, holders = _locate(state, request.base)
     built, commit = _commit(request, state, version, holders)
     file = _version_file(checkout, commit)

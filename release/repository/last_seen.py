@@ -41,7 +41,7 @@ _TRAILER = re.compile(r"^Repository: (\w+) (\d+)$", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
-class Sighting:
+class LastSeen:
     """Evidence that a repository has reached a timestamp version.
 
     Attributes:
@@ -56,7 +56,7 @@ class Sighting:
     carried: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
     @classmethod
-    def of(cls, store: Store, state: State) -> Sighting:
+    def of(cls, store: Store, state: State) -> LastSeen:
         """Describe a published state. Without an ID, the first root tells repositories apart."""
         identity = state.snapshot.signed.unrecognized_fields.get(IDENTITY)
         identity = identity or hashlib.sha256(store.read("1.root.json") or b"").hexdigest()[:16]
@@ -70,7 +70,7 @@ class Sighting:
         return cls(identity, state.timestamp.signed.version, withdrawn=withdrawn, carried=carried)
 
     @classmethod
-    def in_tag(cls, name: str, message: str) -> Sighting | None:
+    def in_tag(cls, name: str, message: str) -> LastSeen | None:
         """Return what `trailer` has written into a tag's message, if it has."""
         match = _TRAILER.search(message)
         carried = {channel: [version] for version, channel in _HOTFIX.findall(message)}
@@ -90,21 +90,21 @@ def remember(store: Store, state: State) -> None:
     """Note on this host what has been published. The note is only a cache, and may fail."""
     with suppress(OSError, StrakeError):
         _memory(store).parent.mkdir(parents=True, exist_ok=True)
-        files.write(_memory(store), json.dumps(asdict(Sighting.of(store, state))).encode())
+        files.write(_memory(store), json.dumps(asdict(LastSeen.of(store, state))).encode())
 
 
-def remembered(store: Store) -> list[Sighting]:
+def remembered(store: Store) -> list[LastSeen]:
     """Return what this host last published in this place, if anything."""
     with suppress(OSError, ValueError, TypeError, StrakeError):
-        return [Sighting(**json.loads(_memory(store).read_bytes()))]
+        return [LastSeen(**json.loads(_memory(store).read_bytes()))]
     return []
 
 
-def later_sightings(store: Store, state: State, sightings: Iterable[Sighting]) -> list[Sighting]:
+def later_states(store: Store, state: State, seen_states: Iterable[LastSeen]) -> list[LastSeen]:
     """Return the evidence that this repository has been further than `state`."""
-    own = Sighting.of(store, state)
+    own = LastSeen.of(store, state)
     return [
-        seen for seen in sightings if seen.identity == own.identity and seen.version > own.version
+        seen for seen in seen_states if seen.identity == own.identity and seen.version > own.version
     ]
 
 
@@ -118,12 +118,12 @@ def require_restored(store: Store) -> None:
         )
 
 
-def require_current(store: Store, state: State, sightings: Iterable[Sighting]) -> None:
+def require_current(store: Store, state: State, seen_states: Iterable[LastSeen]) -> None:
     """Raise RefusedError if machines may have seen a later state, and would refuse a change."""
     require_restored(store)
     if not store.is_bucket and (store.directory / COPY).exists():
         problem = f"{store.directory} is a copy of a repository"
-    elif later := later_sightings(store, state, sightings):
+    elif later := later_states(store, state, seen_states):
         problem = (
             f"{store.directory} is out of date: it has timestamp {state.timestamp.signed.version}, "
             f"but {later[0].witness} has seen {later[0].version}"

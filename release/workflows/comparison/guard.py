@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import combinations
 
+from release.contents.artifacts import BRANDS
 from release.repository import DamagedError, State, Store
 from release.rules.requests import Loss
 from release.source_tree.git import GitError
+from release.vendor.brand import holds
+from release.workflows.comparison.regressions import Kind, Regression, older_packages, reopened
 from release.workflows.hotfix import commits, contents
 from release.workflows.hotfix.checkout import Checkout
 from release.workflows.hotfix.contents import Contents
-from release.workflows.hotfix.regressions import Kind, Regression, listing, older_packages, reopened
 from release.workflows.sources import archive
 from services.lib.errors import StrakeError
 from services.lib.release.version import Version
+from services.lib.text import textfile
+from services.lib.text.controls import replace_unprintable
 from services.lib.trust.layout import CHANNELS, Channel, Offer
+from tools.debian.lock import LockedPackage
 
-FLAG = "--allow-regressions"
 _MAX_EARLIER = 5
 
 
@@ -70,13 +74,52 @@ class Guard:
                 f"warning: {name} has the higher version {channel.current.version}, so machines "
                 f"in its rollout will not get or keep what only {new.version} has"
             )
-        lost = self._withdrawn_losses(state, channel, new)
-        return tuple(lost) + tuple(
-            Loss(f"what {name} has in {offer.version}:{listing(found)}", _hint(found))
-            for offer in replaced(channel, new.version)
-            if own is None or offer.since >= own.since
-            if (found := self._compare(state, channel, offer, new))
-        )
+        lost = list(self._withdrawn_losses(state, channel, new))
+        for offer in replaced(channel, new.version):
+            if own is None or offer.since >= own.since:
+                found = self._compare(state, channel, offer, new)
+                lost += self.as_losses(found, channel, offer.version, new)
+        return tuple(lost)
+
+    def as_losses(
+        self, found: Sequence[Regression], channel: Channel, old: Version, new: Contents
+    ) -> Iterator[Loss]:
+        """Yield what the rules need to know about the regressions from `old` to `new`.
+
+        A vulnerability that comes back with an older package is part of that package's loss.
+        """
+        where = f"{channel.name} has in {old}"
+        if channel.offer(old) is None:
+            where = (
+                f"{channel.name} had in the withdrawn {'hotfix' if old.branch else 'release'} {old}"
+            )
+        older = {lost.name: lost for lost in found if lost.kind is Kind.PACKAGE}
+        held = self._held(new) if older else {}
+        for lost in found:
+            cause = lost
+            if lost.kind is Kind.VULNERABILITY:
+                cause = older.get(_affected_package(new, lost.name), lost)
+            subject = cause.name[:12] if cause.kind is Kind.COMMIT else cause.name
+            yield Loss(
+                name=f"{cause.kind}:{subject}",
+                summary=f"would take away what {where}:",
+                detail=lost.detail,
+                remedy=_remedy(cause),
+                release=old,
+                before=cause.before,
+                after=cause.after,
+                reason=held.get(subject, "") if cause.kind is Kind.PACKAGE else "",
+            )
+
+    def tagged_commit(self, version: Version) -> str:
+        """Return the commit that a release's tag names, or "" if there is none."""
+        tag = self.checkout.tag_name(version)
+        if self.fetch and not self.checkout.own.resolve(tag):
+            self.checkout.fetch()
+        commit = self.checkout.own.resolve(tag)
+        if commit and self.checkout.product:
+            return self.checkout.product.merged_commit(commit)
+        return commit
 
     def lacking(self, state: State) -> Iterator[Lack]:
         """Yield what each channel's current release lacks of an older line's."""
@@ -127,11 +170,29 @@ class Guard:
 
     def _withdrawn_losses(self, state: State, channel: Channel, new: Contents) -> Iterator[Loss]:
         """Only a hotfix blocks by being unreadable, because it branches off the main line."""
-        for gone in _withdrawn_predecessors(channel, new.version):
+        for gone in withdrawn_predecessors(channel, new.version):
             found = self._compare_withdrawn(state, channel.name, gone, new)
-            if found := [lost for lost in found if gone.branch or lost.kind is not Kind.UNKNOWN]:
-                what = f"the withdrawn {'hotfix' if gone.branch else 'release'} {gone}"
-                yield Loss(f"what {channel.name} had in {what}:{listing(found)}", _hint(found))
+            found = [lost for lost in found if gone.branch or lost.kind is not Kind.UNKNOWN]
+            yield from self.as_losses(found, channel, gone, new)
+
+    def _held(self, release: Contents) -> dict[str, str]:
+        """Return the reason for each source package that a release has at the version of a hold."""
+        tree, path = self.checkout.built, BRANDS / self.checkout.brand / holds.FILE
+        if not (release.commit and tree.has_path(release.commit, path)):
+            return {}
+        data = tree.read_object("blob", f"{release.commit}:{path.as_posix()}")
+        found = {}
+        for hold in holds.parse(textfile.decode(data, str(path)), self.checkout.brand):
+            wanted = "linux" if hold.package == "kernel" else hold.package
+            for name, package in (
+                item for part in release.packages.values() for item in part.items()
+            ):
+                source = package.get("source", name)
+                is_named = wanted in (name, source)
+                is_at_version = hold.version in (package["version"], package.get("source_version"))
+                if is_named and is_at_version and not hold.expired:
+                    found[source] = replace_unprintable(hold.reason) or "it is held"
+        return found
 
     def _compare_withdrawn(
         self, state: State, channel: str, version: Version, new: Contents
@@ -139,13 +200,10 @@ class Guard:
         """Compare with the release's files while they last, and then with its tag."""
         if old := contents.of_withdrawn(self.store, state, channel, version):
             return [*self._missing_commits(old, new), *older_packages(old, new)]
-        tag = self.checkout.tag_name(version)
-        if self.fetch and not self.checkout.own.resolve(tag):
-            self.checkout.fetch()
-        if not (commit := self.checkout.own.resolve(tag)):
-            return [_unknown(version, f"this clone lacks the tag {tag}")]
-        if self.checkout.product:
-            commit = self.checkout.product.merged_commit(commit)
+        if not (commit := self.tagged_commit(version)):
+            return [
+                _unknown(version, f"this clone lacks the tag {self.checkout.tag_name(version)}")
+            ]
         old = Contents(version, commit)
         missing = self._missing_commits(old, new)
         try:
@@ -159,7 +217,7 @@ class Guard:
         for package in locked:
             for name in package.sets:
                 packages = by_set.setdefault(f"{name} {package.arch}", {})
-                packages[package.name] = {"version": package.version}
+                packages[package.name] = locked_package(package)
         return replace(release, packages=by_set)
 
     def _missing_commits(self, old: Contents, new: Contents) -> list[Regression]:
@@ -195,6 +253,11 @@ class Guard:
             self.log(text)
 
 
+def locked_package(package: LockedPackage) -> contents.Package:
+    """Describe a package of a lock. Debian's pool has a folder for each source package."""
+    return {"version": package.version, "source": package.pool.split("/")[-2]}
+
+
 def replaced(channel: Channel, version: Version) -> Iterator[Offer]:
     """Yield the releases from which the channel's machines would update to `version`.
 
@@ -207,7 +270,7 @@ def replaced(channel: Channel, version: Version) -> Iterator[Offer]:
                 return
 
 
-def _withdrawn_predecessors(channel: Channel, version: Version) -> Iterator[Version]:
+def withdrawn_predecessors(channel: Channel, version: Version) -> Iterator[Version]:
     """Yield the withdrawn releases whose machines have `version` as their next release."""
     own = channel.offer(version)
     for gone in channel.withdrawn:
@@ -238,15 +301,25 @@ def _unknown(version: Version, why: str) -> Regression:
     return Regression(Kind.UNKNOWN, str(version), f"{version} cannot be compared: {why}")
 
 
-def _hint(found: list[Regression]) -> str:
-    remedy = "bring the fixes to this release's branch and cut again"
-    if commit := next((lost.name for lost in found if lost.kind is Kind.COMMIT), ""):
-        remedy += (
-            f" (if it has that fix in another form, put `(cherry picked from commit {commit[:12]})`"
-            " into the message of a commit, which may be empty)"
+def _affected_package(release: Contents, vulnerability: str) -> str:
+    lists = (assessment.by_id.get(vulnerability) for assessment in release.assessments.values())
+    return next((findings[0].package for findings in lists if findings), "")
+
+
+def _remedy(lost: Regression) -> str:
+    if lost.kind is Kind.PACKAGE:
+        return (
+            "take the newer package with `bump --only NAME` and cut again, or, if you go back on "
+            f"purpose, hold the older one in {holds.FILE}"
         )
-    if all(each.kind is Kind.UNKNOWN for each in found):
-        remedy = "push the tag from the clone that cut it, or run git fetch --unshallow here"
-        if not any(" clone" in each.detail for each in found):
-            remedy = "repair the cause"
-    return f"nothing was published; {remedy}, or accept the loss with {FLAG}"
+    if lost.kind is Kind.COMMIT:
+        return (
+            "bring the commit to this release's branch and cut again (if it has that fix in "
+            "another form, put `(cherry picked from commit ID)` into the message of a commit, "
+            "which may be empty)"
+        )
+    if lost.kind is Kind.VULNERABILITY:
+        return "bring the fix to this release's branch and cut again"
+    if " clone" in lost.detail:
+        return "push the tag from the clone that cut it, or run git fetch --unshallow here"
+    return "repair the cause"

@@ -9,17 +9,20 @@ from release.repository import DamagedError, State
 from release.rules.requests import Loss
 from release.source_tree.git import GitError
 from release.vendor.brand.packages import debian_architectures
-from release.workflows.hotfix.contents import Contents
-from release.workflows.hotfix.guard import FLAG, Guard, replaced
-from release.workflows.hotfix.regressions import listing, older_packages
+from release.workflows.comparison.guard import (
+    Guard,
+    locked_package,
+    replaced,
+    withdrawn_predecessors,
+)
+from release.workflows.comparison.regressions import older_packages
+from release.workflows.hotfix.contents import Contents, published_commit
 from release.workflows.sources import archive
 from services.lib.release.version import Version
 from tools.brand import Brand
 from tools.debian import sources
 from tools.debian.errors import LockError
 from tools.debian.lock import NATIVE
-
-_HINT = f"nothing was built; update them with bump --only NAME, or accept the loss with {FLAG}"
 
 
 def in_locks(
@@ -30,14 +33,17 @@ def in_locks(
     A release that cannot be read is left to the guard, which also compares the built packages.
     """
     channel = state.channel(name)
-    for offer in replaced(channel, version) if channel else ():
+    if channel is None:
+        return
+    offered = (offer.version for offer in replaced(channel, version))
+    for old in (*withdrawn_predecessors(channel, version), *offered):
         with suppress(DamagedError, GitError, LockError):
-            commit = guard.published(state, name, offer).commit
+            commit = published_commit(guard.store, state, name, old)
             if not commit or not guard.checkout.find(commit):
                 continue
-            old = _locked(guard, brand, offer.version, commit)
-            if found := older_packages(old, _locked(guard, brand, version, "HEAD")):
-                yield Loss(f"what {name} has in {offer.version}:{listing(found)}", _HINT)
+            new = _locked(guard, brand, version, "HEAD")
+            found = older_packages(_locked(guard, brand, old, commit), new)
+            yield from guard.as_losses(found, channel, old, new)
 
 
 def _locked(guard: Guard, brand: Brand, version: Version, commit: str) -> Contents:
@@ -46,7 +52,7 @@ def _locked(guard: Guard, brand: Brand, version: Version, commit: str) -> Conten
     for architecture in debian_architectures(brand):
         unused = archive.unused_sets(brand) if architecture == NATIVE else set()
         packages[architecture] = {
-            package.name: {"version": package.version}
+            package.name: locked_package(package)
             for package in archive.locked_at(checkout.built, commit, checkout.brand, [architecture])
             if package.arch in (architecture, "all") and sources.shipped_sets(package) - unused
         }

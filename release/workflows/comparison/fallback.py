@@ -8,9 +8,9 @@ from dataclasses import replace
 from release.assurance.qualification.gate import gather_facts, stored_results
 from release.repository import Repository
 from release.rules.requests import ReleaseFacts
+from release.workflows.comparison.guard import Guard
 from release.workflows.hotfix.checkout import Checkout
 from release.workflows.hotfix.contents import manifest_of
-from release.workflows.hotfix.guard import Guard
 from services.lib.errors import StrakeError
 from services.lib.trust.layout import Offer
 

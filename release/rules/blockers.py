@@ -15,6 +15,7 @@ from release.rules import admission, barriers
 from release.rules.admission import DAMAGED, WITHDRAWAL
 from release.rules.checks import standing_failures, upgraded_from
 from release.rules.exposure import installed_offers, machine_shares
+from release.rules.losses import open_losses
 from release.rules.model import ChannelState, PublishedState
 from release.rules.record import Finding, Record, Status
 from release.rules.requests import LOST, FactsLookup, Proposal, ReleaseFacts, SetRollout
@@ -24,19 +25,19 @@ from services.lib.release.version import Version
 from services.lib.trust.layout import Offer
 
 
-def open_objections(
+def open_blockers(
     state: PublishedState, channel: ChannelState, version: Version, facts: ReleaseFacts
 ) -> list[Finding]:
     """Return the failures, damaged results, disputes and withdrawals that nobody has waived."""
     entry = channel.records.get(version, Record(()))
     known = {mark for finding in entry.findings if finding.waiver for mark in _marks(finding)}
     known.update(channel.history_of(version).waived)
-    found = _objections(state, channel, version, facts)
+    found = _blockers(state, channel, version, facts)
     return [finding for finding in found if not known.issuperset(_marks(finding))]
 
 
-def describe_objection(finding: Finding) -> str:
-    """Return an objection as a clause about its release, such as `its check boot has failed`."""
+def describe_blocker(finding: Finding) -> str:
+    """Return a blocker as a clause about its release, such as `its check boot has failed`."""
     return {
         DAMAGED: f"a test result is damaged, and may have been a failure: {finding.detail}",
         WITHDRAWAL: f"it {finding.detail}",
@@ -57,11 +58,11 @@ def requalified(
         else Finding(finding.name, Status.NOT_APPLICABLE)
         for finding in today.findings
     }
-    for finding in open_objections(state, channel, version, request.facts):
+    for finding in open_blockers(state, channel, version, request.facts):
         findings[finding.name] = finding
     judged = Record(tuple(findings.values()))
     record = admission.require_qualified(
-        judged, channel.name, version, request.facts, request.overrides.waiver
+        judged, channel.name, version, request.facts, request.overrides.for_checks
     )
     history = channel.history_of(version)
     waived = list(history.waived)
@@ -76,16 +77,16 @@ def requalified(
 def require_sound_detours(
     state: PublishedState, new: ChannelState, subject: Version | None, facts_of: FactsLookup
 ) -> None:
-    """Raise RefusedError if a change sends machines through a barrier with an objection."""
+    """Raise RefusedError if a change sends machines through a barrier with a blocker."""
     old = state.channel(new.name)
     known = {offer.version for offer in installed_offers(old)}
     for offer in installed_offers(new):
         if offer.version in known or offer.version == subject:
             continue
-        for finding in open_objections(state, new, offer.version, facts_of(new.name, offer)):
+        for finding in open_blockers(state, new, offer.version, facts_of(new.name, offer)):
             raise RefusedError(
                 f"machines on {new.name} would install {offer.version}, "
-                f"although {describe_objection(finding)}",
+                f"although {describe_blocker(finding)}",
                 "name another barrier, or first settle that; this command says how",
                 command=f"./strake rollout {offer.version} {new.name} {offer.rollout}",
             )
@@ -94,7 +95,7 @@ def require_sound_detours(
 def with_safe_fallback(
     state: PublishedState, new: ChannelState, subject: Version | None, facts_of: FactsLookup
 ) -> tuple[ChannelState, list[str]]:
-    """Pause the releases with objections that would get more machines, except for `subject`.
+    """Pause the releases with blockers that would get more machines, except for `subject`.
 
     An emergency must not be refused. Return the channel, and a note about each further pause.
     """
@@ -126,10 +127,11 @@ def _reasons_against_path(
             continue
         if offer == goal or step not in installed:
             facts = facts_of(channel.name, offer)
-            for finding in open_objections(state, channel, step, facts):
-                yield f"{step}, although {describe_objection(finding)}"
+            for finding in open_blockers(state, channel, step, facts):
+                yield f"{step}, although {describe_blocker(finding)}"
             if offer == goal:
-                yield from (f"{step}, which lacks {loss.description}" for loss in facts.losses)
+                for loss in open_losses(state, step, facts.losses):
+                    yield f"{step}, which {loss.summary} {loss.detail}"
         step = offer.barrier or step
 
 
@@ -154,7 +156,7 @@ def _is_due(channel: ChannelState, request: SetRollout, finding: Finding) -> boo
     return is_wider and finding.name != DAYS and (has_run or finding.name in entry)
 
 
-def _objections(
+def _blockers(
     state: PublishedState, channel: ChannelState, version: Version, facts: ReleaseFacts
 ) -> Iterator[Finding]:
     withdrawals = [

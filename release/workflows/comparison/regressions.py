@@ -34,12 +34,15 @@ class Regression:
         name: the source package, the ID of the vulnerability or the commit.
         detail: the whole finding, as one line.
         fixes: the CVEs that the changelog names for the newer version of a package.
+        before: a package's version in the older release. `after` is the one in the newer release.
     """
 
     kind: Kind
     name: str
     detail: str
     fixes: tuple[str, ...] = ()
+    before: str = ""
+    after: str = ""
 
 
 def older_packages(old: Contents, new: Contents) -> list[Regression]:
@@ -93,4 +96,4 @@ def _older_package(source: str, was: str, now: str, fixes: Sequence[str]) -> Reg
     more = f" and {len(fixes) - _MAX_CVES} more" if len(fixes) > _MAX_CVES else ""
     lost = f", without the fix for {', '.join(fixes[:_MAX_CVES])}{more}" if fixes else ""
     detail = f"{source} would go back from {was} to {now}{lost}"
-    return Regression(Kind.PACKAGE, source, detail, tuple(fixes))
+    return Regression(Kind.PACKAGE, source, detail, tuple(fixes), was, now)

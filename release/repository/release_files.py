@@ -1,0 +1,169 @@
+"""The files of a release: those to publish, the published ones, and the deltas between them."""
+
+from __future__ import annotations
+
+import datetime
+import tempfile
+from collections.abc import Collection, Mapping
+from pathlib import Path
+
+from tuf.api.metadata import TargetFile
+
+from release.errors import ManifestError
+from release.manifest import Kind, Manifest, Release
+from release.repository.bucket.contents import Progress, is_intact, local_file, sha256_of
+from release.repository.deltas import DeltaGenerator, Payload, delta_sources, generate_deltas
+from release.repository.documents import (
+    delta_target,
+    file_target,
+    location,
+)
+from release.repository.edit import Edit
+from release.repository.errors import (
+    DamagedError,
+)
+from release.repository.repository import Repository
+from release.repository.state import State
+from release.repository.store import Store
+from release.repository.transaction import Copy, Transaction
+from services.lib.release.flavors import DEFAULT
+from services.lib.release.version import Version
+from services.lib.trust.file_names import MANIFEST, is_file_name
+from services.lib.trust.layout import (
+    Blob,
+    FlavorFiles,
+    Offer,
+    release_role,
+    target_path,
+)
+
+
+def published_file(store: Store, channel: str, version: Version, blob: Blob) -> Path:
+    """Return a local path of a published file, after comparing it with its signed digest.
+
+    Raises:
+        DamagedError: the file is missing or differs.
+    """
+    return local_file(verified_file(store, channel, version, blob, lambda _: None))
+
+
+def verified_file(
+    store: Store, channel: str, version: Version, blob: Blob, progress: Progress
+) -> Path:
+    """Return the place of a published file. Raises DamagedError if it is missing or differs."""
+    path = store.targets / location(file_target(channel, version, blob))
+    if not is_intact(path, blob.sha256, blob.size, progress):
+        raise DamagedError(f"{path} does not match the signed metadata of {channel}", "restore it")
+    return path
+
+
+def release_sources(release: Release, manifest: Manifest) -> dict[str, tuple[Path, str, int]]:
+    """Map the name of each release file except the manifest to its path, SHA-256 and size."""
+    found = {}
+    for artifact in manifest.artifacts:
+        path = release.directory / artifact.name
+        if not path.is_file():
+            raise ManifestError(f"{path} is missing", "the manifest lists it")
+        found[artifact.name] = (path, artifact.sha256, artifact.size)
+    extra = {path.name for path in release.directory.iterdir()} - found.keys() - {MANIFEST}
+    if release.statements and release.statements.parent == release.directory:
+        extra.discard(release.statements.name)
+    if extra:
+        raise ManifestError(f"{release.directory / min(extra)} is not in the manifest")
+    for path in sorted(release.statements.iterdir()) if release.statements else ():
+        if path.name in found or path.name == MANIFEST or not is_file_name(path.name):
+            raise ManifestError(f"{path}: a statement cannot have this name")
+        found[path.name] = (path, sha256_of(path), path.stat().st_size)
+    return found
+
+
+def offer_of(manifest: Manifest, now: datetime.datetime) -> Offer:
+    """Return the offer of a release, before the rules have set its percentage and barrier."""
+    all_files = [
+        FlavorFiles(
+            each.flavor,
+            _blob(manifest, each.kind(Kind.SLOT)),
+            _blob(manifest, each.kind(Kind.UKI)),
+            each.architecture,
+        )
+        for each in manifest.variants
+    ]
+    others = [files for files in all_files if files.flavor != DEFAULT]
+    return Offer(
+        version=manifest.version,
+        manifest=Blob(MANIFEST, manifest.digest, len(manifest.encode())),
+        slot=all_files[0].slot,
+        uki=all_files[0].uki,
+        since=now.replace(microsecond=0),
+        flavors=tuple(each for each in others if each.variant.is_x86),
+        architectures=tuple(each for each in others if not each.variant.is_x86),
+    )
+
+
+def _blob(manifest: Manifest, kind: str) -> Blob:
+    artifact = manifest.by_kind(kind)
+    return Blob(artifact.name, artifact.sha256, artifact.size)
+
+
+def published_payload(
+    repository: Repository,
+    state: State,
+    channel: str,
+    version: Version,
+    like: Offer,
+    files: FlavorFiles,
+) -> Payload:
+    """Return the paths of the published root slot and UKI of a release.
+
+    A withdrawn release has no offer any more, but its role still lists its files. The file names
+    are therefore derived from `files`, a flavor in the offer `like` of another release.
+    """
+    listed = state.roles[release_role(channel, version)].signed.targets
+    paths = []
+    for blob in (files.slot, files.uki):
+        name = blob.name.replace(str(like.version), str(version))
+        file = listed.get(target_path(channel, version, name))
+        paths.append(repository.store.targets / (location(file) if file else name))
+    return Payload(version, paths[0], paths[1])
+
+
+def add_deltas(
+    repository: Repository,
+    edit: Edit,
+    transaction: Transaction,
+    channel: str,
+    offer: Offer,
+    new: Mapping[str, Payload],
+    delta_generator: DeltaGenerator | None,
+    ready: Collection[tuple[Version, str]] = (),
+) -> list[TargetFile]:
+    """Generate the deltas that a channel's machines need, and copy them into `targets/`.
+
+    `new` has the release's files by the name of their variant. The source versions and variants in
+    `ready` are skipped. Return the TUF target entries of the new deltas.
+    """
+    if delta_generator is None:
+        return []
+    versions = delta_sources(edit.state.channel(channel), offer.version, offer.barrier)
+    targets = []
+    for files in offer.all_files:
+        variant = files.variant.name
+        olds = [
+            published_payload(repository, edit.state, channel, each, offer, files)
+            for each in versions
+            if (each, variant) not in ready
+        ]
+        with tempfile.TemporaryDirectory() as scratch:
+            for made in generate_deltas(delta_generator, olds, new[variant], Path(scratch)):
+                content = made.sha256, made.size
+                file = delta_target(
+                    channel, offer.version, made.old, made.root_hash, content, variant
+                )
+                transaction.copy([Copy(made.path, location(file), *content)])
+                targets.append(file)
+    return targets
+
+
+def content_of(file: TargetFile) -> tuple[str, int]:
+    """Return the SHA-256 and the size of a target."""
+    return file.hashes["sha256"], file.length

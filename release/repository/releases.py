@@ -1,0 +1,274 @@
+"""Put a release into a channel: from a directory, or from another channel.
+
+Each operation is one atomic transaction, in which `release.rules.decide` approves the change.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from tuf.api.metadata import TargetFile
+
+from release.errors import ManifestError
+from release.manifest import Policy, Release, load_manifest
+from release.repository.bucket.contents import Progress
+from release.repository.channel_notes import NOTES, ChannelNotes
+from release.repository.deltas import DeltaGenerator, Payload, delta_sources
+from release.repository.documents import (
+    delta_target,
+    file_target,
+    location,
+    release_targets,
+)
+from release.repository.edit import Edit
+from release.repository.errors import (
+    RefusedError,
+)
+from release.repository.release_files import (
+    add_deltas,
+    content_of,
+    offer_of,
+    published_payload,
+    release_sources,
+    verified_file,
+)
+from release.repository.repository import Repository, retried
+from release.repository.state import State
+from release.repository.supplements import carry_over
+from release.repository.transaction import Copy
+from release.rules.admission import require_unpublished
+from release.rules.decide import ApprovedChange
+from release.rules.record import QUALIFICATION, Record
+from release.rules.requests import (
+    NO_OVERRIDES,
+    AddRelease,
+    Overrides,
+    ReleaseFacts,
+)
+from services.lib.release.flavors import DEFAULT
+from services.lib.release.version import Version
+from services.lib.trust.file_names import MANIFEST
+from services.lib.trust.layout import (
+    Blob,
+    Offer,
+    delta_flavor,
+    parse_delta,
+    release_role,
+)
+
+Examine = Callable[[State], ReleaseFacts]
+"""Finds out what is known about a release. It is called inside the transaction."""
+
+Describe = Callable[[State, ApprovedChange], ChannelNotes]
+"""Writes a channel's notes about a release, given the state before it enters."""
+
+
+@retried
+def add(
+    repository: Repository,
+    release: Release,
+    channel: str,
+    policy: Policy,
+    now: datetime.datetime,
+    progress: Progress = lambda _: None,
+    delta_generator: DeltaGenerator | None = None,
+    *,
+    examine: Examine | None = None,
+    describe: Describe | None = None,
+    overrides: Overrides = NO_OVERRIDES,
+) -> ApprovedChange:
+    """Publish a release in a channel. If this fails, nothing is published.
+
+    Args:
+        release: the manifest, artifacts and statements to publish.
+        progress: receives the number of additional bytes read.
+        delta_generator: generates deltas from the channel's latest releases. If None, no deltas are
+            published.
+        describe: supplies the channel's notes about the release.
+        examine: supplies the test results. It is required if the keyring has a policy for the
+        channel.
+
+    Raises:
+        ManifestError: the release directory does not match its manifest.
+        AlreadyPublishedError: the version is already published, or was withdrawn.
+        RefusedError: test keys would sign beta or stable, or the release is not qualified.
+        ThresholdError: too few keys are available.
+        RepositoryError: any other failure.
+    """
+    manifest = load_manifest(release.directory)
+    if manifest.version != release.version:
+        raise ManifestError(
+            f"{release.directory} contains {manifest.version}, not {release.version}"
+        )
+    if release.digest not in (None, manifest.digest):
+        raise ManifestError(
+            f"{release.directory / MANIFEST} changed after it was checked", "cut the release again"
+        )
+    sources = release_sources(release, manifest)
+    with repository.store.transaction() as transaction:
+        edit = repository.edit(transaction, now)
+        edit.refuse_test_keys(channel)
+        facts = _facts(repository, edit.state, channel, examine)
+        request = AddRelease(channel, offer_of(manifest, now), policy, "", facts, overrides)
+        before = replace(edit.state, roles=dict(edit.state.roles))
+        approved = repository.change(edit, request, now)
+        notes = describe(before, approved) if describe else None
+        offer = approved.state.channel(channel).require(manifest.version)
+        blobs = [Blob(name, sha256, size) for name, (_, sha256, size) in sources.items()]
+        files = release_targets(channel, offer.version, blobs)
+        manifest_target = file_target(channel, offer.version, offer.manifest)
+        copies = [
+            Copy(
+                sources[path.rpartition("/")[2]][0],
+                location(file),
+                *content_of(file),
+                release.allow_hardlink,
+            )
+            for path, file in files.targets.items()
+        ]
+        copies.append(
+            Copy(
+                release.directory / MANIFEST,
+                location(manifest_target),
+                *content_of(manifest_target),
+            )
+        )
+        transaction.copy(copies, progress)
+        new = {
+            each.variant.name: Payload(
+                offer.version, sources[each.slot.name][0], sources[each.uki.name][0]
+            )
+            for each in offer.all_files
+        }
+        generated = add_deltas(repository, edit, transaction, channel, offer, new, delta_generator)
+        _add_release_role(edit, channel, offer, blobs, generated, approved.record, notes)
+        repository.publish(edit, repository.prune(edit, [channel], now))
+    return approved
+
+
+@retried
+def check_promotion(
+    repository: Repository, version: Version, source: str, destination: str, now: datetime.datetime
+) -> tuple[State, Offer]:
+    """Raise the errors of `promote` that are cheap to find, without changing the repository.
+
+    Return the published state and the offer in the source channel.
+    """
+    with repository.store.transaction() as transaction:
+        edit = repository.edit(transaction, now)
+        offer = _promotable(edit, version, source, destination)
+        for role in (destination, "snapshot", "timestamp"):
+            repository.keys.signers(role)
+        transaction.undo()
+    return edit.state, offer
+
+
+def _promotable(edit: Edit, version: Version, source: str, destination: str) -> Offer:
+    edit.refuse_test_keys(destination)
+    offer = edit.published.channel(source).require(version)
+    require_unpublished(edit.published, destination, offer)
+    edit.published.channel(source).require_images(version, "promoted")
+    return offer
+
+
+@retried
+def promote(
+    repository: Repository,
+    version: Version,
+    source: str,
+    destination: str,
+    now: datetime.datetime,
+    rollout: int | None = None,
+    barrier: Version | None = None,
+    *,
+    progress: Progress = lambda _: None,
+    delta_generator: DeltaGenerator | None = None,
+    examine: Examine | None = None,
+    describe: Describe | None = None,
+    overrides: Overrides = NO_OVERRIDES,
+) -> ApprovedChange:
+    """Publish a release from one channel in another channel, after verifying all its files.
+
+    This is the transaction that ends `release.workflows.promotion.promote`.
+    `rollout` (a percentage) and `barrier` default to what the rules choose. The
+    deltas that machines on the destination channel need are published too. Existing deltas are
+    reused. Its advisories and other supplements are copied.
+
+    Raises:
+        RepositoryError: the source channel does not contain the version. See also `add`.
+    """
+    with repository.store.transaction() as transaction:
+        edit = repository.edit(transaction, now)
+        offer = _promotable(edit, version, source, destination)
+        facts = _facts(repository, edit.state, destination, examine)
+        request = AddRelease(destination, offer, Policy(barrier, rollout), source, facts, overrides)
+        before = replace(edit.state, roles=dict(edit.state.roles))
+        approved = repository.change(edit, request, now)
+        notes = describe(before, approved) if describe else None
+        promoted = approved.state.channel(destination).require(version)
+        listed = edit.state.roles[release_role(source, version)].signed.targets
+        ready = {
+            (origin[0], delta_flavor(path) or DEFAULT): (origin[1], file)
+            for path, file in listed.items()
+            if (origin := parse_delta(path, file.custom))
+        }
+        needed = delta_sources(edit.state.channel(destination), version, promoted.barrier)
+        unneeded = {file.path for (old, _), (_, file) in ready.items() if old not in needed}
+        files = [file for path, file in listed.items() if path not in unneeded]
+        blobs = [Blob(file.path.rpartition("/")[2], *content_of(file)) for file in files]
+        for blob in (*blobs, offer.manifest):
+            verified_file(repository.store, source, version, blob, progress)
+            old = location(file_target(source, version, blob))
+            transaction.link(old, location(file_target(destination, version, blob)))
+        reused = [
+            delta_target(destination, version, old, root_hash, content_of(file), flavor)
+            for (old, flavor), (root_hash, file) in ready.items()
+            if old in needed
+        ]
+        new = {
+            each.variant.name: published_payload(
+                repository, edit.state, source, version, offer, each
+            )
+            for each in offer.all_files
+        }
+        generated = add_deltas(
+            repository, edit, transaction, destination, promoted, new, delta_generator, ready.keys()
+        )
+        _add_release_role(
+            edit, destination, promoted, blobs, [*reused, *generated], approved.record, notes
+        )
+        carry_over(repository.store, edit, transaction, version, (source, destination))
+        repository.publish(edit, repository.prune(edit, [destination], now))
+    return approved
+
+
+def _facts(
+    repository: Repository, state: State, channel: str, examine: Examine | None
+) -> ReleaseFacts:
+    if examine is None and repository.keys.keyring.gates(channel):
+        raise RefusedError(
+            f"{channel} takes only qualified releases",
+            "publish it through the channel's gate",
+        )
+    return examine(state) if examine else ReleaseFacts()
+
+
+def _add_release_role(
+    edit: Edit,
+    channel: str,
+    offer: Offer,
+    blobs: Sequence[Blob],
+    deltas: Sequence[TargetFile],
+    record: Record | None,
+    notes: ChannelNotes | None,
+) -> None:
+    name = release_role(channel, offer.version)
+    files = release_targets(channel, offer.version, blobs)
+    files.targets |= {file.path: file for file in deltas}
+    if record is not None:
+        files.unrecognized_fields[QUALIFICATION] = record.as_json()
+    if notes is not None:
+        files.unrecognized_fields[NOTES] = [notes.as_json()]
+    edit.set(name, files)

@@ -1,0 +1,251 @@
+"""A repository with its signing keys: the steps that every change goes through.
+
+An operation opens a transaction, starts an `edit`, asks the rules to `change` it, and calls
+`publish`.
+"""
+
+from __future__ import annotations
+
+import datetime
+import functools
+import inspect
+import random
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import ParamSpec, TypeVar
+
+from release.repository import retention, settings
+from release.repository.bucket_transaction import timestamp_version
+from release.repository.current_keys import with_published_keys
+from release.repository.edit import Edit
+from release.repository.errors import (
+    ConflictError,
+)
+from release.repository.last_seen import require_current
+from release.repository.old_collectors import stop_old_collectors
+from release.repository.publisher import PublishingCheckout
+from release.repository.state import State, load_state
+from release.repository.store import Store
+from release.repository.transaction import TIMESTAMP, Transaction
+from release.rules.decide import ApprovedChange, decide, tightened_gates
+from release.rules.gates import GateRules
+from release.rules.model import ChannelState, PublishedState
+from release.rules.requests import (
+    AddRelease,
+    ChangeRequest,
+    ChangeRules,
+    Proposal,
+    PruneReleases,
+    SetRollout,
+    WithdrawRelease,
+)
+from release.signing.keys import KeyDirectory, KeysError, is_test_key
+from services.lib.errors import StrakeError
+from services.lib.runtime.retry import Backoff
+from services.lib.trust.errors import ClockError
+from services.lib.trust.layout import (
+    Channel,
+    labelled_keys,
+)
+
+_ATTEMPTS = 6
+_BACKOFF = Backoff(0.5, 4.0)
+_Arguments = ParamSpec("_Arguments")
+_Result = TypeVar("_Result")
+
+
+@dataclass(frozen=True, slots=True)
+class Publication:
+    """The result of one published edit.
+
+    Attributes:
+        signed: the names of the signed roles.
+        written: the files that machines can now reach.
+        pruned: what retention has removed.
+        notes: what the user should know about the change.
+    """
+
+    signed: tuple[str, ...]
+    written: frozenset[Path]
+    pruned: tuple[retention.Pruning, ...]
+    notes: tuple[str, ...]
+
+
+class Repository:
+    """A repository, in a directory or a bucket, together with its signing keys.
+
+    Args:
+        on_publish: is called with the new state after each change. A directory is still locked.
+        publisher: the checkout. Without one, the published rules apply alone.
+        dry_run: the caller only previews changes, so no private key is opened.
+
+    Attributes:
+        keys: the key directory. Once the state is loaded, it has the repository's root and targets
+            metadata if those are newer than its own.
+    """
+
+    def __init__(
+        self,
+        directory: Path,
+        keys: KeyDirectory,
+        on_publish: Callable[[State], None] = lambda _: None,
+        publisher: PublishingCheckout | None = None,
+        dry_run: bool = False,
+    ) -> None:
+        self.store = Store(directory)
+        self.keys = keys
+        self.publisher = publisher or PublishingCheckout()
+        self.dry_run = dry_run
+        self._on_publish = on_publish
+
+    def state(self) -> State | None:
+        """Return the verified metadata, or None if nothing is published. Raises DamagedError."""
+        state = load_state(self.store, [root.signed for root in self.keys.complete_roots()])
+        self.keys = with_published_keys(self.keys, self.store, state)
+        return state
+
+    def edit(
+        self, transaction: Transaction, now: datetime.datetime, *, trust_clock: bool = False
+    ) -> Edit:
+        """Start a change. Raises RefusedError in an old copy, and see `Edit`."""
+        seen_states = list(self.publisher.seen_states())  # Read first, since others may publish.
+        edit = Edit(self.store, self.keys, transaction, now, trust_clock=trust_clock)
+        self.keys = edit.keys
+        require_current(self.store, edit.state, seen_states)
+        return edit
+
+    def published(self, state: State | None, now: datetime.datetime) -> PublishedState:
+        """Return the channels with their rules, including those that only the keyring has yet."""
+        empty = {name: ChannelState(Channel(name, now)) for name in self.keys.keyring.channels}
+        found = state.for_rules(now) if state else PublishedState({})
+        return replace(found, channels={**empty, **found.channels})
+
+    def preview(
+        self, state: State | None, request: ChangeRequest, now: datetime.datetime
+    ) -> ApprovedChange:
+        """Ask the rules, and change nothing. Raises ReleaseError."""
+        if state:
+            require_current(self.store, state, self.publisher.seen_states())
+        return self._decide(self.published(state, now), request, now)
+
+    def change(self, edit: Edit, request: ChangeRequest, now: datetime.datetime) -> ApprovedChange:
+        """Ask the rules, and put their answer into an edit. Raises ReleaseError."""
+        approved = self._decide(edit.published, request, now)
+        edit.apply(approved)
+        edit.notes += approved.notes
+        return approved
+
+    def can_sign(self, role: str) -> bool:
+        """Return whether the keys of a role are available."""
+        try:
+            self.keys.require_threshold(role)
+        except KeysError:
+            return False
+        return True
+
+    def gates(self) -> dict[str, GateRules]:
+        """Return the checkout's rules. With test keys, no channel that has a gate is published."""
+        root = self.keys.complete_roots()[-1].signed
+        if any(map(is_test_key, labelled_keys(root).values())):
+            return {}
+        return dict(self.publisher.gates())
+
+    def _decide(
+        self, published: PublishedState, request: ChangeRequest, now: datetime.datetime
+    ) -> ApprovedChange:
+        try:
+            proposal = self._proposal(published, request)
+        except StrakeError as error:
+            if isinstance(request, AddRelease | SetRollout | ChangeRules):
+                raise
+            # The timestamp must not expire over a typing slip.
+            approved = decide(published, Proposal(), request, now, self.publisher.facts)
+            warning = f"warning: this checkout's rules are invalid: {error}"
+            return replace(approved, notes=(warning, *approved.notes))
+        return decide(published, proposal, request, now, self.publisher.facts)
+
+    def _proposal(self, published: PublishedState, request: ChangeRequest) -> Proposal:
+        is_pause = isinstance(request, SetRollout) and request.policy.rollout == 0
+        if is_pause or isinstance(request, WithdrawRelease):
+            return Proposal()  # An emergency depends on neither git nor other channels' keys.
+        gates = self.gates()
+        tightened = tightened_gates(published, gates)
+        if not (tightened or isinstance(request, ChangeRules)):
+            return Proposal(gates)
+        if obstacle := self.publisher.obstacle():
+            return Proposal(gates, obstacle)
+        unsignable = (name for name in tightened if not (self.dry_run or self.can_sign(name)))
+        return Proposal(gates, unsignable=frozenset(unsignable))
+
+    def publish(self, edit: Edit, prunings: Sequence[retention.Pruning] = ()) -> Publication:
+        """Sign and publish an edit. Raises ThresholdError."""
+        for pruning in prunings:
+            retention.apply(edit, pruning)
+        stop_old_collectors(self.store, edit.state)
+        signed = edit.publish()
+        self._on_publish(edit.state)
+        if self.store.is_bucket:
+            with suppress(StrakeError):  # The change is published, whatever happens now.
+                self._catch_up(edit.state)
+        written = frozenset(edit.transaction.written)
+        return Publication(signed, written, tuple(prunings), tuple(edit.notes))
+
+    def _catch_up(self, shown: State) -> None:
+        """Repeat `on_publish` if it may have overwritten the pages of a later publisher."""
+        for _ in range(_ATTEMPTS):
+            if (
+                timestamp_version(self.store.read(TIMESTAMP) or b"")
+                == shown.timestamp.signed.version
+            ):
+                return
+            shown = self.state() or shown
+            self._on_publish(shown)
+
+    def prune(
+        self, edit: Edit, channels: Sequence[str], now: datetime.datetime
+    ) -> list[retention.Pruning]:
+        """Apply the retention setting to some channels. Return the files for `publish` to drop."""
+        if not (channels and (keep := settings.load(self.store).keep_releases)):
+            return []
+        approved = self.change(edit, PruneReleases(keep, tuple(channels)), now)
+        planned = retention.plan(edit.state, approved.state)
+        return [pruning for pruning in planned if pruning.channel in channels]
+
+    def to_prune(
+        self, state: State, now: datetime.datetime, keep: int | None = None
+    ) -> list[retention.Pruning]:
+        """Return what retention removes from a state. `keep` overrides the setting."""
+        keep = keep or settings.load(self.store).keep_releases
+        if not keep:
+            return []
+        request = PruneReleases(keep, state.channel_names())
+        published = self.published(state, now)
+        approved = self._decide(published, request, now)
+        return retention.plan(state, approved.state)
+
+
+def retried(operation: Callable[_Arguments, _Result]) -> Callable[_Arguments, _Result]:
+    """Repeat an operation, with a later `now`, if another publisher has changed the bucket.
+
+    That publisher's time can also be ahead of `now`, because it signed later or on another host.
+    """
+    signature = inspect.signature(operation)
+
+    @functools.wraps(operation)
+    def wrapper(*args: _Arguments.args, **options: _Arguments.kwargs) -> _Result:
+        call, started = signature.bind(*args, **options), time.monotonic()
+        now = call.arguments["now"]
+        for delay in _BACKOFF.delays(_ATTEMPTS - 1):
+            try:
+                return operation(*call.args, **call.kwargs)
+            except (ConflictError, ClockError):
+                if not call.arguments["repository"].store.is_bucket:
+                    raise
+            time.sleep(delay * random.uniform(0.5, 1.5))
+            call.arguments["now"] = now + datetime.timedelta(seconds=time.monotonic() - started)
+        return operation(*call.args, **call.kwargs)
+
+    return wrapper

@@ -1,0 +1,155 @@
+"""What a release may take away from a channel's machines.
+
+These always hold:
+
+- A loss blocks unless a waiver names it, a hold explains it, or it was accepted before.
+- A channel publishes each loss that it accepts as an exemption, with the reason.
+- An accepted loss counts in every channel, for the release that it was accepted for and for later
+  ones. It counts only against an earlier release, and only for the versions that it names.
+
+For example, stable has 400.0.0 with podman 2. The cut of 402.0.0 goes back to podman 1, with
+`--waive package:podman`. 402.0.0 and 403.0.0 then enter stable without a waiver. But if stable gets
+podman 2.1 in a hotfix, or 403.0.0 also has an older openssl, that is a new loss, and blocks.
+"""
+
+from __future__ import annotations
+
+import datetime
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import groupby
+
+from release.errors import RefusedError
+from release.rules.checks import Waiver
+from release.rules.model import ChannelState, PublishedState
+from release.rules.requests import ANY, COMMIT, LINE, Loss
+from services.lib.release.debian_version import compare
+from services.lib.release.version import Version, parse_version
+from services.lib.text.controls import printable
+
+NO_REASON = "no reason was given"
+"""The published reason if a script passes one of the older flags without `--why`."""
+
+_EXEMPTION = re.compile(r"(\d+\.\d\.\d+) takes away (\w+:\S+)(?: \((\S+) -> (\S+)\))?")
+_MAX_LINES = 20
+_MAX_NAMES = 4
+_SHORTEST_COMMIT = len(f"{COMMIT}:") + 7
+
+
+@dataclass(frozen=True, slots=True)
+class AcceptedLoss:
+    """A published decision. `before` and `after` are a package's versions, and otherwise empty."""
+
+    version: Version
+    name: str
+    before: str
+    after: str
+    reason: str
+
+    @property
+    def what(self) -> str:
+        """The text of its exemption."""
+        versions = f" ({self.before} -> {self.after})" if self.before else ""
+        return f"{self.version} takes away {self.name}{versions}"
+
+
+def accepted_losses(channel: ChannelState) -> Iterator[AcceptedLoss]:
+    """Yield the losses that a channel has accepted, oldest first."""
+    for exemption in channel.exemptions:
+        if match := _EXEMPTION.fullmatch(exemption.what):
+            version, name, before, after = match.groups("")
+            yield AcceptedLoss(parse_version(version), name, before, after, exemption.why)
+
+
+def open_losses(state: PublishedState, version: Version, losses: Iterable[Loss]) -> list[Loss]:
+    """Return the losses that would need a waiver."""
+    return [loss for loss in losses if not _known_reason(state, version, loss)]
+
+
+def with_losses_accepted(
+    state: PublishedState,
+    channel: ChannelState,
+    version: Version,
+    losses: Sequence[Loss],
+    waiver: Waiver,
+    now: datetime.datetime,
+) -> tuple[ChannelState, list[str]]:
+    """Publish a reason for each loss. Return the channel and notes. Raises RefusedError."""
+    accepted: dict[AcceptedLoss, None] = {}
+    blocking = []
+    for loss in losses:
+        is_waived = any(_names(pattern, loss) for pattern in waiver.names)
+        reason = _known_reason(state, version, loss)
+        if is_waived and (waiver.reason or not reason):
+            reason = waiver.reason or NO_REASON
+        if reason:
+            accepted[AcceptedLoss(version, loss.name, loss.before, loss.after, reason)] = None
+        else:
+            blocking.append(loss)
+    if blocking:
+        raise _refusal(version, blocking)
+    published = {known.what for known in accepted_losses(channel)}
+    new = [decision for decision in accepted if decision.what not in published]
+    for decision in new:
+        channel = channel.with_exemption(decision.what, decision.reason, now)
+    unused = [
+        f"note: the waiver {pattern} is not needed, because {version} has no such loss"
+        for pattern in waiver.names
+        if not pattern.endswith(ANY) and not any(_names(pattern, loss) for loss in losses)
+    ]
+    return channel, [*_warnings(new, channel.name), *unused]
+
+
+def _names(pattern: str, loss: Loss) -> bool:
+    kind = loss.name.partition(":")[0]
+    if kind == COMMIT and len(pattern) >= _SHORTEST_COMMIT:
+        return loss.name.startswith(pattern) or pattern.startswith(loss.name)
+    return pattern in (loss.name, f"{kind}:{ANY}")
+
+
+def _known_reason(state: PublishedState, version: Version, loss: Loss) -> str:
+    if loss.reason:
+        return loss.reason
+    if loss.release is None or loss.name.startswith(f"{LINE}:"):  # Each line moves on its own.
+        return ""
+    decisions = [
+        decision
+        for channel in state.channels.values()
+        for decision in accepted_losses(channel)
+        if decision.name == loss.name and loss.release < decision.version <= version
+    ]
+    if loss.before:  # A package may have gone back in several steps.
+        ranges = [decision for decision in decisions if decision.before]
+        covers_start = any(compare(decision.before, loss.before) >= 0 for decision in ranges)
+        covers_end = any(compare(decision.after, loss.after) <= 0 for decision in ranges)
+        if not (covers_start and covers_end):
+            return ""
+    return max(decisions, key=lambda decision: decision.version).reason if decisions else ""
+
+
+def _warnings(decisions: Sequence[AcceptedLoss], channel: str) -> Iterator[str]:
+    for reason in dict.fromkeys(decision.reason for decision in decisions):
+        names = list(dict.fromkeys(d.name for d in decisions if d.reason == reason))
+        if len(names) > _MAX_NAMES:
+            names[_MAX_NAMES:] = [f"{len(names) - _MAX_NAMES} more"]
+        version = decisions[0].version
+        yield f"warning: {version} takes away {', '.join(names)} from {channel}: {reason}"
+
+
+def _refusal(version: Version, losses: Sequence[Loss]) -> RefusedError:
+    lines = []
+    for summary, group in groupby(losses[:_MAX_LINES], lambda loss: loss.summary):
+        lines.append(f"{version} {summary}")
+        lines += (f"  {printable(loss.detail)}" for loss in group if loss.detail)
+    if len(losses) > _MAX_LINES:
+        lines.append(f"  and {len(losses) - _MAX_LINES} more")
+    names = list(dict.fromkeys(loss.name for loss in losses))
+    if len(names) > _MAX_LINES:
+        names = list(dict.fromkeys(f"'{name.partition(':')[0]}:{ANY}'" for name in names))
+    message = "\n".join(lines)
+    accept = f"accept the loss with --waive {','.join(names)} --why REASON"
+    if losses[0].command:
+        return RefusedError(message, f"{accept}; {losses[0].remedy}", command=losses[0].command)
+    remedies = dict.fromkeys(loss.remedy for loss in losses if loss.remedy)
+    return RefusedError(message, "; ".join([*remedies, f"or {accept}"]))

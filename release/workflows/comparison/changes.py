@@ -1,0 +1,118 @@
+"""Write a channel's notes: every change since the release that its machines had before.
+
+For example, stable offers 400.0.0 to all machines and 403.0.0 to a tenth of them, and has withdrawn
+404.0.0. Its notes about 406.0.0 start at 400.0.0, whichever releases alpha has had in between.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+
+from release.contents import notes
+from release.contents.notes import SourceChanges
+from release.repository import DamagedError, State
+from release.repository.channel_notes import ChannelNotes
+from release.rules.decide import ApprovedChange
+from release.rules.losses import AcceptedLoss, accepted_losses
+from release.workflows.comparison.guard import Guard, replaced
+from release.workflows.hotfix import contents
+from release.workflows.hotfix.contents import Contents
+from services.lib.errors import StrakeError
+from services.lib.release.debian_changelog import fixed_cves
+from services.lib.release.version import Version
+from tools.brand import Brand
+from tools.debian import lock
+
+
+def channel_notes(
+    guard: Guard, brand: Brand, new: Contents, state: State, change: ApprovedChange
+) -> ChannelNotes:
+    """Describe `new` for the channel that `change` adds it to. `state` is that from before."""
+    (name,) = change.channels
+    old = _previous(guard, state, name, new.version)
+    source, gaps = _source_changes(guard, brand, old, new)
+    if old is None:
+        return ChannelNotes(str(new.version), "", source.text)
+    taken_back = (
+        _describe_loss(loss)
+        for loss in accepted_losses(change.state.channel(name))
+        if old.version < loss.version <= new.version
+    )
+    sections = (
+        ("Taken back on purpose", tuple(dict.fromkeys(taken_back))),
+        ("Fixed vulnerabilities", tuple(_fixed_vulnerabilities(old, new))),
+        *source.with_packages(_package_changes(old, new)).sections(),
+        ("Not compared", gaps),
+    )
+    listed = tuple((title, lines) for title, lines in sections if lines)
+    return ChannelNotes(str(new.version), str(old.version), source.text, listed)
+
+
+def _previous(guard: Guard, state: State, name: str, version: Version) -> Contents | None:
+    """Return the oldest release from which machines update to `version`, as far as it is known."""
+    channel = state.channel(name)
+    if channel is None:
+        return None
+    if offers := list(replaced(channel, version)):
+        with suppress(DamagedError):
+            return guard.published(state, name, offers[-1])
+        return Contents(offers[-1].version, guard.tagged_commit(offers[-1].version))
+    if withdrawn := [gone.version for gone in channel.withdrawn if gone.version < version]:
+        oldest = min(withdrawn)
+        found = contents.of_withdrawn(guard.store, state, name, oldest)
+        return found or Contents(oldest, guard.tagged_commit(oldest))
+    return None
+
+
+def _source_changes(
+    guard: Guard, brand: Brand, old: Contents | None, new: Contents
+) -> tuple[SourceChanges, tuple[str, ...]]:
+    """Read git. A history that is missing, which takes a waiver, is named instead."""
+    checkout = guard.checkout
+    commits = [release.commit for release in (old, new) if release]
+    with suppress(StrakeError):
+        if all(commit and checkout.find(commit, fetch=guard.fetch) for commit in commits):
+            start = old.commit if old else ""
+            return notes.source_changes(checkout.built, brand, start, new.commit), ()
+    text = ""
+    with suppress(StrakeError):
+        text = (
+            notes.source_changes(checkout.built, brand, "", new.commit).text if new.commit else ""
+        )
+    return SourceChanges(text, is_known=False), ("The history of the sources was not available.",)
+
+
+def _package_changes(old: Contents, new: Contents) -> Iterator[lock.Change]:
+    """Yield the changes in each image, extension and toolbox that both releases have."""
+    for part in sorted(old.packages.keys() & new.packages.keys()):
+        before, after = old.packages[part], new.packages[part]
+        for name in sorted(before.keys() | after.keys()):
+            was, now = (side[name]["version"] if name in side else "" for side in (before, after))
+            if was != now:
+                yield lock.Change(name, was, now)
+
+
+def _fixed_vulnerabilities(old: Contents, new: Contents) -> Iterator[str]:
+    """Yield what Debian's changelogs name, and what the advisories of `old` alone have."""
+    fixed: dict[str, set[str]] = {}
+    for part in old.packages.keys() & new.packages.keys():
+        before, after = old.packages[part], new.packages[part]
+        for name in before.keys() & after.keys():
+            with suppress(ValueError, KeyError):  # Only an image's Debian packages have changelogs.
+                source = after[name]["source"]
+                fixed.setdefault(source, set()).update(fixed_cves(before[name], after[name]))
+    for flavor in old.assessments.keys() & new.assessments.keys():
+        had, has = old.assessments[flavor], new.assessments[flavor]
+        for name, findings in had.by_id.items():
+            if has.is_free_of(name, had.as_of):
+                fixed.setdefault(findings[0].package, set()).add(name)
+    for package, names in sorted(fixed.items()):
+        if names:
+            yield f"{package}: {', '.join(sorted(names))}"
+
+
+def _describe_loss(loss: AcceptedLoss) -> str:
+    kind, _, subject = loss.name.partition(":")
+    what = f"{subject} {loss.before} -> {loss.after}" if loss.before else f"{kind} {subject}"
+    return f"{what}: {loss.reason}"

@@ -1,0 +1,220 @@
+"""Promote a release: publish the files that one channel has in another, without changing a byte.
+
+check the keys → ask the rules → run the checks that the cut skipped → write the notes → publish
+"""
+
+from __future__ import annotations
+
+import datetime
+import tempfile
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from release.assurance.qualification.gate import gather_facts
+from release.manifest import LINE, Manifest, Policy
+from release.repository import DeltaGenerator, RefusedError, Repository, State, Store, releases
+from release.repository.channel_notes import ChannelNotes
+from release.repository.release_files import published_file
+from release.repository.releases import Examine, check_promotion
+from release.repository.resign import require_trusted_signature
+from release.rules.decide import ApprovedChange
+from release.rules.record import Record
+from release.rules.requests import NO_OVERRIDES, AddRelease, Overrides, ReleaseFacts
+from release.workflows.comparison.changes import channel_notes
+from release.workflows.comparison.guard import Guard
+from release.workflows.cut.checks import (
+    DEFERRABLE,
+    KEYS,
+    BootTest,
+    Check,
+    ReleaseFiles,
+    errors_in_any_flavor,
+)
+from release.workflows.cut.cut import refuse_committed_key
+from release.workflows.hotfix.contents import manifest_of
+from services.lib.release.version import Version
+from services.lib.trust.layout import TEST_KEY_CHANNEL, Blob, Offer
+from tools.brand import Brand
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Promotion:
+    """The move of a release from one channel into another.
+
+    `guard` compares it with the destination's releases, in a checkout of `brand`.
+    """
+
+    version: Version
+    source: str
+    destination: str
+    brand: Brand
+    guard: Guard
+    overrides: Overrides = NO_OVERRIDES
+    policy: Policy = field(default_factory=Policy)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PromotionEffects:
+    """Callbacks for the side effects of a promotion, as in `cut.SideEffects`."""
+
+    boot_test: BootTest
+    log: Callable[[str], None]
+    clock: Callable[[], datetime.datetime]
+    progress: Callable[[int], None] = lambda _: None
+    on_total: Callable[[int], None] = lambda _: None
+    delta_generator: DeltaGenerator | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Promoted:
+    """The release, the size of its files in bytes, and what the rules have made of it."""
+
+    manifest: Manifest
+    size: int
+    change: ApprovedChange
+
+
+@dataclass(frozen=True, kw_only=True)
+class _PublishedFiles(ReleaseFiles):
+    """A published release. Each file is verified when a check asks for it."""
+
+    store: Store = field(repr=False)
+    channel: str
+
+    def path(self, kind: str) -> Path:
+        artifact = self.artifact(kind)
+        blob = Blob(artifact.name, artifact.sha256, artifact.size)
+        return published_file(self.store, self.channel, self.manifest.version, blob)
+
+
+def promote(repository: Repository, promotion: Promotion, effects: PromotionEffects) -> Promoted:
+    """Publish a release in another channel. In a dry run, only ask the rules.
+
+    The repository is not locked while checks run, so the transaction asks the rules again.
+
+    Raises:
+        RefusedError: the rules refuse the release, or a check failed.
+        ReleaseError: the promotion failed for another reason. Nothing was published.
+    """
+    version, source, destination = promotion.version, promotion.source, promotion.destination
+    guard = promotion.guard
+    if destination != TEST_KEY_CHANNEL and not promotion.brand.keys.test:
+        refuse_committed_key(promotion.brand, guard.checkout.built)
+    state, offer = _find(repository, promotion, effects.clock())
+    manifest = manifest_of(repository.store, source, offer)
+    _require_own_line(manifest, destination)
+    require_trusted_signature(repository, state, source, version)
+    examine = examiner(repository, version, source, destination, guard)
+    facts = examine(state)
+    request = AddRelease(destination, offer, promotion.policy, source, facts, promotion.overrides)
+    change = repository.preview(state, request, effects.clock())
+    for reason in facts.ignored:
+        effects.log(f"not counted: {reason}")
+    size = sum(artifact.size for artifact in manifest.artifacts)
+    if repository.dry_run:
+        return Promoted(manifest, size, change)
+    _run_skipped_checks(repository.store, state, promotion, manifest, change.record, effects)
+
+    def describe(current: State, approved: ApprovedChange) -> ChannelNotes:
+        new = guard.published(current, source, offer)
+        return channel_notes(guard, promotion.brand, new, current, approved)
+
+    effects.on_total(size)
+    change = releases.promote(
+        repository,
+        version,
+        source,
+        destination,
+        effects.clock(),
+        rollout=promotion.policy.rollout,
+        barrier=promotion.policy.barrier,
+        progress=effects.progress,
+        delta_generator=effects.delta_generator,
+        examine=examine,
+        describe=describe,
+        overrides=promotion.overrides,
+    )
+    return Promoted(manifest, size, change)
+
+
+def skipped_checks(state: State, promotion: Promotion) -> tuple[Check[ReleaseFiles], ...]:
+    """Return the checks that the destination requires and that the cut may have skipped.
+
+    The source channel proves nothing, because older tools promoted without any check.
+    """
+    origins = {promotion.version.channel}
+    for name in state.channel_names():
+        channel = state.channel(name)
+        withdrawn = [each.version for each in channel.withdrawn] if channel else []
+        if channel and (channel.offer(promotion.version) or promotion.version in withdrawn):
+            origins.add(name)
+    return tuple(
+        check
+        for check in DEFERRABLE
+        if promotion.destination not in check.exempt and not origins.isdisjoint(check.exempt)
+    )
+
+
+def examiner(
+    repository: Repository, version: Version, source: str, destination: str, guard: Guard
+) -> Examine:
+    """Return the function that finds out what `destination` needs to know about a release."""
+
+    def examine(state: State) -> ReleaseFacts:
+        channel = state.channel(source)
+        if channel is None or (offer := channel.offer(version)) is None:
+            return ReleaseFacts()  # The rules refuse it.
+        facts = gather_facts(repository, manifest_of(repository.store, source, offer))
+        new = guard.published(state, source, offer)
+        return replace(facts, losses=guard.losses(state, destination, new))
+
+    return examine
+
+
+def _find(
+    repository: Repository, promotion: Promotion, now: datetime.datetime
+) -> tuple[State, Offer]:
+    version, source = promotion.version, promotion.source
+    if repository.dry_run and (state := repository.state()):
+        return state, repository.published(state, now).channel(source).require(version)
+    return check_promotion(repository, version, source, promotion.destination, now)
+
+
+def _require_own_line(manifest: Manifest, destination: str) -> None:
+    if (line := str(manifest.fields.get(LINE, ""))) not in ("", destination):
+        raise RefusedError(
+            f"{manifest.version} was cut for {line}, so machines installed from {destination} "
+            f"would follow {line}",
+            f"cut a hotfix of {destination} instead",
+        )
+
+
+def _run_skipped_checks(
+    store: Store,
+    state: State,
+    promotion: Promotion,
+    manifest: Manifest,
+    record: Record | None,
+    effects: PromotionEffects,
+) -> None:
+    """A signed result or a waiver settles a check, except for `keys`, which nothing overrides."""
+    settled = {finding.name for finding in record.findings} - {KEYS.name} if record else set()
+    with tempfile.TemporaryDirectory(prefix="promote-") as scratch:
+        files = _PublishedFiles(
+            directory=Path(scratch, "files"),
+            manifest=manifest,
+            boot_test=effects.boot_test,
+            store=store,
+            channel=promotion.source,
+        )
+        for check in skipped_checks(state, promotion):
+            if check.name in settled:
+                continue
+            effects.log(f"check {check.name}: {check.description}")
+            errors = errors_in_any_flavor(check, files)
+            if lines := "".join(f"\n  {check.name}: {error}" for error in errors):
+                raise RefusedError(
+                    f"{promotion.version} fails a release check of {promotion.destination}:{lines}",
+                    "nothing was published; fix the cause and cut a new release",
+                )
