@@ -86,7 +86,8 @@ from tools.workspace import repo_root, store_dir
 @click.option(
     "--rollout",
     type=Percentage(),
-    help="Percentage of machines to offer it to.  [default: 100, or for a hotfix, its base's]",
+    help="Percentage of machines to offer it to.  "
+    "[default: 100, or for a hotfix, that of the release that it fixes]",
 )
 @click.option(
     "--trust-config",

@@ -39,7 +39,7 @@ def waiver_options(function: _Command) -> _Command:
         metavar="NAME",
         multiple=True,
         shell_complete=complete_checks,
-        help="Let a check, days, rebuilders or all of those go unmet, or accept a loss such as "
+        help="Publish without a check, days, rebuilders or all of those, or accept a loss such as "
         "package:podman; may be repeated.",
     )(why(function))
 
