@@ -119,19 +119,10 @@ def copy_repository(
     current = list(_unchanged(source, destination, same_size, checksum=checksum))
     missing = {name: wanted[name] for name in sorted(wanted.keys() - set(current))}
     damaged = live - wanted.keys()
-    for name, size in list(missing.items()):
-        can_skip = merge or name in present or (name.startswith(_IMMUTABLE) and name not in live)
-        is_cut_short = (
-            name.startswith("sources/") and ".tar" in name and size < present.get(name, 0)
-        )
-        if can_skip and (is_cut_short or not is_intact(source.directory, name)):
-            if name in live or not name.startswith("targets/"):
-                damaged.add(name)
-            del missing[name]
-        elif is_root(name.removeprefix("metadata/")) and not is_intact(source.directory, name):
-            raise DamagedError(
-                f"{source.directory / name} is damaged", "take it from the key directory"
-            )
+    for name in _damaged_to_skip(source, missing, present, live, merge=merge):
+        if name in live or not name.startswith("targets/"):
+            damaged.add(name)
+        del missing[name]
     obsolete = sorted(filter(_DISPOSABLE.fullmatch, present.keys() - wanted.keys() - live))
     obsolete = [name for name in obsolete if before and name != TIMESTAMP_PATH]
     if not dry_run:
@@ -144,6 +135,30 @@ def copy_repository(
             _add_bytes(archive, f"{stage}/.commit", _commit_script(stage, before, staged, obsolete))
         destination.run(f"sh -e {stage}/.commit")
     return CopyReport(len(missing), sum(missing.values()), len(obsolete), tuple(sorted(damaged)))
+
+
+def _damaged_to_skip(
+    source: Store,
+    missing: Mapping[str, int],
+    present: Mapping[str, int],
+    live: Set[str],
+    *,
+    merge: bool,
+) -> list[str]:
+    """Return the source's damaged files that the copy can do without. Raises DamagedError."""
+    skipped = []
+    for name, size in missing.items():
+        can_skip = merge or name in present or (name.startswith(_IMMUTABLE) and name not in live)
+        is_cut_short = (
+            name.startswith("sources/") and ".tar" in name and size < present.get(name, 0)
+        )
+        if can_skip and (is_cut_short or not is_intact(source.directory, name)):
+            skipped.append(name)
+        elif is_root(name.removeprefix("metadata/")) and not is_intact(source.directory, name):
+            raise DamagedError(
+                f"{source.directory / name} is damaged", "take it from the key directory"
+            )
+    return skipped
 
 
 def require_successor(

@@ -33,7 +33,9 @@ from cli.publication import send_copy
 from release.repository import Repository, RepositoryError, Store, public, served, settings
 from release.repository import move as moves
 from release.repository.garbage import live_files
+from release.repository.retention import Pruning
 from release.repository.settings import Settings
+from release.rules.decide import ApprovedChange
 from release.rules.pruning import kept_releases
 from release.rules.requests import Proposal, PruneReleases
 from release.rules.routes import named_versions
@@ -128,20 +130,12 @@ def configure(
     new, exists = change(settings.load(store)), store.exists()
     if not exists:
         click.echo(f"note: nothing has been published in {store.directory} yet", err=True)
-    due = []
+    due: list[Pruning] = []
     kept: dict[str, list[Version]] = {}
     effect = None
     if new.keep_releases and exists:
         opened = open_repository(store.directory, keys, brand)
-        state = opened.state()
-        due = opened.to_prune(state, now(), new.keep_releases) if state else []
-        names = state.channel_names() if state else ()
-        effect = opened.preview(state, PruneReleases(new.keep_releases, names), now())
-        proposal = Proposal(opened.gates())
-        reasons = kept_releases(effect.state, proposal, new.keep_releases, now().date())
-        for version, reason in sorted(reasons.items()):
-            if reason:
-                kept.setdefault(reason, []).append(version)
+        due, kept, effect = _preview_retention(opened, new.keep_releases)
     if addresses:
         copies = _set_served(open_or_create_repository(store.directory, keys, brand), addresses)
     else:
@@ -178,6 +172,22 @@ def configure(
         suggest("apply it now", command="./strake refresh", err=True)
     elif public_url and new.public_url and exists:
         suggest("try the URL", command="./strake repository probe", err=True)
+
+
+def _preview_retention(
+    opened: Repository, keep: int
+) -> tuple[list[Pruning], dict[str, list[Version]], ApprovedChange]:
+    """Return what would go, the further releases that stay by their reason, and the effect."""
+    state = opened.state()
+    due = opened.to_prune(state, now(), keep) if state else []
+    names = state.channel_names() if state else ()
+    effect = opened.preview(state, PruneReleases(keep, names), now())
+    reasons = kept_releases(effect.state, Proposal(opened.gates()), keep, now().date())
+    kept: dict[str, list[Version]] = {}
+    for version, reason in sorted(reasons.items()):
+        if reason:
+            kept.setdefault(reason, []).append(version)
+    return due, kept, effect
 
 
 def _set_served(opened: Repository, texts: Sequence[str]) -> list[str]:
