@@ -14,8 +14,8 @@ The parts, from top to bottom:
     vendor       what a vendor sets up once: a brand, a product and its pipelines
     repository   maintains the TUF repository, in a directory or a bucket: add, promote, roll out,
                  withdraw, refresh
-    rules        the pure function that approves or refuses each change of a channel
     signing      private keys, the key ceremony, and Sigstore bundles
+    rules        the pure function that approves or refuses each change of a channel
     contents     the list of artifacts, deltas, provenance, release notes and Python packages
     sbom         the SBOMs (SPDX and CycloneDX), and the package and symbol lists
     source_tree  the git repository from which releases are cut, and the choice of a version

@@ -21,5 +21,6 @@ From top to bottom:
     decisions    the published decisions about vulnerabilities
     checks       how test results count
     record       what a release had passed when it entered a channel
-    result       the in-toto statement about one run of a check
+    result       one run of a check
+    policy       the table `[qualification]` of a keyring: what a channel requires
 """

@@ -17,6 +17,7 @@ from release.rules.checks import (
 from release.rules.exposure import time_offered
 from release.rules.gates import stricter
 from release.rules.model import ChannelState, PublishedState
+from release.rules.policy import ALL, DAYS, EXEMPT, REBUILDERS, RESERVED
 from release.rules.record import Finding, Record, Status
 from release.rules.requests import (
     ARCHITECTURE,
@@ -28,7 +29,6 @@ from release.rules.requests import (
     ReleaseFacts,
     variant_loss,
 )
-from release.signing.keys.policy import ALL, DAYS, EXEMPT, REBUILDERS, RESERVED
 from services.lib.release import variants
 from services.lib.release.version import STABLE, Version
 from services.lib.text.plural import counted

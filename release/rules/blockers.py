@@ -17,10 +17,10 @@ from release.rules.checks import standing_failures, upgraded_from
 from release.rules.exposure import installed_offers, machine_shares
 from release.rules.losses import open_losses
 from release.rules.model import ChannelState, PublishedState
+from release.rules.policy import DAYS, EXEMPT, REBUILDERS
 from release.rules.record import Finding, Record, Status
 from release.rules.requests import LOST, FactsLookup, Proposal, ReleaseFacts, SetRollout
 from release.rules.routes import named_versions
-from release.signing.keys.policy import DAYS, EXEMPT, REBUILDERS
 from services.lib.release.version import Version
 from services.lib.trust.layout import Offer
 

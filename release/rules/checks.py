@@ -19,9 +19,9 @@ import datetime
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
+from release.rules.policy import ALL
 from release.rules.record import Finding, Record, Status
 from release.rules.result import Outcome, Result
-from release.signing.keys.policy import ALL
 from services.lib.release.version import Version
 from services.lib.text.plural import counted
 from services.lib.trust.layout import Channel, Offer

@@ -4,9 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from release.assurance.qualification.statement import parse_result, statement
 from release.rules.checks import Requirement, Waiver, judge_check, with_waiver
 from release.rules.record import Finding, Record, Status
-from release.rules.result import Outcome, Result, parse_result, statement
+from release.rules.result import Outcome, Result
 from release.signing.sigstore import BundleError, parse_statement
 from release.testkit import HOUR, NOW
 

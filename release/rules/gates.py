@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from release.rules.checks import Requirement
-from release.signing.keys.policy import LONG
+from release.rules.policy import LONG
 from services.lib.text.plural import counted
 
 

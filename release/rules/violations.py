@@ -19,10 +19,10 @@ from release.rules.checks import upgraded_from
 from release.rules.exposure import installed_offers, reconciled
 from release.rules.gates import GateRules
 from release.rules.model import ChannelState, PublishedState
+from release.rules.policy import DAYS, REBUILDERS
 from release.rules.record import Record
 from release.rules.requests import ReleaseFacts
 from release.rules.routes import named_versions, stranded_versions
-from release.signing.keys.policy import DAYS, REBUILDERS
 from services.lib.release.version import Version
 from services.lib.trust.layout import CHANNELS, Offer, previous_channel
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from release.assurance.audit import settings as audit_settings
 from release.rules.gates import GateRules
+from release.rules.policy import EXEMPT, QualificationPolicy
 from release.signing.keys import Keyring
-from release.signing.keys.policy import EXEMPT, QualificationPolicy
 from release.source_tree.git import WorkTree
 from services.lib import files
 from tests.runner import plan

@@ -18,8 +18,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from release.rules.policy import FIELD
 from release.rules.result import Outcome
-from release.signing.keys.policy import FIELD
 from release.source_tree.git import GitError
 from services.lib.text.controls import drop_unprintable
 from tests.runner import needs, reaper, table, verdict

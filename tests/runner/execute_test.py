@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
+from release.rules.policy import OwnCheck
 from release.rules.result import Outcome
-from release.signing.keys.policy import OwnCheck
 from tests.runner import reaper
 from tests.runner.execute import LOG, Setting, execute
 from tests.runner.plan import Job

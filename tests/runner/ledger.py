@@ -8,11 +8,12 @@ from contextlib import suppress
 from pathlib import Path
 
 from release.assurance.qualification.evidence import RESULTS, read, weigh
+from release.assurance.qualification.statement import parse_result, statement
 from release.manifest import Manifest
 from release.repository import Store
 from release.repository.statements import MAX_STATEMENT_SIZE, read_directory
 from release.rules.checks import Results
-from release.rules.result import Result, parse_result, statement
+from release.rules.result import Result
 from release.signing.sigstore import SUFFIX, ArtifactSigner, BundleError, Verifier, parse_statement
 from services.lib import files
 from tests.runner.errors import QualifyError

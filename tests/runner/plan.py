@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from release.rules.checks import Requirement
-from release.signing.keys.policy import LONG, OwnCheck, QualificationPolicy
+from release.rules.policy import LONG, OwnCheck, QualificationPolicy
 from tests.runner import table
 from tests.runner.errors import QualifyError
 from tests.runner.table import Check, Tier

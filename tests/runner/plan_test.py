@@ -1,6 +1,6 @@
 import pytest
 
-from release.signing.keys.policy import ChannelRules, OwnCheck, QualificationPolicy
+from release.rules.policy import ChannelRules, OwnCheck, QualificationPolicy
 from release.workflows.cut.checks import DEFERRABLE
 from tests.runner import plan, table
 from tests.runner.errors import QualifyError

@@ -11,20 +11,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from release.manifest import load_manifest
+from release.workflows.cut.boot import boot_problems
 from release.workflows.cut.checks import DEFERRABLE, ReleaseFiles, errors_in_any_flavor
 from services.lib.cli.exits import report_errors
-
-
-def boot_problems(directory: Path) -> tuple[str, ...]:
-    """Boot the image in `directory` and return the problems found."""
-    # Imported lazily: most commands that import this module boot nothing.
-    from tools.vm.check import boot_check
-    from tools.vm.launch import Options
-    from tools.vm.programs import Programs
-    from tools.vm.tree import materialised
-
-    options = Options(name="release-check")
-    return boot_check(directory, options, Programs(materialised()), notify=_log).problems
 
 
 @report_errors()

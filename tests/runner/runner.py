@@ -49,6 +49,7 @@ class Run:
         previous: the manifest digest of the destination's current release, if it has one.
         environment: facts about this host, which go into each result.
         again: whether checks run although they have passed.
+        is_brief: a check gets a line only when it ends, or when it takes minutes.
     """
 
     title: str
@@ -60,6 +61,7 @@ class Run:
     previous: str = ""
     environment: Mapping[str, str] = field(default_factory=dict)
     again: bool = False
+    is_brief: bool = False
 
     def finding(self, job: Job) -> Finding:
         """Return the state of a check."""
@@ -144,7 +146,8 @@ class Run:
         if job.requirement.upgrade and not self.previous:
             found = Verdict(Outcome.NOT_APPLICABLE, "there is no earlier release to upgrade from")
         else:
-            progress.log(f"{label}: {job.row.summary}")
+            if not self.is_brief:
+                progress.log(f"{label}: {job.row.summary}")
             with progress.running(label) as tick:
                 found = execute(job, setting, directory, tick)
         seconds = time.monotonic() - started

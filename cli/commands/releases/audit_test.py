@@ -9,7 +9,7 @@ from release.assurance.audit.testkit import cna_record, control, cyclonedx, kern
 from release.contents.artifacts import artifact_set
 from release.manifest import Policy, Release, load_manifest
 from release.repository import Repository, add, collect_garbage, promote, withdraw
-from release.signing.keys.policy import ChannelRules, QualificationPolicy
+from release.rules.policy import ChannelRules, QualificationPolicy
 from release.signing.sigstore import KeySigner, sign_release
 from release.source_tree.versions import load
 from release.testkit import DAY, NOW, ONE, TWO, make_repository

@@ -46,12 +46,13 @@ from release.contents.delta.sandboxed import generate_delta
 from release.manifest import Policy
 from release.repository import DeltaGenerator, Repository, RepositoryError, State, retention, served
 from release.repository.garbage import require_grace_period
+from release.rules.policy import EXEMPT
 from release.rules.record import Record
 from release.signing.keys import KeysError
-from release.signing.keys.policy import EXEMPT
 from release.workflows import promotion as promotions
 from release.workflows.comparison.guard import Guard, Lack
 from release.workflows.comparison.regressions import listing
+from release.workflows.cut.boot import boot_problems
 from services.lib.cli.table import table_lines
 from services.lib.errors import StrakeError
 from services.lib.release.version import Version, parse_version
@@ -59,7 +60,6 @@ from services.lib.text.plural import counted
 from services.lib.text.sizes import mebibytes, megabytes
 from services.lib.trust.layout import Channel, format_time
 from services.lib.trust.vulnerabilities import STALE_AFTER
-from tests.runner.release_check import boot_problems
 from tools.brand import Brand, load_brand
 from tools.workspace import repo_root
 

@@ -60,6 +60,7 @@ from release.source_tree.git import GitError
 from release.vendor.brand.packages import debian_architectures
 from release.workflows import cut as cuts
 from release.workflows.comparison.guard import Guard
+from release.workflows.cut.boot import boot_problems
 from release.workflows.cut.cut import hold_check, plan_cut
 from release.workflows.cut.older_tree import cut_older_tree, with_gate_waived
 from release.workflows.cut.push import push_commit, require_pushable
@@ -74,7 +75,6 @@ from services.lib.text import textfile
 from services.lib.text.plural import counted
 from services.lib.text.sizes import megabytes
 from tests.runner import runs
-from tests.runner.release_check import boot_problems
 from tools.brand import Brand, load_brand
 from tools.workspace import repo_root, store_dir
 
@@ -207,7 +207,7 @@ def cut(
             generate_delta=generate_delta,
             archive=lambda: _archive(root, selected, repo, detail),
             restore=lambda: _restore(checkout, selected, repo),
-            qualify=staged_qualifier(repo, checks, request.overrides.waiver),
+            qualify=staged_qualifier(repo, checks, request.overrides.waiver, verbose=verbose),
         )
         if push:
             check = hold_check(request).require_allowed_by

@@ -20,9 +20,9 @@ from release.manifest import Manifest
 from release.repository import Repository
 from release.rules.checks import Waiver
 from release.rules.gates import stricter
+from release.rules.policy import EXEMPT, QualificationPolicy
 from release.rules.record import Record
 from release.rules.requests import LOSS_KINDS, Overrides
-from release.signing.keys.policy import EXEMPT, QualificationPolicy
 from services.lib.text.controls import replace_unprintable
 from tests.runner import runs
 from tests.runner.definitions import jobs_for
@@ -70,7 +70,7 @@ def parse_overrides(
 
 
 def staged_qualifier(
-    repository: Repository, request: runs.Request, waiver: Waiver
+    repository: Repository, request: runs.Request, waiver: Waiver, *, verbose: bool
 ) -> Callable[[Path, Manifest], None]:
     """Return the function that qualifies a cut's staged files. Waived checks are not run.
 
@@ -96,7 +96,7 @@ def staged_qualifier(
             ledger.publish_to(store)
             if signer:
                 ledger.sign_with(signer)
-            run.complete(chosen, True, prepare)
+            replace(run, is_brief=not verbose).complete(chosen, True, prepare)
 
     return qualify
 

@@ -20,8 +20,8 @@ from cli.options.release_options import (
     repository_option,
 )
 from cli.progress.builds import log
+from release.rules.policy import DAYS, REBUILDERS
 from release.signing.keys import Keyring
-from release.signing.keys.policy import DAYS, REBUILDERS
 from release.workflows.hotfix.start import Request, Started, start
 from services.lib.release.version import Version, parse_version
 from services.lib.text.plural import counted

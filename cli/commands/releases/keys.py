@@ -17,6 +17,7 @@ from cli.options.key_services import service_option, service_uri, uri_option
 from cli.options.release_options import brand_dir, keys_dir, keys_option, now, prompt_secret
 from cli.paths import CallerPath, with_product_paths
 from release.contents.artifacts import DEFAULT_BRAND
+from release.rules.policy import LISTS, LONG, SHORT, QualificationPolicy
 from release.signing.keys import (
     KeyDirectory,
     KeysError,
@@ -31,7 +32,6 @@ from release.signing.keys import (
     write_keyring,
 )
 from release.signing.keys.keyring import FILE, KeyEntry
-from release.signing.keys.policy import LISTS, LONG, SHORT, QualificationPolicy
 from release.signing.keys.replacement import (
     online_keys,
     provide_online_keys,

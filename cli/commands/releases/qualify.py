@@ -40,10 +40,10 @@ from release.repository.bucket import BucketError, path_at
 from release.repository.channel_log import read_published
 from release.rules.checks import standing_failures
 from release.rules.gates import GateRules, stricter
+from release.rules.policy import GATED, LONG, SHORT, QualificationPolicy
 from release.rules.record import Status
 from release.signing.keys import KeyDirectory, open_signer
 from release.signing.keys.keyring import QUALIFIERS
-from release.signing.keys.policy import GATED, LONG, SHORT, QualificationPolicy
 from release.source_tree.git import WorkTree
 from services.lib.cli.table import table_lines
 from services.lib.release.version import parse_version

@@ -30,10 +30,10 @@ from release.source_tree import versions
 from release.workflows.bump import run as bumps
 from release.workflows.bump.errors import BumpError
 from release.workflows.bump.report import Report
+from release.workflows.cut.boot import boot_problems
 from services.lib.proc import run
 from services.lib.release import flavors
 from services.lib.text.plural import counted
-from tests.runner.release_check import boot_problems
 from tools.brand import Brand
 from tools.buildsystem import pants
 from tools.debian import commands, lock

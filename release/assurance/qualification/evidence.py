@@ -6,8 +6,9 @@ import hashlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+from release.assurance.qualification.statement import parse_result
 from release.repository.statements import StatementFolder
-from release.rules.result import Outcome, Result, parse_result
+from release.rules.result import Outcome, Result
 from release.signing.keys import KeyDirectory
 from release.signing.keys.keyring import QUALIFIERS
 from release.signing.sigstore import (

@@ -14,9 +14,9 @@ from release.manifest import Policy
 from release.publishing.export.oci import DirectoryDestination, Selection, export
 from release.repository import RefusedError, add, collect_garbage, promote, refresh, roll_out
 from release.rules.checks import Requirement, Waiver
+from release.rules.policy import ChannelRules, QualificationPolicy
 from release.rules.result import Outcome
 from release.signing.keys import KeyDirectory, KeysError
-from release.signing.keys.policy import ChannelRules, QualificationPolicy
 from release.signing.keys.source import generate
 from release.signing.sigstore import KeySigner
 from release.testkit import (

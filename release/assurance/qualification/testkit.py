@@ -9,16 +9,17 @@ from typing import Any
 
 from release.assurance.qualification.evidence import RESULTS
 from release.assurance.qualification.gate import gather_facts
+from release.assurance.qualification.statement import statement
 from release.manifest import Manifest, load_manifest
 from release.repository import Repository, promote, refresh
 from release.repository.publisher import PublishingCheckout
 from release.rules.checks import Requirement, Waiver
 from release.rules.gates import GateRules
+from release.rules.policy import QualificationPolicy
 from release.rules.requests import Overrides
-from release.rules.result import Outcome, Result, statement
+from release.rules.result import Outcome, Result
 from release.signing.keys import generate_keyring
 from release.signing.keys.keyring import QUALIFIERS, KeyEntry
-from release.signing.keys.policy import QualificationPolicy
 from release.signing.keys.source import generate
 from release.signing.sigstore import KeySigner
 from release.testkit import NOW, make_keys, publish

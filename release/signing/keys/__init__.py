@@ -12,7 +12,6 @@ The parts, from top to bottom:
     signers      signer classes that can sign a precomputed digest
     service      keys in AWS KMS, in Vault or OpenBao, or behind an external command
     keyring      parses `keyring.toml`, which assigns keys to roles
-    policy       the part of the keyring that says what a release needs to enter a channel
     pem_text     restores the line breaks of PEM text (RFC 7468), which CI secret stores often
                  change
     errors       the exceptions of this package

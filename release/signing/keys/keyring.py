@@ -26,7 +26,7 @@
 `root`, `targets`, `snapshot` and `timestamp` are the top-level TUF roles. `alpha`, `beta` and
 `stable` sign the metadata of their channels. `artifacts` signs the files of a release. The optional
 role `rebuilders` signs statements that a release was reproduced. The role `qualifiers` signs test
-results, which the optional table `[qualification]` requires; see `release.signing.keys.policy`.
+results, which the optional table `[qualification]` requires; see `release.rules.policy`.
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from release.rules.policy import EXEMPT, QualificationPolicy, parse_policy
 from release.signing.keys.errors import KeysError
-from release.signing.keys.policy import EXEMPT, QualificationPolicy, parse_policy
 from services.lib.release.version import STABLE, line_name_problem
 from services.lib.text import textfile, toml
 from services.lib.text.toml import StringFormat, Table

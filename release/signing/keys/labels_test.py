@@ -17,8 +17,8 @@ from securesystemslib.formats import encode_canonical
 from tuf.api.metadata import Metadata, Root
 
 from release.repository import Repository, refresh
+from release.rules.policy import QualificationPolicy
 from release.signing.keys import KeyDirectory, make_test_keyring, write_keyring
-from release.signing.keys.policy import QualificationPolicy
 from release.testkit import (
     NOW,
     ONE,

@@ -10,6 +10,7 @@ from pathlib import Path
 from tuf.api.exceptions import RepositoryError
 from tuf.api.metadata import Metadata, Root
 
+from release.rules.policy import QualificationPolicy
 from release.signing.keys.errors import KeysError
 from release.signing.keys.keyring import (
     ARTIFACTS,
@@ -21,7 +22,6 @@ from release.signing.keys.keyring import (
     parse_keyring,
     render_channel,
 )
-from release.signing.keys.policy import QualificationPolicy
 from release.signing.keys.source import generate
 from release.signing.keys.testkeys import NAMES, QUALIFIER, is_test_key
 from release.source_tree.settings import rewrite

@@ -14,6 +14,7 @@ The parts, from top to bottom:
     push             pushes the cut's commits before it publishes
     stage            manages the staging directory
     checks, modules  the checks that run before signing; the one for unused modules
+    boot             boots a disk image, for the check of that name
     architectures    refuses a release that lacks an architecture which its channel has
     secureboot       signs EFI binaries with a Secure Boot key that is not committed
 """

@@ -17,8 +17,8 @@ from release.manifest import Manifest, Release
 from release.repository import DeltaGenerator, Repository, State, add
 from release.repository.documents import location
 from release.rules.checks import Waiver
+from release.rules.policy import ALL
 from release.rules.requests import ReleaseFacts
-from release.signing.keys.policy import ALL
 from release.source_tree.git import WorkTree
 from release.workflows.cut.cut import (
     PROVENANCE,

@@ -11,10 +11,10 @@ from cli.options.release_options import now
 from cli.testkit import call
 from release.manifest import Policy
 from release.repository import Repository, add
+from release.rules.policy import QualificationPolicy
 from release.rules.result import Outcome
 from release.signing.keys import KeysError, generate_keyring
 from release.signing.keys.keyring import parse_keyring
-from release.signing.keys.policy import QualificationPolicy
 from release.signing.keys.setup import make_test_keyring
 from release.source_tree.versions import FILE
 from release.testkit import channel_of, make_keys, make_release

@@ -32,8 +32,8 @@ from cryptography.hazmat.primitives.asymmetric.utils import Prehashed
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from release.rules.policy import QualificationPolicy
 from release.signing.keys import KeyDirectory, generate_keyring
-from release.signing.keys.policy import QualificationPolicy
 from release.signing.keys.replacement import provide_online_keys
 from release.signing.keys.service import ServiceUri
 from release.testkit import make_keys

@@ -1,8 +1,8 @@
 import pytest
 
+from release.rules.policy import ChannelRules, OwnCheck, QualificationPolicy
 from release.signing.keys import KeysError, make_test_keyring
 from release.signing.keys.keyring import parse_keyring
-from release.signing.keys.policy import ChannelRules, OwnCheck, QualificationPolicy
 
 POLICY = QualificationPolicy(
     "long",
