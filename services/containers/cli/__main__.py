@@ -89,7 +89,7 @@ def run(argv: Sequence[str]) -> int:
 @report_errors(usage=UsageError)
 def main(argv: Sequence[str] | None = None) -> int:
     """Run gear and return its exit status."""
-    # A lost terminal or a `kill` acts like Ctrl-C, so that an unfinished change is undone.
+    # A lost terminal or a `kill` acts like Ctrl-C, so that no change is left half done.
     handlers = {
         number: signal.signal(number, signal.default_int_handler)
         for number in (signal.SIGHUP, signal.SIGTERM)

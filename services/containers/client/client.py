@@ -140,7 +140,7 @@ class Client:
             except BaseException as error:  # noqa: BLE001 - the calling thread raises it
                 crashes.append(error)
 
-        # This machine's items stay in the calling thread, so that Ctrl-C undoes a change.
+        # This machine's items stay in the calling thread, so that Ctrl-C reaches a change.
         hosts = sorted(groups, key=lambda host: not host.is_local)
         threads = [
             threading.Thread(target=work_in_thread, args=[h], daemon=True) for h in hosts[1:]

@@ -410,7 +410,9 @@ class _Deployment:
             store.save(after)
         except Slow as error:
             # The record has the version that runs, so that a rollback returns to the one before.
-            store.save(after := self._finished(steps, self._with_new_volumes(store.record, steps)))
+            with uninterrupted():
+                after = self._finished(steps, self._with_new_volumes(store.record, steps))
+                store.save(replace(after, due_jobs=rollout.due_jobs))
             way_back = self._order.rollback_command
             if not after.previous:
                 way_back = way_back.replace("--rollback", "--remove")
@@ -429,6 +431,7 @@ class _Deployment:
                     claims=pending.claims,
                     mounts=pending.mounts,
                     origin=stored.origin,
+                    due_jobs=stored.due_jobs,
                     rejected_images=self._rejected_images(steps, is_undone=True),
                 )
                 failures = rollout.undo()
@@ -507,6 +510,7 @@ class _Deployment:
             mounts=mounts,
             former_places=record.former_places - _places(mounts_of(steps)),
             rejected_images=self._rejected_images(steps, is_undone=False),
+            due_jobs=frozenset(),
         )
         if self._order.remove:
             former = record.former | records.component_names(record.deployed)

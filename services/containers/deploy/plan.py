@@ -351,9 +351,9 @@ def _definition_of(record: Record, name: str) -> tuple[Container | None, Variabl
 
 
 def _has_run(job: Step, record: Record) -> bool:
-    """Return whether the last deployment had the same release step."""
+    """Return whether the last deployment had the same release step, and has got as far as that."""
     old, variables = _definition_of(record, job.name)
-    if not (old and record.current):
+    if not (old and record.current) or job.name in record.due_jobs:
         return False
     old = replace(
         old, image_id=record.current.image_ids.get(job.name, ""), links=job.container.links

@@ -83,6 +83,8 @@ class Record:
     """The IDs of pulled images that were undone or rolled back. Their tags may still name them."""
     warned: frozenset[str] = frozenset()
     """The keys of the warnings about the file that have been given."""
+    due_jobs: frozenset[str] = frozenset()
+    """The release steps of `current` that a run has not reached, because a container was slow."""
 
     @property
     def deployed(self) -> Description:
@@ -149,6 +151,7 @@ def to_json(record: Record) -> dict[str, Any]:
         "OwnVolumes": sorted(record.own_volumes),
         "RejectedImages": sorted(record.rejected_images),
         "Warned": sorted(record.warned),
+        "DueJobs": sorted(record.due_jobs),
     }
 
 
@@ -179,6 +182,7 @@ def from_json(document: Any) -> Record:
                 frozenset(document.get("OwnVolumes", ())),
                 frozenset(document.get("RejectedImages", ())),
                 frozenset(document.get("Warned", ())),
+                frozenset(document.get("DueJobs", ())),
             )
     except (LookupError, TypeError, ValueError, AttributeError, StrakeError) as error:
         raise ApiError("the record is damaged") from error

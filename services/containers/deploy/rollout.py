@@ -9,6 +9,7 @@ from itertools import groupby
 from typing import Any
 
 from services.containers.api.errors import ApiError, Conflict, Slow
+from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
 from services.containers.client import Client
 from services.containers.deploy import plan
@@ -64,10 +65,19 @@ class Rollout:
     _has_failed: bool = field(default=False, init=False)
     _unattended: list[Step] = field(default_factory=list, init=False)
     """The steps whose containers were started, but have not been checked yet."""
+    _starting: list[Step] = field(default_factory=list, init=False)
+    """The steps whose containers have not passed their checks yet, awaited or not."""
+    _jobs_done: set[str] = field(default_factory=set, init=False)
 
     @property
     def has_begun(self) -> bool:
         return bool(self._changed or self._touched or self._released or self._arrived)
+
+    @property
+    def due_jobs(self) -> frozenset[str]:
+        """The release steps that the plan runs, and that have not succeeded yet."""
+        planned = frozenset(step.name for step in self.steps if step.action is Action.RUN)
+        return planned - self._jobs_done
 
     def apply(self) -> list[str]:
         """Make every change except the deletions, and return warnings.
@@ -79,6 +89,16 @@ class Rollout:
         try:
             return self._apply()
         except Slow:
+            raise
+        except KeyboardInterrupt:
+            with uninterrupted():
+                self._end_creations()
+                try:
+                    self._verify(Interrupted=self._starting)
+                except Slow:
+                    raise
+                except StrakeError:
+                    pass  # The host is older, or the undo will report what is wrong with it.
             raise
         except StrakeError:
             # The undo must not stop a container that is still migrating its data.
@@ -158,10 +178,7 @@ class Rollout:
         still in use, stays stopped.
         """
         errors: list[StrakeError] = []
-        self._has_failed = True
-        for lock in list(self._creating.values()):
-            with lock:  # After Ctrl-C, other threads may still wait for their hosts.
-                pass
+        self._end_creations()
 
         def attempt(function: Callable[..., None], *arguments: object) -> bool:
             try:
@@ -202,6 +219,13 @@ class Rollout:
         if self._released:
             self.say("undo: what a release step has done to the data stays")
         return errors
+
+    def _end_creations(self) -> None:
+        """After Ctrl-C, other threads may still wait for their hosts."""
+        self._has_failed = True
+        for lock in list(self._creating.values()):
+            with lock:
+                pass
 
     def _next(self, pending: Mapping[str, Sequence[Step]], needs: Mapping[str, set[str]]) -> str:
         """Choose a component. As in Compose, a project's services that can start at once do so."""
@@ -355,6 +379,7 @@ class Rollout:
         if step.is_job:
             self._released.add(step.component)
             self._call(step.machine, "POST", f"{step.name}/run", body)
+            self._jobs_done.add(step.name)
             return
         if step.before:
             self._touched[step.machine, step.name] = None
@@ -367,6 +392,7 @@ class Rollout:
             body = {"Links": [{"Id": step.name, "NetworkLinks": links}]}
             self.client.request(step.host, "POST", "/containers/links", body, progress=_quiet)
             return
+        self._starting.append(step)
         if step.action is Action.RESTART:
             self._call(step.machine, "POST", f"{step.name}/restart")
             return
@@ -405,6 +431,7 @@ class Rollout:
         return name not in listed
 
     def _verify_started(self, steps: Sequence[Step], **more_roles: Sequence[Step]) -> list[str]:
+        still_starting = [step for step in self._starting if step not in steps]
         steps = [step for step in steps if step.name not in self._healthy]
         needed = {name for step in self.steps for name in step.links_to}
         # In a network, others connect to ports that are not published.
@@ -413,6 +440,7 @@ class Rollout:
         ]
         started = [step for step in steps if step not in awaited]
         warnings = self._verify(Started=started, Needed=awaited, **more_roles)
+        self._starting = still_starting
         self._healthy.update(step.name for step in steps if self.wanted.one_host)
         return warnings
 

@@ -31,7 +31,7 @@ from services.containers.lifecycle.change import has_newer_variables, is_unfinis
 from services.containers.links import runtime as links
 from services.containers.model import documents
 from services.containers.model.container import DNS_PORT, Container
-from services.containers.model.names import check_image, check_name, podman_name
+from services.containers.model.names import canary_name, check_image, check_name, podman_name
 from services.containers.transfer.lookup import check_volume
 from services.containers.units import sockets
 from services.lib import files, proc
@@ -272,7 +272,8 @@ def _maintaining_holds(request: Request, path: Path, document: object) -> Iterat
 
 
 def _pending(container: Container) -> Iterator[str]:
-    if is_unfinished(container, store.find_variables(container.environment_id) or {}):
+    variables = store.find_variables(container.environment_id) or {}
+    if is_unfinished(container, variables) or network.process_of(canary_name(container.name)):
         yield "unfinished change"
     if has_newer_variables(container.name):
         yield "variables"

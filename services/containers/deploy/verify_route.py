@@ -6,11 +6,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from services.containers.api.errors import Slow
-from services.containers.api.messages import Request, Response, known_fields
+from services.containers.api.messages import Progress, Request, Response, known_fields
 from services.containers.host import local_images, network, systemd
 from services.containers.lifecycle import health, operations, store
 from services.containers.links import runtime as links
 from services.containers.model.container import Container
+from services.containers.model.names import canary_name
 
 LISTEN_WAIT_S = 10.0
 """How long a container without a health check gets to open its ports. It need not open them."""
@@ -29,9 +30,13 @@ def verify(request: Request) -> Response:
     problem is only a warning. Those that are also in `Unattended` were started with `NoWait`: they
     may restart until their peers are up, or finish. Raises Slow for a started container that must
     not be stopped, even if another one has failed.
+
+    Those in `Interrupted` are not awaited: Slow is raised if one must not be stopped right now.
     """
     types = dict.fromkeys(("Started", "Needed", "Affected", "Others"), list)
-    lists = known_fields(request.json(), "the request", Unattended=list, **types)
+    lists = known_fields(request.json(), "the request", Unattended=list, Interrupted=list, **types)
+    for name in lists.pop("Interrupted", ()):
+        _require_stoppable(str(name), request.progress)
     unattended = lists.pop("Unattended", ())
     roles = {str(name): role for role, names in lists.items() for name in names}
 
@@ -64,6 +69,22 @@ def verify(request: Request) -> Response:
         if isinstance(failure := result.exception(), Slow):
             raise failure
     return Response({name: result.result() for name, result in results.items()})
+
+
+def _require_stoppable(name: str, progress: Progress) -> None:
+    with store.locked(progress):  # An interrupted client's change goes on, on a server.
+        record = store.find(name)
+    if network.process_of(canary_name(name)) or (record and _may_be_migrating(record.container)):
+        raise Slow(f"{name} is not healthy yet, and keeps running: the command was interrupted")
+
+
+def _may_be_migrating(container: Container) -> bool:
+    if not health.can_write_data(container):
+        return False
+    if container.has_health_check:
+        return bool(health.problem(container))
+    listening = network.listening_ports(network.process_of(container.name))
+    return not (health.listens(container) and container.tcp_ports <= listening)
 
 
 def _problems(container: Container, role: str, *, is_unattended: bool) -> list[str]:

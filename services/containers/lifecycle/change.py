@@ -8,7 +8,6 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 
 from services.containers import units
-from services.containers.api.errors import Slow
 from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
 from services.containers.host import network, network_support, paths, storage, systemd
@@ -66,8 +65,8 @@ class Change:
     """The published ports on which the old version listened."""
     _reloaded: bool = field(default=False, init=False)
     _launched: bool = field(default=False, init=False)
-    _slowness: str = field(default="", init=False)
-    """Why the new version is not healthy yet, if it has been left running."""
+    _wait_ended_by: health.TimedOut | KeyboardInterrupt | None = field(default=None, init=False)
+    """Set if the new version is not healthy yet, and has been left running."""
 
     @property
     def new(self) -> Container:
@@ -76,7 +75,8 @@ class Change:
     def apply(self) -> bool:
         """Make the change, and return whether the container or its sockets were started.
 
-        Raises Slow if the change is made, but the container is not healthy yet.
+        If the new version can write data, neither the timeout nor Ctrl-C stops it while it starts.
+        Slow or KeyboardInterrupt is then raised without an undo.
         """
         old, new = self.old, self.new
         self._was_up = systemd.running([old.service, *sockets.socket_names(old)]) if old else ()
@@ -102,13 +102,9 @@ class Change:
                 outcome = "is not running"
             error.message = f"{new.name} {outcome if old else 'was not installed'}: {error.message}"
             raise
-        if self._slowness:
+        if cause := self._wait_ended_by:
             verb = "rollback" if old and self.record.previous == old else "stop"
-            raise Slow(
-                f"{new.name} is not healthy yet, and keeps running: {self._slowness}",
-                f"watch it with `gear logs -f {new.name}`; or go back",
-                command=f"gear {verb} {new.name}",
-            )
+            raise health.left_running(new.name, cause, f"gear {verb} {new.name}", self.progress)
         return started
 
     def _is_outdated(self, old: Container) -> bool:
@@ -164,10 +160,10 @@ class Change:
     def _await_health(self, ports: Collection[int], settle: float) -> None:
         try:
             health.wait(self.new, ports, settle, timeout=self.timeout)
-        except health.TimedOut as error:
+        except (health.TimedOut, KeyboardInterrupt) as error:
             if not health.can_write_data(self.new):
                 raise
-            self._slowness = error.message
+            self._wait_ended_by = error
 
     def _release(self) -> bool:
         """Run the release step, and return whether the old version was stopped for it."""
@@ -192,7 +188,8 @@ class Change:
         new, address = self.new, ""
         if network.process_of(old.name) and all(mount.read_only for mount in new.mounts):
             self.progress(f"Checking the new {new.name} beside the running one")
-            address = diversion.enter_context(handover.canary(new, self.variables, ports))
+            canary = handover.canary(new, self.variables, ports, self.timeout, self.progress)
+            address = diversion.enter_context(canary)
         self._write_units()
         diversion.enter_context(handover.diverted(old, new, address))
 

@@ -214,3 +214,14 @@ def _quick_clock(monkeypatch):
     now = itertools.count()
     clock = SimpleNamespace(monotonic=lambda: next(now), time=lambda: 0, sleep=lambda _: None)
     monkeypatch.setattr(health, "time", clock)
+
+
+@pytest.fixture
+def _ctrl_c_while_waiting(_quick_clock):
+    """Press Ctrl-C once, when a container has first failed its checks."""
+
+    def interrupt(seconds):
+        health.time.sleep = lambda _: None
+        raise KeyboardInterrupt
+
+    health.time.sleep = interrupt

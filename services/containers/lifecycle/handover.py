@@ -6,6 +6,9 @@ new connections go, while the container finishes its open ones and restarts:
 - to a canary, which is a second container of the new version that has passed the health check;
 - or nowhere, if the container has a writable volume, which two containers must not share. The rule
   then drops the first packet of each connection, and TCP sends it again until the rule is gone.
+
+A slow canary that can write data may be migrating a database, so it is left running beside the old
+version. The next attempt with that version waits for the same canary, and any other change ends it.
 """
 
 from __future__ import annotations
@@ -19,8 +22,9 @@ from dataclasses import replace
 from services.containers import units
 from services.containers.api.errors import ApiError
 from services.containers.api.interrupts import uninterrupted
+from services.containers.api.messages import Progress
 from services.containers.host import network, paths, systemd
-from services.containers.lifecycle import health
+from services.containers.lifecycle import health, inventory
 from services.containers.lifecycle.transaction import Transaction
 from services.containers.model.container import Container, Port
 from services.containers.model.environment import Variables
@@ -93,10 +97,13 @@ def _applied(commands: str) -> Iterator[None]:
 
 
 @contextmanager
-def canary(new: Container, variables: Variables, ports: Collection[int]) -> Iterator[str]:
+def canary(
+    new: Container, variables: Variables, ports: Collection[int], timeout: float, progress: Progress
+) -> Iterator[str]:
     """Run a healthy copy of a container without published ports, and yield its address.
 
-    Raises Unhealthy if it does not listen on `ports` or fails its check.
+    Raises Unhealthy if it does not listen on `ports` or fails its check, or Slow if it is left
+    running.
     """
     anonymous = new.anonymous()
     copy = replace(
@@ -111,19 +118,28 @@ def canary(new: Container, variables: Variables, ports: Collection[int]) -> Iter
     files = units.variable_files(copy, variables)
     text = quadlet.text(copy, variables, "--stop-timeout=2")
     files[quadlet.path(copy.name, paths.RUNTIME_QUADLETS)] = text
-    transaction = Transaction()
+    keeps_running = False
     try:
-        transaction.replace((), files)
-        systemd.reload()
-        health.launch(copy)
-        health.wait(copy, ports, health.SETTLE_S)
+        with Transaction() as transaction:
+            changed = transaction.replace(inventory.variable_files(copy.name), files)
+        if changed or not network.process_of(copy.name):
+            systemd.reload()
+            health.launch(copy)
+        try:
+            health.wait(copy, ports, health.SETTLE_S, timeout=timeout)
+        except (health.TimedOut, KeyboardInterrupt) as error:
+            keeps_running = health.can_write_data(copy)
+            if not keeps_running:
+                raise
+            name = f"{new.name} still serves as before; its new version beside it"
+            way_back = f"sudo systemctl stop {copy.service}"
+            raise health.left_running(name, error, way_back, progress) from None
         yield network.address_of(copy.podman_name)
     finally:
-        with uninterrupted():
-            _drain(network.process_of(copy.name), new.ports)
-            systemd.stop([copy.service])
-            transaction.undo()
-            systemd.reload()
+        if not keeps_running:
+            with uninterrupted():
+                _drain(network.process_of(copy.name), new.ports)
+                inventory.remove(copy.name, list(files))
 
 
 def _drain(pid: int, ports: Sequence[Port]) -> None:

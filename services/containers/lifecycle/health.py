@@ -7,7 +7,8 @@ import socket
 import time
 from collections.abc import Collection
 
-from services.containers.api.errors import ApiError
+from services.containers.api.errors import ApiError, Slow
+from services.containers.api.messages import Progress
 from services.containers.host import local_images, network, systemd
 from services.containers.lifecycle import store
 from services.containers.model.container import DEFAULT_HEALTH_TIMEOUT_S, Container
@@ -87,6 +88,8 @@ def listens(container: Container) -> bool:
 
 def can_write_data(container: Container) -> bool:
     """Return whether stopping a container may cut a migration short, here or in a database."""
+    if not (pid := network.process_of(container.name)):
+        return False
     networks = {joined.name for joined in container.settings.networks}
     neighbours = (
         other
@@ -96,8 +99,19 @@ def can_write_data(container: Container) -> bool:
     mounts = (mount for member in (container, *neighbours) for mount in member.mounts)
     if container.links or any(not mount.read_only for mount in mounts):
         return True
-    pid = network.process_of(container.name)
     return bool(network.busy_ports(pid) - network.listening_ports(pid))
+
+
+def left_running(
+    name: str, cause: TimedOut | KeyboardInterrupt, way_back: str, progress: Progress
+) -> Slow | KeyboardInterrupt:
+    """Return what to raise when the wait for a container has ended, and it is not stopped."""
+    fact = f"{name} is not healthy yet, and keeps running"
+    if isinstance(cause, KeyboardInterrupt):
+        progress(f"{fact}; to go back: {way_back}")
+        return cause
+    hint = f"watch it with `{cause.command} -f`; or go back"
+    return Slow(f"{fact}: {cause.message}", hint, command=way_back)
 
 
 def _timeout_of(container: Container) -> float:

@@ -226,6 +226,8 @@ def stop(name: str, progress: Progress, *, wait: bool = True) -> Container:
         before = store.get(name)
         old, new = before.container, replace(before.container, started=False)
         running = _running_units(old)
+        if network.process_of(canary_name(name)):
+            inventory.remove_leftovers([canary_name(name)])
         existing = inventory.all_volumes() if old.named_volumes else []
         used = before.used_volumes | old.named_volumes.intersection(existing)
         try:
@@ -337,7 +339,8 @@ def _install(
 ) -> Result:
     """Complete a definition and apply it. If `variables` is None, the stored ones stay."""
     old, name = before.container if before else None, request.container.name
-    inventory.remove_leftovers([canary_name(name), *([] if old else [name])])
+    if not old:
+        inventory.remove_leftovers([name])
     others = _others(name)
     new = _admitted(before, request, image, others)
     stored = store.find_variables(new.environment_id)
@@ -375,6 +378,7 @@ def _install(
             no_wait=request.no_wait,
             timeout=request.timeout,
         ).apply()
+    inventory.remove_leftovers([canary_name(name)])
     if request.history and record.previous and local_images.find_image(record.previous.image_id):
         local_images.pin(record.previous.image_id)
     return Result(new, started or record != before, started)

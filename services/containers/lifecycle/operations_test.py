@@ -164,6 +164,17 @@ def test_ctrl_c_undoes_the_change(host):
     assert host.snapshot() == before
 
 
+@pytest.mark.parametrize(("flags", "image"), [("-v /data", "sick"), ("", "web:1")])
+@pytest.mark.usefixtures("_ctrl_c_while_waiting")
+def test_ctrl_c_leaves_a_slow_container_running_if_it_has_data(host, flags, image):
+    host.gear(f"{WEB} {flags}")
+    host.gear(f"install sick web {flags} --health-cmd x", status=130)
+    assert ("to go back: gear rollback web" in host.stderr) == bool(flags)
+    assert host.image_of("web") == image
+    host.reboot()
+    assert host.image_of("web") == image
+
+
 def test_concurrent_installs_get_different_ports_and_users(host):
     body = b'{"Image": "web:1", "Isolate": true, "Ports": [{"Internal": 80}]}'
     requests = [Request("PUT", f"/container/c{n}", body=body) for n in range(6)]

@@ -74,6 +74,38 @@ def test_a_slow_service_keeps_running_and_the_error_has_the_way_back(host, deplo
     assert host.image_of("shop-db-1") == "web:1"
 
 
+@pytest.mark.parametrize("is_first", [False, True])
+@pytest.mark.usefixtures("_ctrl_c_while_waiting")
+def test_ctrl_c_leaves_a_slow_service_running(host, deploy, is_first):
+    if not is_first:
+        deploy()
+    assert "keeps running: the command was interrupted" in deploy(image="sick", status=1)
+    assert (host.image_of("shop-db-1"), host.events[-1]) == ("sick", "start shop-db-1")
+    host.gear(host.stderr.rpartition(": gear ")[2])
+    assert host.image_of("shop-db-1") == (None if is_first else "web:1")
+
+
+@pytest.mark.usefixtures("_quick_clock", "deploy")
+def test_a_release_step_after_a_slow_service_runs_in_the_next_deployment(host):
+    file = host.root / "compose.yaml"
+    text = """
+name: shop
+services:
+  db: {{image: "{}", healthcheck: {{test: ok}}, volumes: [/data]}}
+  migrate: {{image: "web:1", command: {}, depends_on: [db]}}
+  web: {{image: "web:1", depends_on: {{migrate: {{condition: service_completed_successfully}}}}}}
+"""
+    file.write_text(text.format("web:1", "first"))
+    host.gear(f"deploy {file}")
+    file.write_text(text.format("sick", "second"))
+    host.gear(f"deploy {file}", status=1)
+    assert "run second" not in host.events
+    host.running["shop-db-1"] = ("web:2", "")
+    for _ in range(2):
+        host.gear(f"deploy {file}")
+        assert host.events.count("run second") == 1
+
+
 @pytest.mark.usefixtures("_quick_clock")
 def test_an_image_whose_pull_was_undone_is_not_tried_again_unasked(host, deploy, monkeypatch):
     deploy()
