@@ -10,6 +10,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from tuf.api.exceptions import DownloadError
 
@@ -28,6 +29,7 @@ _NEWEST = 10
 _WATCHED = 2
 """The releases of a channel whose files are looked for at a URL again at every reading."""
 _PRUNED = "x-strake-pruned"
+_CHANNEL_NOTES = "x-strake-notes"
 _MAX_NOTES = 64 * 1024
 
 
@@ -97,7 +99,7 @@ def read(
                     missing.add(key)
                 elif rank < _NEWEST and not packages[key[1]].release_notes:
                     old = previous.packages[key[1]] if previous and key in previous.served else None
-                    notes = old.release_notes if old else _notes(session, *key)
+                    notes = _notes(session, channel.name, packages[key[1]], old, bool(unchanged))
                     packages[key[1]] = replace(packages[key[1]], release_notes=notes)
         names, snapshot = tuple(channel.name for channel in channels), session.snapshot.version
         lists = advisories.read(session, names, previous.advisories if previous else Advisories())
@@ -165,8 +167,49 @@ def _is_pruned(session: trust.Session, channel: str, offer: trust.Offer) -> bool
     return False
 
 
-def _notes(session: trust.Session, channel: str, version: str) -> str:
-    """Return a release's notes, or "" if it has none or the repository leaves them out."""
+def _notes(
+    session: trust.Session, channel: str, package: Package, old: Package | None, unchanged: bool
+) -> str:
+    """Return what a release changes in each of its channels, or else its own notes.
+
+    `old` is the release at the previous reading. A promotion since then has added notes.
+    """
+    if old and unchanged:
+        return old.release_notes
+    texts = {
+        name: text
+        for name, offer in package.offers.items()
+        if not offer.withdrawn and (text := _channel_notes(session, name, package.version))
+    }
+    if not texts:
+        return old.release_notes if old else _own_notes(session, channel, package.version)
+    share = _MAX_NOTES // len(texts)
+    parts = (f"# In {name}\n\n{text}\n\n"[:share] for name, text in texts.items())
+    return "\n\n".join(part.rstrip() for part in parts).replace("\0", "")[:_MAX_NOTES]
+
+
+def _channel_notes(session: trust.Session, channel: str, version: str) -> str:
+    """Return the notes that a channel has signed for a release. Older tools wrote none."""
+    with contextlib.suppress(trust.TrustError, LookupError, TypeError):
+        if role := session.role(release_role(channel, version)):
+            return "\n\n".join(map(_as_text, role.unrecognized_fields.get(_CHANNEL_NOTES, ())))
+    return ""
+
+
+def _as_text(notes: Mapping[str, Any]) -> str:
+    """Return one entry of a channel's notes: the vendor's text, and then the lists of changes."""
+    scope = "The first release in this channel."
+    if notes["since"]:
+        scope = f"Changes from {notes['since']} to {notes['version']}."
+    sections = (
+        "\n".join([f"## {section['title']}", "", *(f"- {line}" for line in section["lines"])])
+        for section in notes["sections"]
+    )
+    return "\n\n".join(filter(None, (notes["text"], scope, *sections)))
+
+
+def _own_notes(session: trust.Session, channel: str, version: str) -> str:
+    """Return a release's notes file, or "" if it has none or the repository leaves them out."""
 
     def text(name: str) -> str:
         target = session.find(target_path(channel, version, name))
