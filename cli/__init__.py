@@ -13,6 +13,7 @@ The parts, from top to bottom:
     hints                  suggested commands that can be pasted into a shell
     app                    the top-level click group
     program_group, groups  the group `run`; the class of commands that have subcommands
+    option_sections        the class of commands whose help groups their options
     reference              generates the manual's reference
     command_table          the top-level commands, which `--help` lists without importing them
     remote                 the global `--remote` options

@@ -28,6 +28,7 @@ from cli.commands.releases.gate import (
 from cli.commands.releases.package import make_packages
 from cli.commands.system.build import run_build
 from cli.hints import suggest
+from cli.option_sections import SectionedCommand
 from cli.options.architectures import drop_option
 from cli.options.channel_name import require_channel
 from cli.options.checkout import open_checkout, regressions_option, warn_if_unsupported
@@ -78,8 +79,21 @@ from tests.runner import runs
 from tools.brand import Brand, load_brand
 from tools.workspace import repo_root, store_dir
 
+_HELP_SECTIONS = {
+    "Version and rollout": ("--version", "--rollout", "--barrier"),
+    "Repository and keys": (
+        "--brand",
+        "--repository",
+        "--new-repository",
+        "--keys",
+        "--trust-config",
+        "--rebuilders",
+    ),
+    "Waivers": ("--waive", "--why", "--allow-regressions", "--drop-flavor", "--drop-architecture"),
+}
 
-@click.command()
+
+@click.command(cls=SectionedCommand, sections=_HELP_SECTIONS)
 @click.argument("channel", type=CHANNEL, metavar="CHANNEL")
 @click.option("--version", "requested", help="Cut this version instead of the next one.")
 @barrier_option
