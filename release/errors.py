@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from services.lib.errors import StrakeError
 
+FIRST_CUT = "a first cut, which compiles a kernel unless the brand has only the metal flavor"
+"""What a hint says before it suggests a first cut, which can take an hour."""
+
 
 class ReleaseError(StrakeError):
     """A release cannot be built, signed, published or verified."""

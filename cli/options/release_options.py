@@ -21,6 +21,7 @@ from cli.options.completers import brand_names, complete_brands
 from cli.paths import CallerPath, assembled_product, resolve_from_caller
 from cli.publication import CommandRepository
 from release.contents.artifacts import BRANDS, DEFAULT_BRAND, FORMATS_FILE
+from release.errors import FIRST_CUT
 from release.publishing import theme as face
 from release.publishing.diff import read_slot
 from release.publishing.site import publish as site
@@ -246,8 +247,7 @@ def existing_repository(given: Path | None, brand: str) -> Path:
     other = f"there is one in {shell_path(default)}; or " if Store(default).exists() else ""
     raise RepositoryError(
         f"no repository in {directory}",
-        f"{other}create one with a first cut, which compiles a kernel unless the brand has only"
-        " the metal flavor",
+        f"{other}create one with {FIRST_CUT}",
         command="./strake cut alpha",
     )
 

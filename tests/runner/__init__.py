@@ -4,7 +4,7 @@ The parts, from top to bottom:
 
     runs                    sets up a run for each kind of subject
     runner                  runs what has no result yet
-    ledger                  the results so far, from which an interrupted run resumes
+    result_log              the results so far, from which an interrupted run resumes
     progress, report        show a run; write it up
     execute, release_check  run one check as a process; that process for `keys` and `boot`
     definitions             compares a checkout's checks with those that a repository requires

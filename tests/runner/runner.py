@@ -29,8 +29,8 @@ from services.lib.runtime import locks
 from tests.runner import logs, progress, report
 from tests.runner.errors import QualifyError
 from tests.runner.execute import EVIDENCE, LOG, Setting, execute, tail
-from tests.runner.ledger import Ledger
 from tests.runner.plan import Job
+from tests.runner.result_log import ResultLog
 from tests.runner.verdict import Verdict
 
 Prepare = Callable[[Path, Sequence[Job]], AbstractContextManager[Setting]]
@@ -55,7 +55,7 @@ class Run:
     title: str
     theme: Theme
     directory: Path
-    ledger: Ledger
+    result_log: ResultLog
     jobs: Sequence[Job]
     clock: Callable[[], datetime.datetime]
     previous: str = ""
@@ -67,7 +67,7 @@ class Run:
         """Return the state of a check."""
         if job.is_foreign and (job.own or job.inputs):
             return Finding(job.name, Status.MISSING, "this checkout's is not the published one")
-        return judge_check(job.requirement, self.ledger.results, self.previous, self.clock())
+        return judge_check(job.requirement, self.result_log.results, self.previous, self.clock())
 
     def record(self) -> Record:
         """Return the state of all checks."""
@@ -120,7 +120,7 @@ class Run:
                 logs.copy(source, self.directory, (job.name for job in self.jobs))
 
     def _run_all(self, pending: Sequence[Job], prepare: Prepare) -> None:
-        key = hashlib.sha256(f"{self.ledger.release} {self.previous}".encode()).hexdigest()
+        key = hashlib.sha256(f"{self.result_log.release} {self.previous}".encode()).hexdigest()
         subject = self.directory / f"subject-{key[:12]}"
         for stale in set(self.directory.glob(_SUBJECTS)) - {subject}:
             shutil.rmtree(stale)
@@ -165,12 +165,12 @@ class Run:
             progress.log(f"  its output, consoles and journals are in {directory}")
 
     def _add(self, job: Job, found: Verdict, seconds: int) -> Result:
-        earlier = relevant(job.requirement, self.ledger.results, self.previous)
+        earlier = relevant(job.requirement, self.result_log.results, self.previous)
         failures = {key: each for key, each in earlier.items() if each.outcome is Outcome.FAILED}
         result = Result(
             check=job.name,
             outcome=found.outcome,
-            release=self.ledger.release,
+            release=self.result_log.release,
             finished=self.clock(),
             seconds=seconds,
             detail=found.detail,
@@ -185,7 +185,7 @@ class Run:
             result = replace(result, outcome=Outcome.RETRIED, detail=detail, retries=(*failures,))
         said = {(each.outcome, each.detail) for each in earlier.values()}
         if result.outcome is not Outcome.SKIPPED or (result.outcome, result.detail) not in said:
-            self.ledger.add(result)  # A timer would otherwise add the same skip every day.
+            self.result_log.add(result)  # A timer would otherwise add the same skip every day.
         return result
 
     def _output_of_failure(self, job: Job) -> str:
@@ -193,11 +193,11 @@ class Run:
         return "\n".join(line for log in last if log.is_file() for line in tail(log))
 
     def write_reports(self) -> None:
-        """Write the reports of the ledger's current results."""
+        """Write the reports of the current results."""
         rows = []
         for job in self.jobs:
             finding = self.finding(job)
-            results = [self.ledger.results[digest] for digest in finding.results]
+            results = [self.result_log.results[digest] for digest in finding.results]
             seconds = sum(each.seconds for each in results)
             output = self._output_of_failure(job) if finding.status is Status.FAILED else ""
             rows.append(report.Row(finding, job.row.summary, seconds, output))

@@ -24,8 +24,8 @@ from services.lib.trust import Session
 from tests.runner import progress, subjects
 from tests.runner.definitions import AUDIT
 from tests.runner.execute import Setting
-from tests.runner.ledger import Ledger, SignedLedger
 from tests.runner.plan import Job
+from tests.runner.result_log import ResultLog, SignedResultLog
 from tests.runner.runner import Prepare, Run
 from tests.runner.signer import hidden_variables
 from tests.runner.subjects import Published
@@ -60,11 +60,11 @@ class Request:
         """Return the run's directory."""
         return self.output or self.root / OUTPUT / f"{self.brand.id}_{subject}"
 
-    def run(self, what: str, ledger: Ledger, previous: str = "") -> Run:
-        """Return the run that adds to a ledger."""
-        title, directory = f"{what} for {self.channel}", ledger.folder.parent
+    def run(self, what: str, result_log: ResultLog, previous: str = "") -> Run:
+        """Return the run that adds to a result log."""
+        title, directory = f"{what} for {self.channel}", result_log.folder.parent
         look, facts = theme.load(self.brand.directory), _environment(self.root)
-        return Run(title, look, directory, ledger, self.jobs, self.clock, previous, facts)
+        return Run(title, look, directory, result_log, self.jobs, self.clock, previous, facts)
 
     def setting(
         self, source: Callable[[], Path], subject: Path | None, fields: dict[str, str]
@@ -78,7 +78,7 @@ class Request:
 
 def of_published(
     request: Request, release: Published, location: str
-) -> tuple[Run, SignedLedger, Prepare]:
+) -> tuple[Run, SignedResultLog, Prepare]:
     """Set up the run for a release in the repository at `location`. Raises TrustError."""
 
     def fetch(subject: Path) -> Path:
@@ -89,7 +89,7 @@ def of_published(
 
 def of_staged(
     request: Request, directory: Path, manifest: Manifest, session: Session | None
-) -> tuple[Run, SignedLedger, Prepare]:
+) -> tuple[Run, SignedResultLog, Prepare]:
     """Set up the run for the staged files of a cut. `session` is None before the first release."""
     head = WorkTree(request.root).head
     return _of_release(request, manifest, session, lambda _: directory, head, "")
@@ -104,7 +104,9 @@ def of_work_tree(
         GitError: the tree is not a git repository.
     """
     root = request.root
-    ledger = Ledger(request.directory("work-tree"), subjects.work_tree_digest(WorkTree(root)))
+    result_log = ResultLog(
+        request.directory("work-tree"), subjects.work_tree_digest(WorkTree(root))
+    )
 
     @contextmanager
     def prepare(subject: Path, pending: Sequence[Job]) -> Iterator[Setting]:
@@ -118,7 +120,7 @@ def of_work_tree(
             fields = {"version": str(versions.load(root).version), "brand": request.brand.id}
             yield request.setting(lambda: root, None, {**fields, "channel": request.channel})
 
-    return request.run("the work tree", ledger), prepare
+    return request.run("the work tree", result_log), prepare
 
 
 def _of_release(
@@ -128,10 +130,10 @@ def _of_release(
     fetch: Callable[[Path], Path],
     commit: Callable[[], str],
     location: str,
-) -> tuple[Run, SignedLedger, Prepare]:
+) -> tuple[Run, SignedResultLog, Prepare]:
     version, directory = manifest.version, request.directory(manifest.version)
     published = _listed_results(session, version) if session else ()
-    ledger = SignedLedger(directory, manifest, published, qualifiers(request.keys))
+    result_log = SignedResultLog(directory, manifest, published, qualifiers(request.keys))
     before = subjects.previous(session, request.channel, version) if session else None
 
     @contextmanager
@@ -156,7 +158,7 @@ def _of_release(
             yield request.setting(source, subject, fields)
 
     previous = before.manifest.digest if before else ""
-    return request.run(str(version), ledger, previous), ledger, prepare
+    return request.run(str(version), result_log, previous), result_log, prepare
 
 
 def _listed_results(session: Session, version: Version) -> Iterator[tuple[str, bytes]]:

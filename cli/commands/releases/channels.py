@@ -43,6 +43,7 @@ from release.assurance.advisories import publish as advisories
 from release.assurance.qualification.published import in_directory
 from release.assurance.verify.rules import violations_in_directory
 from release.contents.delta.sandboxed import generate_delta
+from release.errors import FIRST_CUT
 from release.manifest import Policy
 from release.repository import DeltaGenerator, Repository, RepositoryError, State, retention, served
 from release.repository.garbage import require_grace_period
@@ -574,7 +575,9 @@ def _state(repo: Repository) -> State:
     state = repo.state()
     if state is None:
         raise RepositoryError(
-            f"no repository in {repo.store.directory}", "create one", command="./strake cut alpha"
+            f"no repository in {repo.store.directory}",
+            f"create one with {FIRST_CUT}",
+            command="./strake cut alpha",
         )
     return state
 

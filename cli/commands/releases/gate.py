@@ -39,8 +39,9 @@ def waiver_options(function: _Command) -> _Command:
         metavar="NAME",
         multiple=True,
         shell_complete=complete_checks,
-        help="Publish without a check, days, rebuilders or all of those, or accept a loss such as "
-        "package:podman; may be repeated.",
+        help="Publish although a requirement is not met. NAME is a check's name, days (the "
+        "waiting time), rebuilders, or all for those three. It can also name a loss to accept, "
+        "such as package:podman. May be repeated.",
     )(why(function))
 
 
@@ -89,13 +90,13 @@ def staged_qualifier(
         root = keys.complete_roots()[-1].to_bytes()
         opened = history_session(str(store.directory), "", root) if store.exists() else None
         with opened or nullcontext() as session:
-            run, ledger, prepare = runs.of_staged(
+            run, result_log, prepare = runs.of_staged(
                 replace(request, jobs=jobs), directory, manifest, session
             )
-            ledger.include(RESULTS.read(store, manifest.version))
-            ledger.publish_to(store)
+            result_log.include(RESULTS.read(store, manifest.version))
+            result_log.publish_to(store)
             if signer:
-                ledger.sign_with(signer)
+                result_log.sign_with(signer)
             replace(run, is_brief=not verbose).complete(chosen, True, prepare)
 
     return qualify

@@ -73,13 +73,13 @@ def hotfix(
     ./strake hotfix stable --channel lts2027    start a long-term line from stable
     """
     own = load_brand(brand_dir(brand))
-    base: Version | str = parse_version(release.removeprefix("v")) if "." in release else release
+    wanted: Version | str = parse_version(release.removeprefix("v")) if "." in release else release
     repo = open_repository(repository, keys, brand)
-    for name in (base, channel):
+    for name in (wanted, channel):
         if isinstance(name, str):
             require_channel(name, own, repo.keys.keyring)
     checkout = open_checkout(repo_root(), brand)
-    request = Request(checkout, own, repo, base, store_dir(), channel or "", without_gate)
+    request = Request(checkout, own, repo, wanted, store_dir(), channel or "", without_gate)
     started = start(request, log)
     warn_if_unsupported(own, started.channel, now())
     if as_json:

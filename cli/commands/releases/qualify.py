@@ -52,7 +52,7 @@ from services.lib.trust.layout import CHANNELS, previous_channel
 from tests.runner import needs, plan, report, runs, subjects
 from tests.runner.definitions import checkout_gates, jobs_for, require_committed
 from tests.runner.errors import QualifyError
-from tests.runner.ledger import SignedLedger
+from tests.runner.result_log import SignedResultLog
 from tests.runner.runner import Run
 from tests.runner.signer import qualifier, secret_variables
 from tools.brand import load_brand
@@ -274,43 +274,43 @@ def _qualify_release(
     location: str,
     additions: Sequence[Path],
 ) -> None:
-    run, ledger, prepare = runs.of_published(request, release, location)
+    run, result_log, prepare = runs.of_published(request, release, location)
     gate = read_published(release.session, now(), [request.channel]).channel(request.channel).gate
-    failures = () if choice.shard else standing_failures(ledger.results)
+    failures = () if choice.shard else standing_failures(result_log.results)
     request, chosen = choice.apply(request, policy, gate, [failure.name for failure in failures])
     run = replace(run, jobs=request.jobs, again=choice.again)
     version, channel = release.manifest.version, request.channel
-    for text in ledger.rejected:
+    for text in result_log.rejected:
         click.echo(f"not counted: {text}", err=True)
     store = None if choice.list_only else _writable_store(release.session, location)
     if store or os.path.isdir(location):  # Like `promote`, do not rely on the index.
-        ledger.include(RESULTS.read(store or Store(Path(location)), version))
+        result_log.include(RESULTS.read(store or Store(Path(location)), version))
     if choice.list_only:
         _print(run, chosen, choice, str(version), channel)
         return
     if store:
-        ledger.publish_to(store)
+        result_log.publish_to(store)
     elif additions:
         raise QualifyError(
             f"cannot add results to {location}", "pass a writable directory or bucket"
         )
     if additions:
-        _add(ledger, additions)
+        _add(result_log, additions)
         run.add_logs(additions)
         chosen = ()
     elif run.pending(chosen, choice.retry):
         require_committed(request.root, request.brand, chosen)
         here = resolve_from_caller(Path())
         given = open_signer(request.key, here, prompt_secret) if request.key else None
-        ledger.sign_with(qualifier(request.keys, given))
+        result_log.sign_with(qualifier(request.keys, given))
     run.complete(chosen, choice.retry, prepare)
     if store:  # Other shards may have added results meanwhile.
-        ledger.include(RESULTS.read(store, version))
-        ledger.publish_to(store)
+        result_log.include(RESULTS.read(store, version))
+        result_log.publish_to(store)
         run.write_reports()
     _print(run, request.jobs, choice, str(version), channel)
     again = f"./strake qualify {version} --channel {channel}"
-    if ledger.unpublished:
+    if result_log.unpublished:
         add = f"{again} --add {shell_path(run.directory)}"
         click.echo(f"copy the results to the repository's host, and add them: {add}", err=True)
     if additions:
@@ -319,12 +319,12 @@ def _qualify_release(
     required = [job for job in request.jobs if job.published]
     if left := sum(run.finding(job).blocks for job in required):
         suggest(f"{channel} requires {left} more", command=again, err=True)
-    elif failed := ", ".join(failure.name for failure in standing_failures(ledger.results)):
+    elif failed := ", ".join(failure.name for failure in standing_failures(result_log.results)):
         raise QualifyError(
             f"{version} has also failed {failed}, which keeps it out of {channel}",
             "retry that in a checkout that has the check",
         )
-    elif not ledger.unpublished and release.channel != channel:
+    elif not result_log.unpublished and release.channel != channel:
         promote = f"./strake promote {version} {release.channel} {channel}"
         suggest(f"{version} has passed the checks of {channel}", command=promote, err=True)
 
@@ -364,10 +364,10 @@ def _qualify_work_tree(
         _exit_unless_met(run, chosen, "")
 
 
-def _add(ledger: SignedLedger, paths: Sequence[Path]) -> None:
-    before = len(ledger.results)
-    ledger.add_files(paths)
-    click.echo(f"added {len(ledger.results) - before} new results", err=True)
+def _add(result_log: SignedResultLog, paths: Sequence[Path]) -> None:
+    before = len(result_log.results)
+    result_log.add_files(paths)
+    click.echo(f"added {len(result_log.results) - before} new results", err=True)
 
 
 def _print(

@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from release.errors import FIRST_CUT
 from release.repository import DamagedError, Repository, State
 from release.source_tree import versions
 from release.source_tree.git import GitError
@@ -30,7 +31,7 @@ class Request:
     """The parameters of a hotfix.
 
     Attributes:
-        base: a version, or the channel whose current release is meant.
+        release: the version to fix, or the channel whose current release is meant.
         channel: the channel that the hotfix is for. If it is empty, that of the release is used.
         store: the cache of Debian packages.
         without_gate: accept tools that are too old to run the channel's checks.
@@ -39,7 +40,7 @@ class Request:
     checkout: Checkout
     brand: Brand
     repository: Repository
-    base: Version | str
+    release: Version | str
     store: Path
     channel: str = ""
     without_gate: bool = False
@@ -83,13 +84,15 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
     request.repository.store.refuse_moved()  # An old release's cut would publish in the old copy.
     state = request.repository.state()
     if state is None:
-        raise HotfixError("nothing is published yet", command="./strake cut alpha")
+        raise HotfixError(
+            "nothing is published yet", f"start with {FIRST_CUT}", command="./strake cut alpha"
+        )
     carry.require_current_keys(request.repository.keys)
-    version, holders = _locate(state, request.base)
+    version, holders = _locate(state, request.release)
     built, commit = _commit(request, state, version, holders)
     file = _version_file(checkout, commit)
     channel = request.channel or (
-        request.base if isinstance(request.base, str) else file.line or holders[0]
+        request.release if isinstance(request.release, str) else file.line or holders[0]
     )
     versions.require_channel(file, channel)
     tools = Tools.at(checkout.built, built)
@@ -108,28 +111,28 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
     return Started(version, channel, branch, commit, previous, bool(existing), restored, tools)
 
 
-def _locate(state: State, base: Version | str) -> tuple[Version, list[str]]:
+def _locate(state: State, release: Version | str) -> tuple[Version, list[str]]:
     """Return the version, and the channels that offer it or else have withdrawn it."""
     names = recommended_first(state.channel_names())
     channels = {name: found for name in names if (found := state.channel(name))}
-    if isinstance(base, str):
-        if base in channels and (current := channels[base].current):
-            return current.version, [base]
-        if base in CHANNELS:
-            raise HotfixError(f"{base} has no release", "list them", command="./strake channels")
+    if isinstance(release, str):
+        if release in channels and (current := channels[release].current):
+            return current.version, [release]
+        if release in CHANNELS:
+            raise HotfixError(f"{release} has no release", "list them", command="./strake channels")
         raise HotfixError(
-            f"{base} has no release",
+            f"{release} has no release",
             "start it from stable",
-            command=f"./strake hotfix stable --channel {base}",
+            command=f"./strake hotfix stable --channel {release}",
         )
-    holders = [name for name, each in channels.items() if each.offer(base)] or [
-        name for name, each in channels.items() if any(w.version == base for w in each.withdrawn)
+    holders = [name for name, each in channels.items() if each.offer(release)] or [
+        name for name, each in channels.items() if any(w.version == release for w in each.withdrawn)
     ]
     if not holders:
         raise HotfixError(
-            f"no channel contains {base}", "list the releases", command="./strake channels"
+            f"no channel contains {release}", "list the releases", command="./strake channels"
         )
-    return base, holders
+    return release, holders
 
 
 def _commit(

@@ -22,7 +22,7 @@ from tests.runner.report import JUNIT
 FOLDER = "results"
 
 
-class Ledger:
+class ResultLog:
     """Unsigned results about a work tree, in a run's directory.
 
     Attributes:
@@ -57,7 +57,7 @@ class Ledger:
             self._results[hashlib.sha256(data).hexdigest()] = result
 
 
-class SignedLedger(Ledger):
+class SignedResultLog(ResultLog):
     """Signed results about a release: those of its repository, and those of a run's directory.
 
     Attributes:
