@@ -141,7 +141,7 @@ class MachineIndex:
         self, key: Key, value: str, excluded: frozenset[int] | set[int], apart: str
     ) -> tuple[MachineRecord, int] | None:
         (scheduling_class, ports, _), hosts = key, self.hosts
-        taken = [self.ports[port] for port in ports if port in self.ports]
+        taken = [self.ports[port] for port in ports if port in self.ports] if ports else ()
         passed_over: list[MachineRecord] = []
 
         def is_feasible(host: MachineRecord) -> bool:
@@ -165,8 +165,8 @@ class MachineIndex:
         found = ranking.first(fits)
         best = None if found is None else hosts[found]
         if passed_over and (best is None or apart in best.instances or scheduling_class.affinities):
-            candidates = list(filter(is_feasible, [*passed_over, best] if best else passed_over))
-            best = _with_fewest(apart, candidates, scheduling_class) if candidates else None
+            ranked = [*passed_over, best] if best else passed_over
+            best = _with_fewest(apart, ranked, scheduling_class, is_feasible)
         return None if best is None else (best, len(ranking))
 
     def _spread(self, template: str, spread: str) -> SpreadCounts:
@@ -218,10 +218,16 @@ class MachineIndex:
 
 
 def _with_fewest(
-    template: str, ranked: list[MachineRecord], scheduling_class: SchedulingClass
-) -> MachineRecord:
-    """Return the first host with the fewest instances, among those as preferred as the first."""
-    score = scheduling_class.affinity_score
-    wanted = score(ranked[0].machine.metadata)
-    preferred = (host for host in ranked if score(host.machine.metadata) >= wanted)
-    return min(preferred, key=lambda host: host.instances.get(template, 0))
+    template: str,
+    ranked: list[MachineRecord],
+    scheduling_class: SchedulingClass,
+    is_feasible: Callable[[MachineRecord], bool],
+) -> MachineRecord | None:
+    """Return the first feasible host with the fewest instances, without giving up any affinity."""
+    if scheduling_class.affinities and (feasible := list(filter(is_feasible, ranked))):
+        score = scheduling_class.affinity_score
+        wanted = score(feasible[0].machine.metadata)
+        ranked = [host for host in feasible if score(host.machine.metadata) >= wanted]
+    # Sorting is cheaper than checking each host, and the first one is nearly always feasible.
+    by_instances = sorted(ranked, key=lambda host: host.instances.get(template, 0))
+    return next((host for host in by_instances if is_feasible(host)), None)

@@ -622,6 +622,8 @@ class Scheduler:
 
     def enqueue_dependents(self, job: Job) -> None:
         """Queue the units that name `job` in `MachineOf=` or `After=`, or that it blocks."""
-        self.enqueue(self.cluster.followers.get(job.unit.name, ()))
-        self.enqueue(self.cluster.pending.get(job.unit.name, ()))
+        if followers := self.cluster.followers.get(job.unit.name):
+            self.enqueue(followers)
+        if blocked := self.cluster.pending.get(job.unit.name):
+            self.enqueue(blocked)
         self.enqueue_successors(job)
