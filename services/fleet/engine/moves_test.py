@@ -61,6 +61,29 @@ def test_a_copy_that_never_comes_up_is_given_up():
     assert "did not come up in time" in left(harness, "a", Progress.STAYING)["web"]
 
 
+def test_a_move_ends_although_neither_copy_is_up():
+    harness, web = Harness(machine("a"), machine("b")), unit("web")
+    running(harness, web)
+    drain(harness, "a")
+    harness.report_state(web, "activating")
+    deadlines = list(harness.cluster.new_deadlines)
+    assert fail(harness, web, "a") == []
+    assert moves(harness.send(*deadlines)) == ["web>a", "web<b"]
+    assert "did not come up in time" in left(harness, "a", Progress.STAYING)["web"]
+
+
+def test_a_failed_sidekick_does_not_take_the_last_healthy_copy_back():
+    harness, web = Harness(machine("a"), machine("b")), unit("web")
+    sidekick = unit("sidekick", machine_of=("web.service",))
+    running(harness, web, sidekick)
+    assert drain(harness, "a") == ["sidekick>b", "web>b"]
+    harness.report_state(web)
+    fail(harness, web, "a")
+    assert "web<b" not in fail(harness, sidekick, "b")
+    harness.send(*harness.cluster.new_deadlines)
+    assert harness.holder(web) == "b" and left(harness, "a") == {}
+
+
 def test_the_old_copy_of_a_failed_update_holds_a_drain_up():
     harness, new = Harness(machine("a"), machine("b")), unit("api", contents="new")
     running(harness, unit("api"))

@@ -377,8 +377,11 @@ class Scheduler:
         unproven = [each for each in launched if not self.check_healthy(each, machine_id)]
         if unproven:
             self.go_back_on_failure(group, unproven, host)
-            return
-        reason = f"it runs on {machine_id[:SHORT_ID_LENGTH]}"
+        else:
+            self.stop_old_copies(group, host)
+
+    def stop_old_copies(self, group: list[Job], host: MachineRecord) -> None:
+        reason = f"it runs on {host.machine.id[:SHORT_ID_LENGTH]}"
         for member in group:
             self.cluster.clear_deadline(member.unit.name)
             if moves.old_hosts(self.cluster, member):  # Otherwise it has come back.
@@ -390,26 +393,39 @@ class Scheduler:
     def go_back_on_failure(
         self, group: list[Job], unproven: list[Job], host: MachineRecord
     ) -> None:
-        """Return a group to its old copies if a new one has failed, except in an update."""
+        """Return a group to its old copies if a new one has failed, except in an update.
+
+        An old copy that is down may recover until the move's deadline. The group then goes back
+        anyway, so that the move ends. If that would lose a healthy copy, it stays on `host`.
+        """
         if not all(member.has_one_version for member in group):
             return
+        machine_id = host.machine.id
         for job in unproven:
-            old = next(filter(job.is_serving, moves.old_hosts(self.cluster, job)), None)
-            if old is None or not (failure := self.failure_of_new_copy(job, host)):
+            old_hosts = moves.old_hosts(self.cluster, job)
+            if not old_hosts:
                 continue
-            reason = f"the new copy of {moves.describe(job.unit.name, failure)}"
-            for member in [each for each in group if each.is_wanted_on(old)]:
-                member.failed_moves[host.machine.id] = reason
-                self.place(member, old, f"it kept running there, because {reason}")
-                self.unassign(member, host, reason)
-            return
+            old = next(filter(job.is_serving, old_hosts), old_hosts[0])
+            is_overdue = self.cluster.is_overdue(job.unit.name, machine_id, moves.START_TIMEOUT_S)
+            failure = moves.failure_of(job, host)
+            if not (is_overdue or (failure and job.is_serving(old))):
+                continue
+            if not any(each.is_serving(host) and not each.is_serving(old) for each in group):
+                failure = failure or Failure("did not come up in time", machine_id)
+                reason = f"the new copy of {moves.describe(job.unit.name, failure)}"
+                self.go_back(group, host, old, reason)
+                return
+            if is_overdue:
+                self.stop_old_copies(group, host)
+                return
 
-    def failure_of_new_copy(self, job: Job, host: MachineRecord) -> Failure | None:
-        if failure := moves.failure_of(job, host):
-            return failure
-        if self.cluster.is_overdue(job.unit.name, host.machine.id, moves.START_TIMEOUT_S):
-            return Failure("did not come up in time", host.machine.id)
-        return None
+    def go_back(
+        self, group: list[Job], host: MachineRecord, old: MachineRecord, reason: str
+    ) -> None:
+        for member in [each for each in group if each.is_wanted_on(old)]:
+            member.failed_moves[host.machine.id] = reason
+            self.place(member, old, f"it kept running there, because {reason}")
+            self.unassign(member, host, reason)
 
     # Global units
 
