@@ -315,3 +315,30 @@ def test_own_earlier_address_is_not_a_duplicate(tmp_path, rebooted):
         await cancel(running)
 
     run(test)
+
+
+def test_the_lease_is_renewed_during_a_shutdown_until_it_is_lost():
+    async def test(store, local_units):
+        record = LeaseRecord()
+        agent = Agent(Registry(store), lambda: ME, local_units, record, TTL_S)
+        await assign(store, unit("stop"))
+        running = asyncio.create_task(agent.run())
+        await local_units.wait_for("load", "start")
+        await cancel(running)
+
+        store.down, record.lease = True, 0.0
+        keeping = asyncio.create_task(agent.keep_lease())
+        await asyncio.sleep(0)
+        assert not keeping.done() and not record.lease, "a failed renewal is only tried again"
+
+        store.down, recovered = False, now()
+        while not record.lease:
+            await asyncio.sleep(0.01)
+        assert recovered + TTL_S <= record.lease <= now() + TTL_S
+
+        await store.revoke(agent.leases.current)
+        deadline = record.lease
+        await keeping
+        assert record.lease == deadline
+
+    run(test)
