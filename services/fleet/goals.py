@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from services.fleet.model import JobState, Unit
+from services.fleet.model import Drain, JobState, Unit
 
 MAX_UPDATE_BYTES = 1 << 20
 """The limit for what one step of an update writes, which has to fit into one request to etcd."""
@@ -161,6 +161,18 @@ class Update:
 
 
 Goal = Update | Rebalance
+
+
+@dataclass(frozen=True, slots=True)
+class DrainRequest:
+    """A drain, with the ID of its machine."""
+
+    machine: str
+    drain: Drain
+
+
+Intent = Goal | DrainRequest
+"""What a command is about to ask for."""
 
 
 @dataclass(frozen=True, slots=True)

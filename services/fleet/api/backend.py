@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from services.fleet.goals import DrainReport, PlannedMove, UnitUpdate, Update
+from services.fleet.goals import DrainReport, Intent, PlannedMove, UnitUpdate, Update
 from services.fleet.model import FleetMachine, JobState, Unit, UnitState
 from services.fleet.registry.members import MemberHealth
 from services.lib.errors import StrakeError
@@ -146,6 +146,9 @@ class Backend(Protocol):
 
     async def find_update(self, update_id: str) -> Update | None:
         """Return an update with its progress, or None if it is unknown."""
+
+    async def interruptions(self, intent: Intent) -> Mapping[str, str]:
+        """Return why a goal would take units down for a moment, by name. Nothing is changed."""
 
     async def obstacle(self) -> str:
         """Return why drains and updates make no progress now, or an empty string."""

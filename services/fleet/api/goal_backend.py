@@ -11,10 +11,12 @@ from typing import TypeVar
 from services.fleet.api.backend import NoGoals, Unavailable
 from services.fleet.engine import ClusterState, drains, pursue
 from services.fleet.engine.moves import describe
+from services.fleet.engine.preview import preview
 from services.fleet.goals import (
     DrainReport,
     Goal,
     GoalChange,
+    Intent,
     PlannedMove,
     Progress,
     Rebalance,
@@ -56,6 +58,13 @@ class GoalBackend:
             return NO_LEADER
         is_mover = MOVER in found and found[MOVER].value == found[LEADER].value
         return "" if is_mover else OLDER_LEADER
+
+    async def interruptions(self, intent: Intent) -> dict[str, str]:
+        """Return why a goal would take units down for a moment, by name. Nothing is changed."""
+        moving = preview(await self._snapshot(), intent)
+        if not isinstance(intent, Update) and await self._has_older_leader():
+            return dict.fromkeys(moving, OLDER_LEADER)
+        return {name: reason for name, reason in moving.items() if reason}
 
     # Drains
 

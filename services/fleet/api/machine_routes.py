@@ -13,6 +13,8 @@ from services.fleet.api.backend import (
 from services.fleet.api.pagination import page
 from services.fleet.api.routes import JSON_HEADERS, Request, RequestError, Route, no_content, reply
 from services.fleet.api.schema import BodyError
+from services.fleet.goals import DrainRequest, Rebalance
+from services.fleet.model import Drain
 from services.lib.transport.http import HttpResponse
 
 _METADATA_PATH = re.compile(r"/([^/]+)/metadata/([A-Za-z0-9_.-]+)")
@@ -32,7 +34,9 @@ class MachineRoutes:
             Route("POST", "machines/*/uncordon", Role.ADMIN, self._uncordon, machines=True),
             Route("POST", "machines/*/drain", Role.ADMIN, self._drain, machines=True),
             Route("GET", "machines/*/drain", Role.VIEWER, self._show_drain, machines=True),
+            Route("POST", "machines/*/preview-drain", Role.ADMIN, self._preview_drain),
             Route("POST", "rebalance", Role.ADMIN, self._rebalance),
+            Route("POST", "preview-rebalance", Role.ADMIN, self._preview_rebalance),
         )
 
     async def _list_machines(self, request: Request) -> HttpResponse:
@@ -74,6 +78,13 @@ class MachineRoutes:
             return reply(body)
         return reply({"staying": body["staying"]}) if "staying" in body else no_content()
 
+    async def _preview_drain(self, request: Request) -> HttpResponse:
+        request.require_json()
+        force = schema.read_switch(request.body, "force")
+        drain = Drain("", force, schema.read_switch(request.body, "keepSingleWriters"))
+        intent = DrainRequest(await self._require_machine(request), drain)
+        return reply({"interruptions": await self._cluster.interruptions(intent)})
+
     async def _show_drain(self, request: Request) -> HttpResponse:
         report = await self._cluster.drain_report(request.name)
         if report is None:
@@ -100,6 +111,10 @@ class MachineRoutes:
         moves = await self._cluster.rebalance()
         rows = [{"name": m.name, "machineID": m.source, "reason": m.reason} for m in moves]
         return reply({"moves": rows})
+
+    async def _preview_rebalance(self, request: Request) -> HttpResponse:
+        request.require_json()
+        return reply({"interruptions": await self._cluster.interruptions(Rebalance(""))})
 
     async def _require_machine(self, request: Request) -> str:
         """Return the ID of the machine to maintain. A worker maintains itself before it reboots."""

@@ -21,6 +21,7 @@ from services.fleet.api.backend import (
 )
 from services.fleet.goals import (
     DrainReport,
+    Intent,
     PlannedMove,
     Progress,
     RemainingUnit,
@@ -142,6 +143,9 @@ class MemoryBackend:
 
     async def find_update(self, update_id: str) -> Update | None:
         return None
+
+    async def interruptions(self, intent: Intent) -> dict[str, str]:
+        return {}
 
     async def obstacle(self) -> str:
         return ""

@@ -34,7 +34,7 @@ from services.fleet.api.goal_backend import NO_LEADER, GoalBackend
 from services.fleet.engine import ClusterState, explain, step
 from services.fleet.engine.explain import global_targets
 from services.fleet.events import Ready
-from services.fleet.goals import DrainReport, PlannedMove, UnitUpdate, Update
+from services.fleet.goals import DrainReport, Intent, PlannedMove, UnitUpdate, Update
 from services.fleet.model import FleetMachine, JobState, Removal, Unit, UnitState
 from services.fleet.registry import (
     Change,
@@ -247,6 +247,10 @@ class RegistryBackend:
         with _translate_errors():
             goal = await self._goals.goal(update_id)
         return goal if isinstance(goal, Update) else None
+
+    async def interruptions(self, intent: Intent) -> dict[str, str]:
+        with _translate_errors():
+            return await self._goals.interruptions(intent)
 
     async def obstacle(self) -> str:
         with _translate_errors():

@@ -15,7 +15,7 @@ from services.fleet.api.backend import (
 from services.fleet.api.pagination import page
 from services.fleet.api.routes import Request, RequestError, Route, no_content, reply
 from services.fleet.api.schema import BodyError, Json
-from services.fleet.goals import UnitUpdate, Version
+from services.fleet.goals import UnitUpdate, Update, Version
 from services.fleet.model import JobState, Outcome, Unit
 from services.fleet.unit import check_name, dump, parse, unit, wants
 from services.lib.transport.http import HttpResponse
@@ -48,6 +48,7 @@ class UnitRoutes:
             Route("POST", "units/*/start", Role.OPERATOR, self._revive_unit),
             Route("POST", "units/*/stop", Role.OPERATOR, self._stop_unit),
             Route("POST", "updates", Role.OPERATOR, self._begin_update),
+            Route("POST", "preview-update", Role.OPERATOR, self._preview_update),
             Route("GET", "updates/*", Role.VIEWER, self._get_update),
         )
 
@@ -99,6 +100,13 @@ class UnitRoutes:
             return reply(schema.update_json(await self._cluster.update(versions, timeout)), 202)
         except NoGoals as error:
             raise RequestError(501, error.message, error.hint) from error
+
+    async def _preview_update(self, request: Request) -> HttpResponse:
+        request.require_json()
+        rows, _ = schema.read_update(request.body)
+        units = (unit(name, dump(options), desired) for name, options, desired in rows)
+        versions = tuple(UnitUpdate(new.name, Version(new.contents, new.desired)) for new in units)
+        return reply({"interruptions": await self._cluster.interruptions(Update("", versions))})
 
     async def _get_update(self, request: Request) -> HttpResponse:
         found = await self._cluster.find_update(request.name)

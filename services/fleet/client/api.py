@@ -155,6 +155,19 @@ class Client:
         request = {"force": force, "keepSingleWriters": keep_single_writers, "report": True}
         return self.call("POST", f"machines/{machine_id}/drain", request, wait=GOAL_TIMEOUT_S)
 
+    def preview(self, path: str, request: Json) -> Json:
+        """Return why a goal would take units down for a moment, by name.
+
+        A refusal gives an empty result: an older server has no previews, and any other refusal is
+        better explained by the request that states the goal.
+        """
+        try:
+            return dict(self.call("POST", path, request).get("interruptions", {}))
+        except ApiError as error:
+            if 400 <= error.code < 500:
+                return {}
+            raise
+
     def query_machine(self, path: str, machine_id: str, **query: object) -> tuple[str, str]:
         """Fetch a unit's journal or status from a machine through the API. Raises ApiError.
 

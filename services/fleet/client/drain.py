@@ -47,6 +47,11 @@ class MachineDrain:
         """The units that are still expected to leave."""
         return [unit for unit in self.units if unit["progress"] != Progress.STAYING]
 
+    @property
+    def staying(self) -> list[Json]:
+        """The units that cannot move."""
+        return [unit for unit in self.units if unit["progress"] == Progress.STAYING]
+
     def refresh(self) -> None:
         if "id" not in self._first:
             self.units = self._work_out()

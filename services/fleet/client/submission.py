@@ -63,11 +63,12 @@ def submit(
 
 def _replace(client: Client, units: Sequence[Submission], state: str, wait: Wait) -> None:
     versions = [_version(unit, state if _is_scheduled(unit) else "inactive") for unit in units]
+    announced = updates.announce(client, versions)
     update = updates.begin(client, versions, wait)
     if update is None:
         older_servers.replace(client, [unit.existing or {} for unit in units], versions, wait)
     elif wait.block:
-        updates.follow(client, update)
+        updates.follow(client, update, announced)
 
 
 def _version(unit: Submission, state: str) -> Json:

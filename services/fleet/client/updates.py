@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from services.fleet.client import waiting
 from services.fleet.client.api import Client, Json
@@ -19,6 +19,14 @@ _POLL_S = 0.1
 _GOES_ON = "The update goes on without this command, and is rolled back if it fails"
 
 
+def announce(client: Client, units: Sequence[Json]) -> Collection[str]:
+    """Warn of the services that an update of units would interrupt, and return their names."""
+    interruptions = client.preview("preview-update", {"units": units})
+    for name, reason in interruptions.items():
+        _warn_of_interruption(client, name, reason)
+    return interruptions.keys()
+
+
 def begin(client: Client, units: Sequence[Json], wait: Wait) -> Json | None:
     """State an update of units, and return it. Return None if the cluster cannot carry it out."""
     request = {"units": units, "timeout": max(0, wait.attempts) * waiting.ATTEMPT_S}
@@ -30,7 +38,7 @@ def begin(client: Client, units: Sequence[Json], wait: Wait) -> Json | None:
         raise FleetError(f"Error replacing units: {error.message}", error.hint) from error
 
 
-def follow(client: Client, update: Json) -> None:
+def follow(client: Client, update: Json, announced: Collection[str]) -> None:
     """Report the progress of an update until it has ended. Raises FleetError if it has failed."""
     shown: dict[str, str] = {}
     leader = waiting.LeaderWatch()
@@ -38,7 +46,10 @@ def follow(client: Client, update: Json) -> None:
         while True:
             for unit in update["units"]:
                 if shown.get(unit["name"], Phase.WAITING) != unit["phase"]:
-                    _report(client, unit, is_first=unit["name"] not in shown)
+                    is_news = unit["name"] not in shown and unit["name"] not in announced
+                    if is_news and unit.get("interruption"):
+                        _warn_of_interruption(client, unit["name"], unit["interruption"])
+                    _report(client, unit)
                     shown[unit["name"]] = unit["phase"]
             if update.get("done"):
                 break
@@ -53,10 +64,12 @@ def follow(client: Client, update: Json) -> None:
     _raise_failures(client, update["units"])
 
 
-def _report(client: Client, unit: Json, is_first: bool) -> None:
+def _warn_of_interruption(client: Client, name: str, reason: str) -> None:
+    client.warn(f"WARNING: {name} is down while it is replaced: {reason}")
+
+
+def _report(client: Client, unit: Json) -> None:
     name = unit["name"]
-    if is_first and unit.get("interruption"):
-        client.warn(f"WARNING: {name} is down while it is replaced: {unit['interruption']}")
     if unit["phase"] == Phase.UPDATED and (stored := client.unit(name)):
         waiting.report_state(client, stored)
     elif unit["phase"] == Phase.UNSCHEDULED:

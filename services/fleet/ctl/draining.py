@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from services.fleet.client import waiting
 from services.fleet.client.api import Client, Json
@@ -12,8 +12,7 @@ from services.fleet.client.errors import FleetError
 from services.fleet.client.units import desired, machine_label_for, requirements_of
 from services.fleet.client.verdicts import ExpectedState, is_up
 from services.fleet.ctl.flags import Arguments, UsageError, wait_of
-from services.fleet.ctl.maintenance import machines_of
-from services.fleet.goals import Progress
+from services.fleet.ctl.maintenance import interruption_warning, machines_of
 from services.fleet.model import CutOff
 
 _PLACEMENT_ATTEMPTS = 60
@@ -51,6 +50,10 @@ class _Display:
     def run(self) -> bool:
         """Return whether nothing is left that should have moved. Raises FleetError."""
         flags = self._flags
+        request = {"force": flags.force, "keepSingleWriters": flags.keep_single_writers}
+        expected = self._client.preview(f"machines/{self._machine_id}/preview-drain", request)
+        self._warn_of_interruptions(expected)
+        self._warn_of_data(expected)
         goal = MachineDrain(
             self._client,
             self._machine_id,
@@ -58,12 +61,12 @@ class _Display:
             keep_single_writers=flags.keep_single_writers,
         )
         self._announce(goal)
-        self._warn_of_data(goal.units)
+        self._warn_of_data(self._leaving.keys() - {unit["name"] for unit in goal.staying})
         if flags.no_block:
             print(f"Triggered drain of machine {self._label}")
         else:
             self._follow(goal)
-        staying = [unit for unit in goal.units if unit["progress"] == Progress.STAYING]
+        staying = goal.staying
         if any(not unit["reason"].endswith(_BY_CHOICE) for unit in staying):
             hint = "make room on other machines, or pass --force to stop the remaining units"
             self._warn(f"Machine {self._label} is cordoned, but not drained\nhint: {hint}")
@@ -115,16 +118,17 @@ class _Display:
         return bool(unit.get("finished"))
 
     def _announce(self, goal: MachineDrain) -> None:
-        for unit in goal.units:
-            if unit["progress"] == Progress.STAYING:
-                self._warn(f"Unit {unit['name']} stays on {self._label}: {unit['reason']}")
-        for name, reason in goal.interruptions.items():
-            self._warn(f"WARNING: {name} stops before it starts elsewhere: {reason}")
+        for unit in goal.staying:
+            self._warn(f"Unit {unit['name']} stays on {self._label}: {unit['reason']}")
+        self._warn_of_interruptions(goal.interruptions)
 
-    def _warn_of_data(self, units: Iterable[Json]) -> None:
-        staying = {unit["name"] for unit in units if unit["progress"] == Progress.STAYING}
+    def _warn_of_interruptions(self, reasons: Json) -> None:
+        for name, reason in reasons.items():
+            self._warn(interruption_warning(name, reason))
+
+    def _warn_of_data(self, moving: Collection[str]) -> None:
         for name, unit in self._leaving.items():
-            if name not in staying and requirements_of(unit).cut_off is not CutOff.KEEP:
+            if name in moving and requirements_of(unit).cut_off is not CutOff.KEEP:
                 self._warn(
                     f"WARNING: {name} is a single writer, and its data stays on {self._label}"
                 )

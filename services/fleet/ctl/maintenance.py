@@ -47,8 +47,14 @@ def machines_of(client: Client, flags: Arguments) -> list[tuple[str, str]]:
     return [(row["id"], machine_label(row["id"], row.get("primaryIP", ""))) for row in found]
 
 
+def interruption_warning(name: str, reason: str) -> str:
+    return f"WARNING: {name} stops before it starts elsewhere: {reason}"
+
+
 def rebalance(client: Client, flags: Arguments) -> int:
     """Have the instances of each template, and the number of units, spread evenly."""
+    for name, reason in client.preview("preview-rebalance", {}).items():
+        print(interruption_warning(name, reason), file=sys.stderr)
     moves = client.call("POST", "rebalance", {}, wait=GOAL_TIMEOUT_S).get("moves", ())
     for move in moves:
         where = machine_label_for(client, move["machineID"])

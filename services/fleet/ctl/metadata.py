@@ -80,19 +80,23 @@ def _find(client: Client, text: str) -> Json:
 
 def _change(client: Client, machine: Json, values: Mapping[str, str]) -> int:
     """Set or, with an empty value, remove keys. Print the metadata that the cluster then has."""
-    units = [unit for unit in client.units() if unit.get("machineID") == machine["id"]]
+    _warn_of_moves(client, machine["id"], {**machine.get("metadata", {}), **values})
     client.change_metadata(machine["id"], values)
     now = find_machine(client, machine["id"]).get("metadata", {})
     if unchanged := [key for key, value in values.items() if now.get(key, "") != value]:
         raise FleetError(f"The server has not changed {unchanged[0]}", "try again")
     text = ",".join(f"{key}={value}" for key, value in sorted(now.items()))
     print(f"Machine {_label(machine)} has {f'the metadata {text}' if text else 'no metadata'}")
-    for unit in units:
-        needed = requirements_of(unit).metadata
-        if not is_global(unit) and any(now.get(key) not in needed[key] for key in needed):
-            warning = f"{unit['name']} leaves this machine, because of its MachineMetadata="
-            print(f"WARNING: {warning}", file=sys.stderr)
     return 0
+
+
+def _warn_of_moves(client: Client, machine_id: str, new: Mapping[str, str]) -> None:
+    for unit in client.units():
+        if unit.get("machineID") == machine_id and not is_global(unit):
+            needed = requirements_of(unit).metadata
+            if any(new.get(key) not in needed[key] for key in needed):
+                warning = f"{unit['name']} leaves this machine, because of its MachineMetadata="
+                print(f"WARNING: {warning}", file=sys.stderr)
 
 
 def _label(machine: Json) -> str:

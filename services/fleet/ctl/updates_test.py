@@ -1,6 +1,7 @@
 """Metadata, updates and drains, with the real engine."""
 
 import asyncio
+import sys
 import time
 from contextlib import suppress
 
@@ -181,18 +182,39 @@ def test_a_version_that_fits_nowhere_does_not_stop_the_old_one(fleetctl, tmp_pat
     assert fleetctl("list-units --json") == before
 
 
-def test_an_interruption_is_announced(fleetctl, tmp_path):
-    (tmp_path / "db.service").write_text(f"{OLD}[X-Fleet]\nSingleWriter=true\n")
-    fleetctl("start db")
-    (tmp_path / "db.service").write_text(f"{NEW}[X-Fleet]\nSingleWriter=true\n")
-    assert "is down while it is replaced: it must not run twice" in fleetctl("start --replace db")
-    assert "stops before it starts elsewhere: it must not run twice" in fleetctl("drain 10.0.0.1")
+@pytest.mark.parametrize(
+    ("command", "method", "warning"),
+    [
+        ("start --replace db@1", "update", "is down while it is replaced"),
+        ("start --replace --no-block db@1", "update", "is down while it is replaced"),
+        ("drain 10.0.0.1", "drain", "stops before it starts elsewhere"),
+        ("rebalance", "rebalance", "stops before it starts elsewhere"),
+    ],
+)
+def test_an_interruption_is_announced_once_and_before_the_goal_is_stated(
+    fleetctl, tmp_path, monkeypatch, command, method, warning
+):
+    alone, state_goal = "[X-Fleet]\nCutOff=stop\n", getattr(goal_backend.GoalBackend, method)
+
+    async def noting(*args, **options):
+        print("the goal is stated", file=sys.stderr)
+        return await state_goal(*args, **options)
+
+    (tmp_path / "db@.service").write_text(OLD + alone)
+    fleetctl("cordon 10.0.0.2 10.0.0.3")
+    fleetctl("start db@1 db@2" if method == "rebalance" else "start db@1")
+    fleetctl("uncordon 10.0.0.2 10.0.0.3")
+    (tmp_path / "db@.service").write_text(NEW + alone)
+    monkeypatch.setattr(goal_backend.GoalBackend, method, noting)
+    before, _, after = fleetctl(command).partition("the goal is stated")
+    assert f"db@1.service {warning}: it must not run twice" in before
+    assert after and "WARNING" not in after
 
 
 @pytest.mark.parametrize("older", ["server", "leader"])
 def test_an_older_cluster_is_updated_and_drained(fleetctl, tmp_path, monkeypatch, older):
     if older == "server":
-        testkit.serve_only(monkeypatch, lambda path: "updates" not in path)
+        testkit.serve_only(monkeypatch, lambda path: "update" not in path and "preview" not in path)
     else:
         monkeypatch.setattr(leader, "MOVER", "")
         monkeypatch.setattr(leader, "pursue", lambda cluster: ())

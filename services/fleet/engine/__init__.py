@@ -13,6 +13,7 @@ The engine is the only part of fleet that moves units. The API states `services.
 The parts, from top to bottom:
 
     leader         runs leader election and connects the core to the registry
+    preview        tells what a goal would interrupt, before it is stated
     mover          pursues the goals, with the next three
     updates        replaces units one at a time, and goes back if one fails
     drains, rebalancing

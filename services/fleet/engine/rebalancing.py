@@ -26,6 +26,13 @@ def advance(scheduler: Scheduler, goal: Rebalance) -> GoalChange | None:
     return None if any(under_way) else GoalChange(replace(goal, done=True))
 
 
+def preview(cluster: ClusterState) -> dict[str, str]:
+    """Return the units that a rebalancing would move, each with its interruption."""
+    with cluster.reservations() as reservations:
+        planner = _Planner(cluster, reservations)
+        return {move.name: planner.interruptions.get(move.name, "") for move in planner.plan()}
+
+
 def separating_move(cluster: ClusterState, job: Job) -> Move | None:
     """Return the move that takes an instance to a machine with fewer instances of its template."""
     host = job.holder
@@ -72,6 +79,7 @@ class _Planner:
         }
         self._counts = {host: len(jobs) for host, jobs in self._held.items()}
         self._moves: dict[str, PlannedMove] = {}
+        self.interruptions: dict[str, str] = {}
 
     def plan(self) -> tuple[PlannedMove, ...]:
         movable = [
@@ -107,6 +115,7 @@ class _Planner:
 
     def _add(self, job: Job, move: Move, reason: str) -> None:
         if interruption := moves.interruption(move, job):
+            self.interruptions[job.unit.name] = interruption
             reason += f"; it stops first, because {interruption}"
         self._reservations.remove(move.source, job)
         self._reservations.add(move.target, job)

@@ -48,6 +48,16 @@ def advance(scheduler: Scheduler, goal: Update) -> GoalChange | None:
     return updating.go_on()
 
 
+def preview(scheduler: Scheduler, goal: Update) -> dict[str, str]:
+    """Return the units that an update would replace, each with its interruption."""
+    updating, jobs = _Updating(scheduler, goal), scheduler.cluster.jobs
+    return {
+        unit.name: updating.interruption(job, _with(job.unit, unit.new))
+        for unit in goal.units
+        if (job := jobs.get(unit.name))
+    }
+
+
 class _Updating:
     def __init__(self, scheduler: Scheduler, goal: Update) -> None:
         self._scheduler, self._cluster, self._goal = scheduler, scheduler.cluster, goal
@@ -114,7 +124,7 @@ class _Updating:
             was_up=bool(serving) and job.unit.desired is JobState.LAUNCHED,
             had_machine=bool(live) or job.unit.finished,
             down_on=tuple(host.machine.id for host in down if job.unit.requirements.is_global),
-            interruption=self._interruption(job, _with(job.unit, unit.new)),
+            interruption=self.interruption(job, _with(job.unit, unit.new)),
         )
         change = self._change(begun, job, unit.new)
         if isinstance(change.goal, Update) and change.goal.is_too_large:
@@ -123,7 +133,7 @@ class _Updating:
         self._cluster.updating[unit.name] = begun
         return change
 
-    def _interruption(self, job: Job, new: Unit) -> str:
+    def interruption(self, job: Job, new: Unit) -> str:
         """Return why the last healthy copy of a service is restarted in place, if it is."""
         serving = self._serving_hosts(job)
         is_service = new.name.endswith((".service", ".socket"))

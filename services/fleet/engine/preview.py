@@ -1,0 +1,33 @@
+"""What a goal would interrupt, so that a command can say so before it states the goal.
+
+This runs the engine's own rules on a private snapshot, which it may change. It returns the
+units that would move, each with the reason why it would be down meanwhile, or with an empty string.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from services.fleet.engine import drains, rebalancing, updates
+from services.fleet.engine.scheduler import Scheduler
+from services.fleet.engine.state import ClusterState
+from services.fleet.goals import DrainRequest, Intent, Progress, Update
+
+
+def preview(view: ClusterState, intent: Intent) -> dict[str, str]:
+    """Return the units that a goal would move, each with its interruption."""
+    if isinstance(intent, DrainRequest):
+        return _of_drain(view, intent)
+    if isinstance(intent, Update):
+        return updates.preview(Scheduler(view), intent)
+    return rebalancing.preview(view)
+
+
+def _of_drain(view: ClusterState, intent: DrainRequest) -> dict[str, str]:
+    host = view.host(intent.machine)
+    if not host.alive:
+        return {}
+    view.set_machine(replace(host.machine, cordoned=True, drain=intent.drain))
+    report = drains.advance(Scheduler(view), host, intent.drain)
+    leaving = (unit.name for unit in report.units if unit.progress is not Progress.STAYING)
+    return {name: report.interruptions.get(name, "") for name in leaving}
