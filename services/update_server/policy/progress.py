@@ -53,7 +53,8 @@ def describe(
     elif not blocked:
         hint = _look_at(names) if names else "the rollout goes on by itself"
     if rollout.stalled_at and rollout.moved_at and rollout.state is RolloutState.RUNNING:
-        text = f"no progress since {moment(rollout.moved_at)}: {text}"
+        causes = () if blocked else _causes(whole)
+        text = "; ".join((f"no progress since {moment(rollout.moved_at)}: {text}", *causes))
     is_current = state.group.rollout_id == rollout.id
     found = _warnings(state, rollout, whole, names) if is_current else ()
     return Progress(
@@ -67,6 +68,14 @@ def describe(
         machines=tuple(awaited[:MAX_NAMED]),
         earlier=tuple(_going_on(state, whole)) if is_current else (),
     )
+
+
+def _causes(whole: GroupCount) -> Iterator[str]:
+    """Yield what keeps the machines of a stalled rollout from updating."""
+    if deferring := whole.reasons[Reason.MACHINE]:
+        yield f"the update is put off by {counted(deferring, 'machine')}"
+    if failed := whole.failed - whole.silent:
+        yield f"the update failed on {counted(failed, 'machine')}"
 
 
 def _needed(rollout: Rollout) -> int:

@@ -2,6 +2,7 @@
 
 A rollout *moves* when a machine updates, a stage soaks or a share grows. It has *stalled* while it
 is on hold, or after a day without a move. A wait for the group's next window is no stall.
+A stall lasts until the rollout moves, because a hold for errors ends after an hour by itself.
 """
 
 from __future__ import annotations
@@ -36,8 +37,11 @@ def watch(state: GroupState, rollout: Rollout, whole: GroupCount, now: float) ->
     else:
         earlier = (each.moved_at or 0 for each in state.earlier.values())
         moved_at = max((moved_at or now, *earlier))
-    is_overdue = moved_at is not None and _is_overdue(state.group.policy, moved_at, now)
-    is_stalled = is_overdue or (moved_at is not None and bool(rollouts.held(rollout)))
+    is_stalled = moved_at is not None and (
+        moved_at < (rollout.stalled_at or 0)
+        or bool(rollouts.held(rollout))
+        or _is_overdue(state.group.policy, moved_at, now)
+    )
     stalled_at = (rollout.stalled_at or now) if is_stalled else None
     return replace(rollout, moved_at=moved_at, stalled_at=stalled_at)
 

@@ -289,3 +289,33 @@ def test_machines_that_do_not_return_from_their_reboot_hold_the_last_stage_while
     world.send("a", NEW)
     world.wait(10)
     assert (world.check("e"), world.rollout.stalled_at) == (NEW, None)
+
+
+def test_a_stall_outlasts_a_hold_for_errors_until_a_machine_updates():
+    world = World()
+    for name in "abc":
+        world.check(name)
+        world.report(name, EventKind.FAILED)
+    world.wait(20)
+    stalled_at = world.rollout.stalled_at
+    assert stalled_at and "on hold" in world.progress().status
+    world.now += 4000
+    world.wait(10)
+    assert world.rollout.stalled_at == stalled_at
+    assert world.update(["a"]) == ["a"]
+    world.wait(10)
+    assert world.rollout.stalled_at is None
+
+
+def test_a_stall_says_why_the_machines_have_not_updated():
+    world = World()
+    for name in "ab":
+        world.check(name)
+    world.report("a", EventKind.FAILED)
+    world.wait(10)
+    world.now += 90_000
+    world.report("b", EventKind.DEFERRED)
+    world.wait(10)
+    assert world.progress().status.endswith(
+        "; the update is put off by 1 machine; the update failed on 1 machine"
+    )
