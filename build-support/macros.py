@@ -26,6 +26,7 @@ IMAGE_SERVICES = (
     "services/fleet/cluster/flannel",
     "services/fleet/cluster/setup",
     "services/health",
+    "services/installer",
     "services/selinux",
     "services/update/agent",
     "services/update/ctl",
@@ -35,6 +36,15 @@ IMAGE_SERVICES = (
     "services/update/repository",
 )
 """The Python packages that every brand's image ships, together with their imports."""
+
+PART_SERVICES = (
+    ("etcd", "services/etcd/"),
+    ("fleet", "services/config/group_config"),
+    ("fleet", "services/fleet/"),
+    ("gear", "services/containers/cli"),
+    ("rkt", "services/containers/rkt"),
+)
+"""The prefixes of those `IMAGE_SERVICES` that go with each part in tools/optional_parts.py."""
 
 CONSOLE_SERVICES = (
     "services/console/accounts",
@@ -185,7 +195,16 @@ def image_formats(image, uki, slot, tree, brand, version="release:version", *, m
 
 
 def release_sbom(
-    tree, kernel, brand, debs, version="release:version", *, images=(), extensions=(), drivers=()
+    tree,
+    kernel,
+    brand,
+    debs,
+    version="release:version",
+    *,
+    images=(),
+    extensions=(),
+    drivers=(),
+    without=(),
 ):
     """Define the targets that describe a release.
 
@@ -198,20 +217,21 @@ def release_sbom(
         program="release.sbom.step",
         tools="os/packages:mkimage",
         debs=sbom_debs(debs),
-        dependencies=[tree, kernel, brand, version, *SBOM_INPUTS],
+        dependencies=[tree, kernel, brand, version, *SBOM_INPUTS, *package_files(debs)],
         params={"shipped": dict(SHIPPED_WHEELS), "images": list(images)},
         outputs=[*SBOM_OUTPUTS, *sbom_files(f"container-{name}" for name in images)],
     )
-    parts_sbom(brand, version, extensions, drivers)
+    parts_sbom(brand, version, extensions, drivers, without)
 
 
-def parts_sbom(brand, version="release:version", extensions=(), drivers=()):
-    """Define the target `parts-sbom`. See `release_sbom`."""
+def parts_sbom(brand, version="release:version", extensions=(), drivers=(), without=()):
+    """Define the target `parts-sbom`, `without` some of the `PARTS`. See `release_sbom`."""
+    parts = [name for name in PARTS if name not in without]
     strake_step(  # noqa: F821
         name="parts-sbom",
         program="release.sbom.parts_step",
         tools="os/packages:mkimage",
-        debs=[f"os/packages:{name}" for name in PARTS],
+        debs=[f"os/packages:{name}" for name in parts],
         dependencies=[
             brand,
             version,
@@ -219,9 +239,20 @@ def parts_sbom(brand, version="release:version", extensions=(), drivers=()):
             "os/packages:notices.json",
             *([":extensions", *drivers] if extensions else []),
         ],
-        params={"sets": list(PARTS), "extensions": list(extensions)},
-        outputs=sbom_files([*PARTS, *(f"extension-{name}" for name in extensions)]),
+        params={"sets": parts, "extensions": list(extensions)},
+        outputs=sbom_files([*parts, *(f"extension-{name}" for name in extensions)]),
     )
+
+
+def package_files(debs):
+    """Return the input with a brand's .deb files, for a step that has these package sets."""
+    is_installed = any(address.endswith("added-packages") for address in debs)
+    return [":package-files"] if is_installed else []
+
+
+def unpacked_sets(debs):
+    """Return those of an image's package sets that go into its base, and that dpkg does not see."""
+    return [address for address in debs if not address.endswith("added-packages")]
 
 
 def sbom_debs(debs):
@@ -264,6 +295,8 @@ def brand_image(
     modules=False,
     module_packages=False,
     metal_only=False,
+    dpkg=False,
+    without=(),
 ):
     """Define all targets of a brand in the current directory.
 
@@ -283,6 +316,9 @@ def brand_image(
         module_packages: whether those need the Debian packages in modules/packages.lock.
         metal_only: whether the brand has the metal flavor in place of the default one. `image`,
             `qcow2` and the other targets are then of that flavor, and none compiles a kernel.
+        dpkg: whether dpkg installs the `packages`. A lock of an earlier base lacks the tools for
+            that, and its packages are only unpacked.
+        without: the parts of the base that the brand removes.
     """
     # A brand needs no overlay. The steps report a required file that is missing.
     optional_files(  # noqa: F821
@@ -290,7 +326,9 @@ def brand_image(
         sources=[
             "brand.toml",
             "logo.svg",
+            "config/*",
             "keys/*",
+            "install.lock",
             "trust/*.root.json",
             "overlay/**",
             "!overlay/**/BUILD",
@@ -305,7 +343,12 @@ def brand_image(
     files(name="look", sources=["*.toml"])  # noqa: F821
     manual_step("manual", ":brand", ":look")
     debs, base, own_kernel = list(debs), "os/image:base", "os/kernel:kernel"
-    if packages:
+    additions = {"inputs": [], "without": tuple(without)}
+    own_payload_step("payload", "x86_64", without)  # noqa: F821
+    if packages and dpkg:
+        debs.append(":added-packages")
+        additions["inputs"] = [install_step()]  # noqa: F821
+    elif packages:
         debs.append(":packages")
         base = ":base"
         debian_packages(name="packages", lock="packages.lock", set="brand")  # noqa: F821
@@ -333,18 +376,20 @@ def brand_image(
     drivers = module_steps(debs, module_packages) if modules else []  # noqa: F821
     flavor = {"flavor": "metal"} if metal_only else {}
     if metal_only:
-        inputs, params = container_steps(base, containerfile, images)
+        inputs, params = container_steps(base, containerfile, images, **additions)
         base = metal_base(debs)  # noqa: F821
         part_steps(base, ":brand", params=flavor)
-        parts_sbom(":brand", extensions=extensions, drivers=drivers)
+        parts_sbom(":brand", extensions=extensions, drivers=drivers, without=without)
     else:
         inputs, params = image_steps(
-            base, own_kernel, debs, containerfile, images, extensions, drivers
+            base, own_kernel, debs, containerfile, images, extensions, drivers, **additions
         )
     if metal_only or "metal" in flavors:
         metal_steps(":brand", debs, [*inputs, *drivers], params, is_only=metal_only)  # noqa: F821
     for name in architectures:
-        architecture_steps(name, ":brand", packages=packages, extensions=extensions)  # noqa: F821
+        architecture_steps(  # noqa: F821
+            name, ":brand", packages=packages, extensions=extensions, dpkg=dpkg, without=without
+        )
     if extensions:
         files(name="extensions", sources=["extensions/**", "!extensions/**/BUILD"])  # noqa: F821
     for name in extensions:
@@ -360,6 +405,7 @@ def brand_image(
                 "os/image:layout.toml",
                 *PACKAGE_INPUTS,
                 *drivers,
+                *additions["inputs"],
             ],
             params={"name": name, "archive": True, **flavor},
             outputs=[f"{name}.raw", f"{name}.json", f"{name}.tar"],
@@ -374,6 +420,9 @@ def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
     """
     params = params or {}
     prefix = f"{params['architecture']}-" if "architecture" in params else ""
+    without = params.get("without", ())
+    compiled = [] if "etcd" in without else [f"os/rootfs:{prefix}compiled"]
+    has_own_payload = any(part in without for part, _ in PART_SERVICES)
     strake_step(  # noqa: F821
         name=f"{name}-layer",
         program="tools.image.tree_step",
@@ -382,8 +431,8 @@ def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
             base,
             brand,
             "release:version",
-            f"os/rootfs:{prefix}compiled",
-            f"os/rootfs:{prefix}payload",
+            *compiled,
+            f"{'' if has_own_payload else 'os/rootfs'}:{prefix}payload",
             "os/rootfs:overlay",
             "os/rootfs:setuid.toml",
             "os/rootfs:tree.toml",
@@ -405,22 +454,28 @@ def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
     )
 
 
-def payload_step(name, machine):
+def payload_step(name, machine, services=IMAGE_SERVICES):
     """Define the step that packs the Python services, with the wheels for one kind of CPU."""
     strake_step(  # noqa: F821
         name=name,
         program="tools.image.payload_step",
         tools="os/packages:mkimage",
-        payload=IMAGE_SERVICES,
+        payload=services,
         payload_wheels=IMAGE_WHEELS,
         payload_machine=machine,
         outputs=["payload.tar", "payload.json", "notices"],
     )
 
 
-def container_steps(base, containerfile, images):
-    """Define a brand's container builds. Return the inputs and parameters for its tree step."""
-    inputs, carried = [], {}
+def container_steps(base, containerfile, images, inputs=(), without=()):
+    """Define a brand's container builds. Return the inputs and parameters for its tree step.
+
+    `inputs` and `without` are what that step gets in any case.
+    """
+    params = {"without": list(without)} if without else {}
+    if containerfile:
+        tree_step("base-tree", base, ["root.tar"], inputs, {**params, "unchecked": True})
+    inputs, carried = list(inputs), {}
     for image in images:
         if ":" not in image:
             folder = f"images/{image}"
@@ -435,7 +490,6 @@ def container_steps(base, containerfile, images):
     if images:
         inputs.append("os/image:carried")
     if containerfile:
-        tree_step("base-tree", base, ["root.tar"], params={"unchecked": True})
         container_image(  # noqa: F821
             name="containerfile",
             system=True,
@@ -443,21 +497,30 @@ def container_steps(base, containerfile, images):
             dependencies=[":base-tree"],
         )
         inputs.append(":containerfile")
-    return inputs, {"images": carried} if images else {}
+    return inputs, {**params, "images": carried} if images else params
 
 
-def image_steps(base, kernel, debs, containerfile=False, images=(), extensions=(), drivers=()):
+def image_steps(
+    base, kernel, debs, containerfile=False, images=(), extensions=(), drivers=(), **additions
+):
     """Define a brand's steps from the root tree to the image formats and the SBOM.
 
     Return the further inputs and the parameters of its tree step.
     """
-    inputs, params = container_steps(base, containerfile, images)
+    inputs, params = container_steps(base, containerfile, images, **additions)
     tree_step("tree", base, ["root.tar", "tree.json", "elf.json"], inputs, params)
-    disk_steps(base=base, tree=":tree", kernel=kernel, brand=":brand", budget=not inputs)
+    disk_steps(base=base, tree=":tree", kernel=kernel, brand=":brand", budget=False)
     image_formats(image=":image", uki=":uki", slot=":slot", tree=":tree", brand=":brand")
     carried = sorted(params.get("images", ()))
     release_sbom(
-        ":tree", kernel, ":brand", debs, images=carried, extensions=extensions, drivers=drivers
+        ":tree",
+        kernel,
+        ":brand",
+        debs,
+        images=carried,
+        extensions=extensions,
+        drivers=drivers,
+        without=params.get("without", ()),
     )
     return inputs, params
 
@@ -480,7 +543,8 @@ def disk_steps(
     unified kernel image), the disk, the extensions with Docker Engine, the web console and the host
     for Kubernetes, and `toolbox` (a container image with debugging tools). `image`, `docker`,
     `cockpit` and `kubernetes` name the targets of the disk and the extensions. The other arguments
-    are target addresses. Without `budget`, the slot may fill its partition.
+    are target addresses. Without `budget`, which is for the default brand, the slot may fill its
+    partition.
     """
     strake_step(  # noqa: F821
         name="slot",

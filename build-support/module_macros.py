@@ -37,6 +37,7 @@ def module_steps(debs, packages):
             ":modules-compiled",
             "os/metal:modules.toml",
             "os/modules:overlay",
+            *package_files(debs),  # noqa: F821
         ],
         outputs=outputs,
     )

@@ -5,7 +5,40 @@
 
 def metal_base(debs):
     """Return the address of the metal flavor's base for a brand with these package sets."""
-    return "os/image:metal-base" if tuple(debs) == ("os/packages:image",) else ":metal-base"
+    return "os/image:metal-base" if unpacked_sets(debs) == ["os/packages:image"] else ":metal-base"
+
+
+def install_step(architecture=None):
+    """Define the step in which dpkg installs a brand's packages, and return its address."""
+    prefix, folder = (f"{architecture}-", f"{architecture}/") if architecture else ("", "")
+    lock = f"{folder}packages.lock"
+    debian_packages(name=f"{prefix}added-packages", lock=lock, set="brand")
+    debian_packages(name=f"{prefix}install-tools", lock=lock, set="brand-tools")
+    debs = [f"os/packages/{folder}".rstrip("/") + ":image", f":{prefix}added-packages"]
+    if architecture:
+        debian_packages(name=f"{prefix}emulator", lock="packages.lock", set="brand-emulator")
+        debs.append(f":{prefix}emulator")
+    else:
+        optional_files(name="package-files", sources=["install.lock", "packages/*.deb"])
+    strake_step(
+        name=f"{prefix}installed",
+        program="tools.install.step",
+        on_host=True,
+        tools=f":{prefix}install-tools",
+        debs=debs,
+        dependencies=[":package-files", "os/packages:install", "os/rootfs:base-config"],
+        outputs=["layer.tar", "layer.json", "report.json"],
+    )
+    return f":{prefix}installed"
+
+
+def own_payload_step(name, machine, without):
+    """Define a brand's own payload, if it is `without` a part that has Python packages."""
+    prefixes = tuple(prefix for part, prefix in PART_SERVICES if part in without)
+    if prefixes:
+        payload_step(
+            name, machine, [each for each in IMAGE_SERVICES if not each.startswith(prefixes)]
+        )
 
 
 def metal_steps(
@@ -54,7 +87,7 @@ def metal_steps(
         "tools.image.metal_base_step",
         ["os/packages:packages.toml", f"{locked}:notices.json", "os/metal:modules.toml"],
         ["base.tar", "base.json"],
-        debs=debs,
+        debs=unpacked_sets(debs),
     )
     step(
         "kernel",
@@ -75,7 +108,7 @@ def metal_steps(
         "tools.image.slot_step",
         [base, f"{tree}-layer", layout],
         ["root.slot", "slot.json"],
-        budget=not tree_inputs,
+        budget=brand == "os/brands/strake:brand",
     )
     step(
         "uki",
@@ -99,10 +132,11 @@ def metal_steps(
         [*IMAGE_OUTPUTS, "initrd"],
     )
     carried = sorted((tree_params or {}).get("images", ())) if is_only else []
+    sbom_inputs = ["3rdparty/python:locks", f"{locked}:notices.json", *package_files(debs)]
     step(
         sbom,
         "release.sbom.step",
-        [tree, kernel, *release, "3rdparty/python:locks", f"{locked}:notices.json", *drivers],
+        [tree, kernel, *release, *sbom_inputs, *drivers],
         [*SBOM_OUTPUTS, *sbom_files(f"container-{name}" for name in carried)],
         debs=[*boot_debs, *debs, "os/packages:source"] if architecture else sbom_debs(debs),
         shipped=dict(SHIPPED_WHEELS),
@@ -129,18 +163,25 @@ def metal_steps(
         step(name, "tools.formats.step", inputs + more, outputs, "formats", format=name)
 
 
-def architecture_steps(architecture, brand, *, packages=False, extensions=()):
+def architecture_steps(
+    architecture, brand, *, packages=False, extensions=(), dpkg=False, without=()
+):
     """Define all targets of an architecture besides x86-64, such as `arm64` and `arm64-docker`.
 
-    `packages` and `extensions` are those of `brand_image`.
+    The keyword arguments are those of `brand_image`.
     """
     locked = f"os/packages/{architecture}"
     debs, own = [f"{locked}:image"], {"flavor": "metal", "architecture": architecture}
-    if packages:
+    installed = [install_step(architecture)] if packages and dpkg else []
+    if installed:
+        debs.append(f":{architecture}-added-packages")
+    elif packages:
         name, lock = f"{architecture}-packages", f"{architecture}/packages.lock"
         debian_packages(name=name, lock=lock, set="brand")
         debs.append(f":{name}")
-    metal_steps(brand, debs, architecture=architecture)
+    own_payload_step(f"{architecture}-payload", "aarch64", without)
+    params = {"without": list(without)} if without else {}
+    metal_steps(brand, debs, installed, params, architecture=architecture)
     notices, release = f"{locked}:notices.json", [brand, "release:version"]
     rules = ["os/packages:packages.toml", notices]
 
@@ -165,7 +206,7 @@ def architecture_steps(architecture, brand, *, packages=False, extensions=()):
     for name in ("docker", "kubernetes"):
         extension(name, name, [name], [f"os/image:{name}"])
     for name in extensions:
-        extension(f"extension-{name}", name, [], [":extensions"], archive=True)
+        extension(f"extension-{name}", name, [], [":extensions", *installed], archive=True)
     extension(
         "cockpit",
         "cockpit",
@@ -176,11 +217,12 @@ def architecture_steps(architecture, brand, *, packages=False, extensions=()):
         payload=CONSOLE_SERVICES,
     )
     step("toolbox", "tools.image.toolbox_step", ["toolbox"], rules, ["toolbox.tar"])
+    parts = [name for name in PARTS if name not in without]
     step(
         "parts-sbom",
         "release.sbom.parts_step",
-        PARTS,
+        parts,
         [*release, f"{locked}:lock", notices, *([":extensions"] if extensions else [])],
-        sbom_files([*PARTS, *(f"extension-{name}" for name in extensions)]),
-        {"sets": list(PARTS), "extensions": list(extensions)},
+        sbom_files([*parts, *(f"extension-{name}" for name in extensions)]),
+        {"sets": parts, "extensions": list(extensions)},
     )

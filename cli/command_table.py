@@ -29,6 +29,7 @@ _SECTIONS = {
         ("ssh", "system.boot", "Log in to the running machine as core."),
         ("console", "system.console", "Open a machine's web console in a browser."),
         ("config", "system.config", "Validate a cloud-config, Ignition or Butane file."),
+        ("installer", "system.installer", "Make a copy of an ISO that installs unattended."),
         ("cluster", "system.cluster", "Create a secure cluster's configs and credentials."),
         ("container", "system.container", "Build container images with BuildKit."),
         ("run", "development.run", "Run etcd, fleetctl and other programs from source."),

@@ -4,6 +4,7 @@ The parts, from top to bottom:
 
     health         the machine's one list of problems, and the commands that show it
     config         provisioning from cloud-config, Ignition or Butane
+    installer      the unattended installation from an ISO
     console        the web console
     containers     `gear` and `rkt`, which run container images as systemd services
     update         the A/B update agent and its command-line clients

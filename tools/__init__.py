@@ -7,6 +7,7 @@ The parts, from top to bottom:
                             `python -m tools.lint FILE...`
     formats                 the steps that convert the disk image for clouds and hypervisors
     buildsystem             drives Pants for the command line
+    install                 installs a brand's packages with dpkg, and turns the result into a layer
     containerfile           hermetic builds of Containerfiles, behind the `container_image` target
     modules                 a brand's own kernel modules, for the metal flavor on x86-64
     kernel, image           the steps that build the kernel and the disk image
@@ -17,7 +18,11 @@ The parts, from top to bottom:
     remote                  remote execution of build steps over the Remote Execution API (REAPI),
                             version 2
     sandbox                 runs hermetic build steps in Linux namespaces
-    brand, module_settings  a brand's settings, and those of its kernel modules
+    brand                   a brand's settings
+    module_settings, package_settings
+                            those of its kernel modules, and of its packages
+    install_lock            the IDs of the accounts that a brand's packages create
+    optional_parts          what a brand can leave out of the base
     pylock, wheel_licences  Python lock files, and the licences of locked wheels
     debian                  resolves, locks, downloads and unpacks Debian packages
     elf                     checks of an image's ELF files

@@ -24,9 +24,14 @@ from services.lib.release.variants import Variant
 from services.lib.release.version import BRANCHES, Version, line_name_problem, load_version_file
 from services.lib.text import textfile, toml
 from services.lib.text.toml import StringFormat, Table
+from tools import install_lock, package_settings
 from tools import module_settings as modules
+from tools.package_settings import AptArchive, FirstBoot, Removed
 
 DEFAULT_BRAND = "strake"
+DEFAULT_SLOT_MIB = 1024
+"""The size of a root slot in os/image/layout.toml, which a brand can change."""
+_SLOT_MIB = range(256, 65537)
 
 _ID = StringFormat(
     r"[a-z]([a-z0-9._-]{0,30}[a-z0-9])?",
@@ -42,9 +47,6 @@ _URL = StringFormat(r"https://[^\s\"'\\$`]+", "a URL such as https://example.org
 _CONTACT = StringFormat(
     r"(?a)mailto:[\w.%+-]+@[\w-]+(\.[\w-]+)+|tel:\+[0-9-]+|https://(?:(?![\"'\\$`<>])[!-~])+",
     "a URI such as mailto:security@example.org, https://example.org/report or tel:+1-555-0100",
-)
-_PACKAGE = StringFormat(
-    r"[a-z0-9][a-z0-9+.-]+", "a Debian package name: lowercase letters, digits, + . or -"
 )
 _EXTENSION = StringFormat(
     r"(?!(cockpit|docker|kubernetes)$)[a-z][a-z0-9-]{0,31}",
@@ -62,6 +64,14 @@ _TAG = StringFormat(
     r":[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}",
     "a full image name with a tag, such as registry.example.org/acme/agent:1",
 )
+_KERNEL_ARGUMENT = StringFormat(
+    r"(?a)[\w.,:=/@+%!^~\[\]()-]+", "one kernel argument, without spaces, quotes or shell syntax"
+)
+_RESERVED_ARGUMENT = re.compile(
+    r"(--|r[ow]|(rd)?init|root(fstype|flags)?|panic|hostname|(dm[-_]mod|softdog|strake)\.[\w.-]+)(=|$)"
+)
+"""The arguments on which the verified boot, or the fallback to the other slot, depends."""
+_CONFIG = StringFormat(r"config/[\w.-]+", "a file such as config/default.bu")
 _KEY_URI = re.compile(r"(file|env|pkcs11|awskms|vault|command):")
 _LICENCE = StringFormat(
     r"(?!.*LicenseRef)[A-Za-z0-9(][A-Za-z0-9.+() -]*", "an SPDX expression such as MIT OR ISC"
@@ -149,7 +159,7 @@ class Brand:
         line: the one of `lines` for which an image is built, or empty. See `load_for_image`.
         update: an optional URL that has no effect. Machines update from `channels`.
         root: the pinned TUF root, which defines who may sign releases.
-        packages: Debian packages to add to the image.
+        packages: Debian packages to add to the image: names, and the paths of .deb files.
         overlay: a directory to copy over the root file system, or None.
         kernel_fragments: kernel config fragments to apply after the base's fragments.
         extensions: the names of the brand's own system extensions, which are in `extensions/`.
@@ -160,6 +170,13 @@ class Brand:
         architectures: the architectures that releases have besides x86-64.
         kernel_modules: the drivers that are compiled for the metal flavor on x86-64.
         manual: whether releases carry the manual's site.
+        archives: the apt archives that `packages` may come from, besides Debian's.
+        first_boot: the files of packages that each machine makes for itself.
+        removed: what the brand leaves out of the base. See also `removed_packages`.
+        kernel_arguments: what the brand adds to the signed kernel command line.
+        default_config: the config of a machine that is given none, or None.
+        slot_mib: the size of a new machine's root slots.
+        oldest_slot_mib: that of the smallest slots that any machine has, which releases must fit.
         licence: the SPDX expression for the brand's own files, or empty if unspecified.
     """
 
@@ -193,6 +210,13 @@ class Brand:
     kernel_modules: tuple[modules.Driver, ...] = ()
     metal_only: bool = False
     formats: tuple[str, ...] | None = None
+    archives: tuple[AptArchive, ...] = ()
+    first_boot: tuple[FirstBoot, ...] = ()
+    removed: Removed = Removed()
+    kernel_arguments: tuple[str, ...] = ()
+    default_config: Path | None = None
+    slot_mib: int = DEFAULT_SLOT_MIB
+    oldest_slot_mib: int = DEFAULT_SLOT_MIB
 
     @property
     def variants(self) -> tuple[Variant, ...]:
@@ -226,6 +250,16 @@ def load_brand(directory: Path) -> Brand:
     text = textfile.read(path, BrandError, missing)
     with toml.parse(text, str(path), BrandError) as top:
         return read_brand(top, directory)
+
+
+def removed_packages(brand: Brand) -> frozenset[str]:
+    """Return the base's packages that the brand removes, or replaces with packages of its own.
+
+    Raises:
+        InstallLockError: the brand's install.lock is invalid.
+    """
+    replaced = install_lock.load(brand.directory / install_lock.FILE).replaced
+    return frozenset((*brand.removed.packages, *replaced))
 
 
 def load_for_image(directory: Path, version_file: Path) -> tuple[Brand, Version]:
@@ -262,6 +296,8 @@ def read_brand(top: Table, directory: Path) -> Brand:
             "only the metal flavor's kernel can load a [[kernel_module]]",
             'set flavors = ["metal"] in the [add] table',
         )
+    slot_mib = _slot_size(top, "slot_size_mib", DEFAULT_SLOT_MIB)
+    has_config = bool(top.string("default_config", _CONFIG, ""))
     return Brand(
         directory=directory,
         id=top.string("id", _ID),
@@ -279,7 +315,7 @@ def read_brand(top: Table, directory: Path) -> Brand:
         logo=_file(top, "logo", directory),
         keys=_keys(top.table("keys"), directory),
         root=_file(top.table("trust"), "root", directory),
-        packages=tuple(dict.fromkeys(add.strings("packages", _PACKAGE, ()))),
+        packages=tuple(dict.fromkeys(add.strings("packages", package_settings.PACKAGE, ()))),
         overlay=_overlay(add, directory),
         kernel_fragments=_paths(add, "kernel_fragments", directory),
         clean=ScanRules(clean.strings("words", LINE, ()), clean.strings("allow", LINE, ())),
@@ -293,7 +329,31 @@ def read_brand(top: Table, directory: Path) -> Brand:
         architectures=tuple(dict.fromkeys(add.strings("architectures", _ARCHITECTURE, ()))),
         manual="manual" in top and top.boolean("manual"),
         security=_security(top.table("security", required=False)),
+        archives=package_settings.read_archives(top),
+        first_boot=package_settings.read_first_boot(top),
+        removed=package_settings.read_removed(top.table("remove", required=False)),
+        kernel_arguments=_kernel_arguments(top),
+        default_config=_file(top, "default_config", directory) if has_config else None,
+        slot_mib=slot_mib,
+        oldest_slot_mib=min(slot_mib, _slot_size(top, "oldest_slot_size_mib", slot_mib)),
     )
+
+
+def _kernel_arguments(top: Table) -> tuple[str, ...]:
+    arguments = top.strings("kernel_arguments", _KERNEL_ARGUMENT, ())
+    for argument in filter(_RESERVED_ARGUMENT.match, arguments):
+        top.fail(
+            f"kernel_arguments: {argument} cannot be set",
+            "the verified boot and the rollback of a failed update depend on the base's value",
+        )
+    return arguments
+
+
+def _slot_size(top: Table, key: str, default: int) -> int:
+    size = top.integer(key, default=default)
+    if size not in _SLOT_MIB:
+        top.fail(f"{key} = {size} must be from {_SLOT_MIB[0]} to {_SLOT_MIB[-1]}")
+    return size
 
 
 def read_lines(channels: Table) -> dict[str, Line]:
@@ -385,6 +445,10 @@ def _inside(table: Table, text: str, directory: Path) -> Path:
     return directory / pure
 
 
+DEFAULT_CONFIG = "usr/lib/strake/default-config"
+"""The brand's default config in an image, which `services.config` reads."""
+SLOT_SIZES = "usr/lib/strake/slot-sizes"
+"""`slot_mib` and `oldest_slot_mib`, for the steps after the tree, unless both have the default."""
 PINNED_ROOT = "usr/lib/strake/trust/root.json"
 """The pinned TUF root in an image, which `services.lib.trust` reads."""
 
@@ -402,8 +466,11 @@ def render_files(brand: Brand, version: Version, flavor: str = flavors.DEFAULT) 
         "usr/share/coreos/release": f"COREOS_RELEASE_VERSION={version}\n".encode(),
         "usr/share/coreos/update.conf": update_settings(brand, version).encode(),
     }
-    if brand.extensions:
-        names = "".join(f"{name}\n" for name in brand.extensions)
+    if brand.oldest_slot_mib != DEFAULT_SLOT_MIB or brand.slot_mib != DEFAULT_SLOT_MIB:
+        files[SLOT_SIZES] = f"{brand.slot_mib} {brand.oldest_slot_mib}\n".encode()
+    removed = [f"-{name}" for name in brand.removed.parts if name in extension_names.STANDARD]
+    if brand.extensions or removed:
+        names = "".join(f"{name}\n" for name in (*brand.extensions, *removed))
         files[extension_names.PUBLISHED.lstrip("/")] = names.encode()
     return files
 

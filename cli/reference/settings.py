@@ -20,7 +20,7 @@ from services.update.settings import update_conf
 from tools import brand
 
 DESCRIPTIONS = Path(__file__).with_name("settings.toml")
-_ARRAYS = ("container_image", "kernel_module")
+_ARRAYS = ("container_image", "kernel_module", "apt_archive", "first_boot")
 
 
 class _RecordingTable(toml.Table):
@@ -66,6 +66,10 @@ class _RecordingTable(toml.Table):
         self._record(key, "true or false", optional=False)
         return super().boolean(key)
 
+    def integer(self, key: str, minimum: int = 0, default: int | None = None) -> int:
+        self._record(key, "a whole number", optional=default is not None)
+        return super().integer(key, minimum, default)
+
     def _child(self, data: Any, label: str) -> toml.Table:
         return _RecordingTable(data, f"{label.split()[0]}.", self._keys)
 
@@ -78,7 +82,7 @@ def brand_toml(root: Path) -> str:
     keys: dict[str, tuple[str, bool]] = {}
     for name, value in texts["sample"].items():
         sample[name] = {**sample.get(name, {}), **value} if isinstance(value, dict) else value
-    top = _RecordingTable({**sample, **{name: [{"name": "a"}] for name in _ARRAYS}}, "", keys)
+    top = _RecordingTable({**{name: [{"name": "a"}] for name in _ARRAYS}, **sample}, "", keys)
     brand.read_brand(top, directory)
     _require_same("brand.toml", keys, texts["keys"])
     for key, (kind, _) in keys.items():

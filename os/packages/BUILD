@@ -40,3 +40,6 @@ file(name="lock", source="packages.lock")
 
 # The same set under a second address, for a step that has it both as `tools` and in `debs`.
 debian_packages(name="mkimage-debs", lock="packages.lock", set="mkimage")
+
+# The rules and scripts with which dpkg installs a brand's packages.
+files(name="install", sources=["install/**"])

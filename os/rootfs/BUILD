@@ -5,6 +5,9 @@ files(name="overlay", sources=["overlay/**"])
 file(name="tree.toml", source="tree.toml")
 file(name="setuid.toml", source="setuid.toml")
 
+# What the scripts of a brand's packages see of the base's configuration.
+files(name="base-config", sources=["tree.toml", "overlay/etc/**", "overlay/usr/lib/sysusers.d/*"])
+
 # etcd's hot modules, compiled for the image's Python. All brands share them. Pants infers the
 # payload from the module names in the list, so only a change to what they import compiles again.
 strake_step(

@@ -65,6 +65,7 @@ from strake.target_types import (
     StepDependenciesField,
     StepExcludeField,
     StepKeySourcesField,
+    StepOnHostField,
     StepOutputsField,
     StepParamsField,
     StepPayloadField,
@@ -101,6 +102,7 @@ class StepFieldSet(PackageFieldSet):
     params: StepParamsField
     outputs: StepOutputsField
     key_sources: StepKeySourcesField
+    on_host: StepOnHostField
     output_path: OutputPathField
 
 
@@ -270,7 +272,10 @@ async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
     declared = step.outputs.value or ()
     argv: tuple[str, ...] = layout.ARGV
     env = {"PYTHONPATH": layout.SOURCES, "PATH": "/usr/bin:/bin:/usr/sbin:/sbin"}
-    if remote.command:
+    if step.on_host.value:
+        argv = tuple(step.program.value if word == layout.DRIVER else word for word in argv)
+        env["LC_ALL"] = "C.UTF-8"
+    elif remote.command:
         argv, env = (*remote.command, *layout.DRIVER_OPTIONS, "--", *declared), remote.env
     result = await Get(
         FallibleProcessResult,

@@ -146,6 +146,15 @@ class StepKeySourcesField(StringSequenceField):
     )
 
 
+class StepOnHostField(BoolField):
+    alias = "on_host"
+    default = False
+    help = (
+        "Whether the program takes the driver's place, because it starts a sandbox of its own. It "
+        "then runs on the host's Python, may import only the standard library, and is never remote."
+    )
+
+
 class StrakeStep(Target):
     alias = "strake_step"
     core_fields = (
@@ -164,6 +173,7 @@ class StrakeStep(Target):
         StepParamsField,
         StepOutputsField,
         StepKeySourcesField,
+        StepOnHostField,
         OutputPathField,
     )
     help = "A hermetic build step: a first-party program that runs offline in a tools tree."

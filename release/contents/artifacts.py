@@ -130,7 +130,7 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
             addresses[row.target], row.file, names.render(row.name, str(ARTIFACTS_FILE)), row.kind
         )
         for row in _rows_of(brand, rows)
-        if row.kind not in omitted
+        if row.kind not in omitted and row.file.partition(".")[0] not in brand.removed.parts
     ]
     specs += _format_artifacts(brand, version, addresses["formats"], chosen)
     for variant in variants.listed((flavors.DEFAULT,), brand.architectures):

@@ -13,7 +13,8 @@ from urllib.parse import quote, urlencode
 
 from release.sbom.copyright import Licences, read, statements
 from release.sbom.debs import DebMetadata, PackageInfo
-from release.sbom.model import Component, File, Role
+from release.sbom.model import OWN_PURL, Component, File, Role
+from tools.debian.lock import LOCAL, VENDOR
 
 OWN = "own-files"
 BRAND = "brand"
@@ -45,11 +46,15 @@ def packages(
     for entry in locked:
         name = str(entry["name"])
         metadata = package_info[name].metadata
+        is_own = str(entry.get("pool", "")).partition("/")[0] in (LOCAL, VENDOR)
+        architecture = str(entry["arch"])
         yield Component(
             name=name,
             version=metadata.version,
             role=Role.PACKAGE,
-            purl=purl(metadata, str(entry["arch"]), system),
+            purl=own_purl(metadata, architecture)
+            if is_own
+            else purl(metadata, architecture, system),
             licence=package_info[name].licences.expression,
             supplier=metadata.maintainer,
             homepage=metadata.homepage,
@@ -117,6 +122,12 @@ def purl(metadata: DebMetadata, arch: str, system: Component | None) -> str:
     elif metadata.source != metadata.name:
         qualifiers["upstream"] = metadata.source
     return _purl(metadata.name, metadata.version, qualifiers, system)
+
+
+def own_purl(metadata: DebMetadata, arch: str) -> str:
+    """Return the purl of a package that is not Debian's, so that no scanner takes it for one."""
+    version = quote(metadata.version, safe="")
+    return f"{OWN_PURL}{quote(metadata.name)}@{version}?{urlencode({'arch': arch})}"
 
 
 def _purl(name: str, version: str, qualifiers: Mapping[str, str], system: Component | None) -> str:

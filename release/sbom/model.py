@@ -6,6 +6,9 @@ import enum
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+OWN_PURL = "pkg:deb/vendor/"
+"""The start of the purl of a brand's .deb file, or of a package from its own archive."""
+
 
 class Role(enum.Enum):
     """The role of a component in the release."""

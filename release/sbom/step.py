@@ -35,7 +35,7 @@ from release.sbom.symbols import symbols_of
 from services.lib.files import sha256
 from services.lib.release.version import Version, load_version
 from tools import wheel_licences
-from tools.brand import Brand, load_brand
+from tools.brand import Brand, load_brand, removed_packages
 from tools.image import flavor
 from tools.sandbox import guest
 
@@ -51,7 +51,8 @@ def build(step: guest.Step) -> None:
     """Write the output files."""
     step = flavor.with_plain_inputs(step)
     brand, version = load_brand(step.inputs["brand"]), load_version(step.inputs["version"])
-    locked = [p for p in step.packages if _is_shipped(p)]
+    removed = removed_packages(brand)
+    locked = [p for p in step.packages if _is_shipped(p) and p["name"] not in removed]
     guest.progress(f"read licences and changelogs of {len(locked)} packages")
     package_info = debs.describe({p["name"]: step.debs[p["name"]] for p in locked}, step.jobs)
     guest.progress("hash the files of the image")

@@ -25,7 +25,7 @@ from services.config.encryption.state import State
 from services.config.machine import DEVICE_TIMEOUT_S, LocalMachine
 from services.config.provision import Provisioner
 from services.config.read import has_boot_commands, is_first_boot_only
-from services.config.sources import azure
+from services.config.sources import azure, brand_default
 from services.config.sources.client import Client
 from services.config.sources.metadata import Metadata, SourceError, nonempty_addresses
 from services.config.userdata import decode
@@ -74,6 +74,8 @@ def main() -> int:
     current = sources.platform(system)
     metadata = _persist_user_data(sources.local(current, system), provisioner)
     online = sources.is_online(current, system)
+    if metadata.user_data or not online:
+        metadata = _with_default(metadata, system, provisioner)
     provisioner.apply_metadata(metadata)
     applied = (metadata.user_data is not None or not online) and _apply_offline(
         provisioner, metadata
@@ -96,6 +98,8 @@ def main() -> int:
         on_wait = provisioner.show_progress if is_needed else None
         client = Client(current.metadata_urls)
         metadata = metadata.merge(sources.network(current, system, client, on_wait))
+        if not applied:
+            metadata = _with_default(metadata, system, provisioner)
     elif not metadata.addresses or not applied:
         metadata = metadata.merge(Metadata(addresses=_wait_for_addresses(system)))
     if (
@@ -191,6 +195,14 @@ def _persist_user_data(metadata: Metadata, provisioner: Provisioner) -> Metadata
         except OSError as error:
             provisioner.fail([f"cannot save the user data for later boots: {error.strerror}"])
     return metadata
+
+
+def _with_default(metadata: Metadata, system: sources.System, provisioner: Provisioner) -> Metadata:
+    try:
+        return brand_default.complete(metadata, system)
+    except OSError as error:
+        provisioner.fail([f"cannot note that the default config is replaced: {error.strerror}"])
+        return metadata
 
 
 def _report_to_azure(provisioner: Provisioner) -> None:

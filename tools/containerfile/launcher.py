@@ -2,7 +2,8 @@
 
 This is `tools.sandbox.enter` with a writable root, a user of the caller's choice, and a record of
 chown calls. The only argument is the path of the JSON configuration that `run` writes. The exit
-status is as in `tools.sandbox.enter`.
+status is as in `tools.sandbox.enter`. The optional key `binfmt` registers an emulator, which only
+these namespaces see.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ _NAMESPACES = (
     | enter.CLONE_NEWPID
     | enter.CLONE_NEWNET
 )
+_BINFMT = "/proc/sys/fs/binfmt_misc"
 _READ_ONLY = ("proc/sys", "proc/sysrq-trigger", "proc/irq", "proc/bus", "proc/fs")
 
 
@@ -49,7 +51,11 @@ def _change_root(config: dict[str, Any]) -> None:
     enter.mount("proc", f"{root}/proc", "proc", enter.MS_NOSUID | enter.MS_NODEV | enter.MS_NOEXEC)
     for path in filter(os.path.exists, (f"{root}/{each}" for each in _READ_ONLY)):
         enter.bind(path, path, False)
+    if "binfmt" in config:
+        enter.mount("binfmt_misc", root + _BINFMT, "binfmt_misc", enter.MS_NOSUID | enter.MS_NODEV)
     enter.pivot_root(root)
+    if "binfmt" in config:
+        enter.write(f"{_BINFMT}/register", config["binfmt"])
 
 
 def _init(config: dict[str, Any]) -> int:

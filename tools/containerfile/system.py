@@ -34,7 +34,7 @@ _FOR_BOOTC = "has no effect, because the system does not use bootc"
 _REFUSED = {
     "etc/machine-id": _SHARED,
     "etc/ssh/ssh_host_*_key": _SHARED,
-    "usr/lib/bootc/kargs.d/*": (_FOR_BOOTC, "set kernel arguments in a machine's config"),
+    "usr/lib/bootc/kargs.d/*": (_FOR_BOOTC, "set kernel_arguments in brand.toml"),
     "usr/lib/bootc/bound-images.d/*": (_FOR_BOOTC, "add a [[container_image]] to brand.toml"),
 }
 """The problem and the remedy, by pattern of paths."""

@@ -38,6 +38,7 @@ class Catalogue:
     note: Callable[[str], None]
     progress: fetch.ProgressCallback | None
     fetch_indices: Callable[[str], tuple[SuiteIndex, ...]]
+    gpgv: Sequence[str] = ("gpgv",)
 
     @property
     def architecture(self) -> str:

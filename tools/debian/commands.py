@@ -216,6 +216,7 @@ def open_catalogue(
         note,
         progress,
         indices,
+        programs["gpgv"],
     )
 
 

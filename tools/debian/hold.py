@@ -118,19 +118,25 @@ def indices_holding(
     indices: Sequence[SuiteIndex], held: Mapping[LockedPackage, Stanza]
 ) -> list[SuiteIndex]:
     """Return indices in which each held package has only its locked version."""
-    first_lines = {f"Package: {package.name}" for package in held}
-    kept = [
-        [b for b in deb822.blocks(index.packages) if b.partition("\n")[0] not in first_lines]
-        for index in indices
-    ]
+    first, *others = indices_without(indices, [package.name for package in held])
+    blocks = [first.packages] if first.packages else []
     for package, control in held.items():
         file = {"filename": package.pool, "size": str(package.size), "sha256": package.sha256}
         fields = {"package": package.name, **control, **file}
-        kept[0].append(deb822.dump({key.title(): text for key, text in fields.items()}).strip())
-    return [
-        replace(index, packages="\n\n".join(blocks))
-        for index, blocks in zip(indices, kept, strict=True)
-    ]
+        lines = {key.title(): " ".join(text.split()) for key, text in fields.items()}
+        blocks.append(deb822.dump(lines).strip())
+    return [replace(first, packages="\n\n".join(blocks)), *others]
+
+
+def indices_without(indices: Sequence[SuiteIndex], names: Collection[str]) -> list[SuiteIndex]:
+    """Return indices that lack some packages."""
+    first_lines = {f"Package: {name}" for name in names}
+    found = []
+    for index in indices:
+        blocks = deb822.blocks(index.packages)
+        kept = (block for block in blocks if block.partition("\n")[0] not in first_lines)
+        found.append(replace(index, packages="\n\n".join(kept)))
+    return found
 
 
 def _dependencies(fields: Stanza) -> list[str]:

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from services.lib.proc import run
+from services.lib.proc import Completed, run
 from services.lib.release.debian_version import Version
 from tools.debian import closure, deb822
 from tools.debian.archive import SuiteIndex
@@ -33,6 +33,7 @@ _TUPLE_TABLE = "base-gnu-linux-<cpu> <cpu>\n"
 _METHOD = "#!/bin/sh\nprintf '100 Capabilities\\nVersion: 1.0\\n\\n'\nwhile read -r _; do :; done\n"
 """Even in a simulation, apt starts a download method and reads its greeting."""
 _INSTALL = re.compile(r"Inst (\S+?)(?::\S+)? (?:\[\S+\] )?\((\S+) ")
+_UNMET = re.compile("epends:|Conflicts:|Breaks:")
 _REMOVE = re.compile(r"(?:Remv|Purg) (\S+)")
 
 
@@ -88,6 +89,14 @@ class Candidates:
         ]
         return sorted(found, key=lambda item: item.version, reverse=True)
 
+    def essential(self) -> set[str]:
+        """Return the packages that every Debian system has."""
+        return {
+            name
+            for name, found in self._blocks.items()
+            if any("\nEssential: yes" in block for block, _ in found)
+        }
+
     def expand(self, names: Iterable[str]) -> tuple[str, ...]:
         """Return the names, with each that contains `*` replaced by the packages it matches."""
         found = (("*" in name and fnmatch.filter(self._blocks, name)) or [name] for name in names)
@@ -141,6 +150,55 @@ def resolve(
     return _merged(chosen)
 
 
+@dataclass(frozen=True, slots=True)
+class Extension:
+    """The packages that apt adds to a system, and the names of those that it removes for them."""
+
+    added: tuple[Candidate, ...]
+    removed: tuple[str, ...]
+
+
+def extend(
+    system: Iterable[Mapping[str, str]],
+    names: Sequence[str],
+    candidates: Candidates,
+    root: Path,
+    apt_get: Sequence[str] = ("apt-get",),
+) -> Extension:
+    """Resolve packages on top of a fixed system, which is given by its packages' control fields.
+
+    The system's own dependencies count as met, so what it has omitted is installed only if one of
+    the new packages needs it. The indices must not have the system's packages.
+
+    Raises:
+        ResolveError: the packages cannot be installed. The message is apt's.
+    """
+    _write_root(root, candidates.reachable(names))
+    given = (
+        _installed({key: text for key, text in fields.items() if not key.endswith("depends")})
+        for fields in system
+    )
+    (root / "status").write_text("\n".join(given), "utf-8")
+    done = _simulate(names, root, apt_get)
+    if done.returncode != 0:
+        raise ResolveError(_apt_error(done.text, done.stderr))
+    added = tuple(_chosen(done.text, candidates).values())
+    return Extension(added, tuple(_REMOVE.findall(done.text)))
+
+
+def _simulate(names: Sequence[str], root: Path, apt_get: Sequence[str]) -> Completed:
+    return run(
+        [*apt_get, "--simulate", "--quiet", "install", *names],
+        env={"APT_CONFIG": str(root / "apt.conf")},
+        check=False,
+    )
+
+
+def _chosen(output: str, candidates: Candidates) -> dict[str, Candidate]:
+    found = filter(None, map(_INSTALL.match, output.splitlines()))
+    return {match[1]: candidates.find_version(match[1], match[2]) for match in found}
+
+
 def _resolve_set(
     item: PackageSet,
     base: Iterable[Candidate],
@@ -158,11 +216,7 @@ def _resolve_set(
     given += [_stub(candidates.versions_of(name)[0].fields) for name in item.omit]
     (root / "status").write_text("\n".join(given), "utf-8")
     (root / "preferences").write_text(_pins(item.omit), "utf-8")
-    done = run(
-        [*apt_get, "--simulate", "--quiet", "install", *item.packages],
-        env={"APT_CONFIG": str(root / "apt.conf")},
-        check=False,
-    )
+    done = _simulate(item.packages, root, apt_get)
     if done.returncode != 0:
         raise ResolveError(
             f"set {item.name} cannot be installed: {_apt_error(done.text, done.stderr)}",
@@ -170,12 +224,7 @@ def _resolve_set(
         )
     if removed := _REMOVE.search(done.text):
         raise ResolveError(f"set {item.name} would remove {removed[1]} of {item.on or 'itself'}")
-    found = [_INSTALL.match(line) for line in done.text.splitlines()]
-    return {
-        match[1]: candidates.find_version(match[1], match[2])
-        for match in found
-        if match is not None
-    }
+    return _chosen(done.text, candidates)
 
 
 def _merged(chosen: Mapping[str, Mapping[str, Candidate]]) -> tuple[LockedPackage, ...]:
@@ -280,6 +329,6 @@ def _pins(omit: Sequence[str]) -> str:
 
 def _apt_error(stdout: str, stderr: bytes) -> str:
     text = stderr.decode("utf-8", "replace")
-    unmet = [line.strip() for line in stdout.splitlines() if "epends:" in line]
+    unmet = [line.strip() for line in stdout.splitlines() if _UNMET.search(line)]
     errors = [line[3:].strip() for line in text.splitlines() if line.startswith("E: ")]
     return "; ".join((*unmet, *errors)) or "apt gives no reason"

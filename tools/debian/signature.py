@@ -17,6 +17,8 @@ from services.lib.proc import run
 from tools.debian.errors import SignatureError
 
 _END = "-----END PGP PUBLIC KEY BLOCK-----"
+_KEY_PACKETS = (b"\x98", b"\x99", b"\x9a", b"\xc6")
+"""The first bytes of a public key that is not armoured (RFC 9580, section 4.2)."""
 _BEGIN = "-----BEGIN PGP PUBLIC KEY BLOCK-----"
 
 
@@ -57,9 +59,12 @@ def verify(
 
 
 def dearmour(path: Path) -> bytes:
-    """Decode an ASCII-armoured public key. Raises SignatureError if the file is not one."""
+    """Return a public key in binary. Raises SignatureError if the file is not a key."""
     try:
-        text = path.read_text("ascii")
+        data = path.read_bytes()
+        if data[:1] in _KEY_PACKETS:
+            return data
+        text = data.decode("utf-8-sig")
         body = text[text.index(_BEGIN) : text.index(_END)].replace("\r", "")
         lines = body.split("\n\n", 1)[1].split()
         return base64.b64decode(

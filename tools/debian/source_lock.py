@@ -58,7 +58,7 @@ def update(directory: Path, packages: Iterable[LockedPackage], catalogue: Catalo
     Raises:
         DebianError: the mirror is unreachable, or an index or a file is invalid.
     """
-    controls = catalogue.controls(each for each in packages if sources.shipped_sets(each))
+    controls = catalogue.controls(filter(sources.has_source, packages))
     known = [directory] if catalogue.architecture == NATIVE else [directory.parent, directory]
     before = (row for each in known for row in sources.load(each / sources.FILE).sources)
     lock = resolve(controls, SourceLock(sources=tuple(before)), catalogue)

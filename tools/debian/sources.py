@@ -89,9 +89,16 @@ def shipped_sets(package: LockedPackage) -> frozenset[str]:
     return SHIPPED_SETS.intersection(("image",) if package.name == _BOOT_STUB else package.sets)
 
 
+def has_source(package: LockedPackage) -> bool:
+    """Return whether a release contains the package, and Debian has its source."""
+    return package.is_debian and bool(shipped_sets(package))
+
+
 def fingerprint(packages: Iterable[LockedPackage]) -> str:
     """Return a hash of the shipped packages, which shows whether a source lock is current."""
-    rows = sorted((each.sha256, sorted(sets)) for each in packages if (sets := shipped_sets(each)))
+    rows = sorted(
+        (each.sha256, sorted(shipped_sets(each))) for each in packages if has_source(each)
+    )
     return hashlib.sha256(json.dumps(rows).encode()).hexdigest()[:16]
 
 

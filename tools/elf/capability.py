@@ -1,7 +1,8 @@
-"""Decoder for the security.capability xattr (struct vfs_cap_data in linux/capability.h)."""
+"""The codec of the security.capability xattr (struct vfs_cap_data in linux/capability.h)."""
 
 from __future__ import annotations
 
+import re
 import struct
 
 from tools.elf.errors import ElfError
@@ -37,6 +38,35 @@ def capability_text(raw: bytes) -> str:
     inheritable = sum(pair[1] << (32 * index) for index, pair in enumerate(pairs))
     sets = ("e" if magic & 1 else "") + ("p" if permitted else "") + ("i" if inheritable else "")
     return f"{','.join(_names(permitted | inheritable))}={sets}"
+
+
+def encode_capabilities(text: str) -> bytes:
+    """Return the attribute for capabilities in the syntax of setcap(8).
+
+    Raises:
+        ElfError: the text names an unknown capability.
+    """
+    sets = dict.fromkeys("eip", 0)
+    for clause in text.lower().split():
+        names, *actions = re.split(r"(?=[=+-])", clause)
+        bits = _bits(names)
+        for operator, *flags in actions:
+            for flag in sets:
+                if operator == "=" or (operator == "-" and flag in flags):
+                    sets[flag] &= ~bits
+                if operator != "-" and flag in flags:
+                    sets[flag] |= bits
+    words = (sets[flag] >> shift & 0xFFFFFFFF for shift in (0, 32) for flag in "pi")
+    return struct.pack("<5I", 0x02000000 | bool(sets["e"]), *words)
+
+
+def _bits(names: str) -> int:
+    if names in ("", "all"):
+        return (1 << len(NAMES)) - 1
+    wanted = {name.removeprefix("cap_") for name in names.split(",")}
+    if unknown := sorted(wanted - set(NAMES)):
+        raise ElfError(f"there is no capability cap_{unknown[0]}")
+    return sum(1 << NAMES.index(name) for name in wanted)
 
 
 def _names(bits: int) -> list[str]:

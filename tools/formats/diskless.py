@@ -33,6 +33,8 @@ They keep STATE in memory, so that no disk is modified, and log in automatically
 """
 _LIVE_UKI = "EFI/Linux/live.efi"
 _LIVE_SLOT = f"{_LIVE_UKI}.extra.d/root.raw"
+_INSTALL_SETTINGS, _INSTALL_SETTINGS_BYTES = "install.tar", 1 << 20
+"""The empty file into which `./strake installer` writes. See `services.installer.settings`."""
 _ROOT_ARGUMENTS = ("dm-mod.create=", "dm-mod.waitfor=", "root=", "rootfstype=", "init=")
 
 
@@ -89,6 +91,7 @@ def write_iso(job: Job) -> None:
     }.items():
         (root / path).parent.mkdir(parents=True, exist_ok=True)
         copy(source, root / path)
+    (root / _INSTALL_SETTINGS).write_bytes(bytes(_INSTALL_SETTINGS_BYTES))
     for_bios: list[str | Path] = []
     if grub:
         (root / "loader/bios.cfg").write_text(_grub_script(live, esp.name, job))

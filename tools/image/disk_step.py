@@ -57,6 +57,8 @@ def build(step: guest.Step) -> None:
     disk_layout = layout.load(step.inputs["layout.toml"])
     uki = json.loads((step.inputs["uki"] / "uki.json").read_text())
     slot = json.loads((step.inputs["slot"] / "slot.json").read_text())
+    if "slot_mib" in slot:
+        disk_layout = disk_layout.with_slot_size(slot["slot_mib"])
     table = partition_table(disk_layout, slot["partition_uuid"], flavor.architecture(step))
     disk = step.build / "disk.raw"
     guest.progress(f"partition a disk of {mebibytes(table.sectors * gpt.SECTOR)}")

@@ -28,6 +28,7 @@ from services.lib.disk import verity
 from services.lib.proc import run
 from services.lib.release import flavors
 from services.lib.text.sizes import megabytes
+from tools.brand import SLOT_SIZES
 from tools.image import flavor
 from tools.image.disk import derive, layout
 from tools.image.errors import ImageError
@@ -55,6 +56,11 @@ def build(step: guest.Step) -> None:
     guest.progress("compress the root file system")
     labelled = step.build / "root.tar"
     tree = stack.load(stack.load_base(step.inputs["base"]), step.inputs["tree-layer"])
+    sizes = {}
+    if SLOT_SIZES in tree:
+        new, oldest = map(int, content(tree, SLOT_SIZES).split())
+        sizes = {"slot_mib": new, "oldest_slot_mib": oldest}
+        disk_layout = disk_layout.with_slot_size(oldest)
     tarball.write(with_labels(tree), labelled, step.epoch)
     make_erofs(labelled, slot, disk_layout.seed, step.epoch, step.jobs)
     erofs_bytes = slot.stat().st_size
@@ -73,6 +79,7 @@ def build(step: guest.Step) -> None:
         "block_size": verity.BLOCK,
         "erofs_bytes": erofs_bytes,
         "bytes": size,
+        **sizes,
     }
     (step.out / "slot.json").write_text(json.dumps(metadata, indent=1, sort_keys=True) + "\n")
 
@@ -119,7 +126,8 @@ def _check_size(size: int, disk_layout: layout.Layout, *, has_budget: bool) -> N
     if size > capacity:
         raise ImageError(
             f"the root slot has {size} bytes, but its partition holds only {capacity}",
-            "make the image smaller; the partitions of installed machines cannot grow",
+            "make the image smaller, since the partitions of installed machines cannot grow; before"
+            " your first release, you can also raise slot_size_mib in brand.toml",
         )
     if has_budget and size > disk_layout.slot_budget:
         raise ImageError(

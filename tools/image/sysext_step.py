@@ -4,7 +4,7 @@ Inputs: `packages.toml`, `layout.toml` (for its seed), `brand`, `version`, and `
 no file is also in the OS image). An optional input directory <name> holds an `overlay` and a
 `tree.toml` for the extension. For a brand's own extension, that directory is in the input
 `extensions`. The optional input `notices.json` has the notices of statically linked code, and
-`modules` has a brand's kernel modules.
+`modules` has a brand's kernel modules, and `installed` its packages, whose libraries it may use.
 
 Parameters: `name`, and `architecture` if it is not x86-64.
 
@@ -35,7 +35,7 @@ from tools.image import flavor, module_bundle
 from tools.image.disk import derive, layout
 from tools.image.disk_step import write_partition, write_table
 from tools.image.errors import ImageError, TreeError
-from tools.image.rootfs import apply, config, licences, ordering, overlays, tree_checks
+from tools.image.rootfs import apply, config, installed, licences, ordering, overlays, tree_checks
 from tools.image.slot_step import make_erofs
 from tools.image.tree import debs, merge, tarball
 from tools.image.tree.nodes import Kind, Node, directory, file
@@ -125,7 +125,10 @@ def compose(
             f"{name}: /{duplicates[0]} ({tree[duplicates[0]].origin}) is already in the image",
             "remove the package from the extension's set",
         )
-    check_merged(tree, {path: entry.node for path, entry in present.items()}, name)
+    image = {path: entry.node for path, entry in present.items()}
+    if "installed" in step.inputs:
+        image |= installed.load(step.inputs["installed"]).nodes
+    check_merged(tree, image, name)
     return tree
 
 

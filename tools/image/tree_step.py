@@ -7,6 +7,9 @@ optional input `compiled` holds etcd's compiled modules (the outputs of tools.na
 optional input `policy` holds the sources of the SELinux policy. The optional input `containerfile`
 holds the layer of a brand's Containerfile. With the parameter `flavor`, the input `changes` holds
 that flavor's own overlay and tree.toml, and the optional input `modules` a brand's kernel modules.
+The optional input `installed` holds the layer of a brand's packages (the outputs of tools.install).
+
+The base's rules of tidiness, such as that no link dangles, bind only the default brand.
 
 Parameters: `images` maps the names of carried container images to their inputs; the files that load
 them are in the input `carried`. `unchecked` is for the tree that a Containerfile will complete.
@@ -24,7 +27,17 @@ from pathlib import Path
 
 from services.lib.release.notices import COMMON, Notice
 from services.lib.text import textfile
-from tools.brand import Brand, load_brand, load_for_image, rebrand, render_files
+from tools import install_lock
+from tools.brand import (
+    DEFAULT_BRAND,
+    DEFAULT_CONFIG,
+    Brand,
+    load_brand,
+    load_for_image,
+    rebrand,
+    removed_packages,
+    render_files,
+)
 from tools.debian.lock import for_architecture
 from tools.elf.policy import Policy, parse_policy
 from tools.image import flavor, module_bundle, payload_step
@@ -33,12 +46,16 @@ from tools.image.payload_step import PAYLOAD
 from tools.image.rootfs import (
     additions,
     apply,
+    bytecode,
     certificates,
     config,
     etc_snapshot,
+    first_boot,
+    installed,
     licences,
     linker_cache,
     overlays,
+    removals,
     sysusers,
     tree_checks,
     units,
@@ -73,6 +90,8 @@ def build(step: guest.Step) -> None:
     apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
     if "changes" in step.inputs:
         rules = _add_flavor(tree, base.tree(), step.inputs["changes"], rules, brand)
+    removals.remove(tree, removed_packages(brand), brand.removed.parts)
+    packages = _add_packages(tree, step, brand)
     apply.overlay(tree, module_bundle.shipped(step.inputs))
     _add_brand(tree, step, brand)
     if "payload" in step.inputs:
@@ -87,6 +106,14 @@ def build(step: guest.Step) -> None:
     _add_policy(tree, step)
     units.enable(tree, units.SYSTEM)
     units.enable(tree, units.USER)
+    if packages:
+        installed.add_state(tree, packages)
+        ids = install_lock.load(brand.directory / install_lock.FILE)
+        installed.require_allowed(packages, ids)
+        known = sysusers.defined(_sysusers_files(tree), rules.ids)
+        apply.overlay(tree, [installed.accounts(packages.report, ids, known)])
+    if brand.id != DEFAULT_BRAND:
+        rules = replace(rules, modes={path: m for path, m in rules.modes.items() if path in tree})
     _add_accounts(tree, rules, step.epoch)
     apply.overlay(tree, list(certificates.nodes(tree)))
     cache = linker_cache.nodes(tree, step.build / "libraries", flavor.architecture(step))
@@ -96,20 +123,31 @@ def build(step: guest.Step) -> None:
     _clear_setid_bits(tree, policy)
     apply.overlay(tree, list(etc_snapshot.nodes(tree, step.build / "etc.tar", step.epoch)))
     if not step.params.get("unchecked"):
-        _check(tree, step, policy, rules)
+        _check(
+            tree, step, policy, rules, brand, packages.report if packages else installed.Report()
+        )
     guest.progress(f"write {len(tree)} paths")
     stack.write(tree, base, step.out, step.epoch)
 
 
 def _check(
-    tree: dict[str, Node], step: guest.Step, policy: Policy, rules: config.TreeConfig
+    tree: dict[str, Node],
+    step: guest.Step,
+    policy: Policy,
+    rules: config.TreeConfig,
+    brand: Brand,
+    packages: installed.Report,
 ) -> None:
     guest.progress("check libraries, links and privileges")
     elf_report = tree_checks.report(tree, policy)
+    if brand.id != DEFAULT_BRAND:
+        origins = {*packages.packages, installed.SCRIPTS}
+        elf_report = tree_checks.for_vendor(elf_report, tree, origins, packages.own_packages)
     (step.out / "elf.json").write_text(
         json.dumps(elf_report.as_json(), indent=1, sort_keys=True) + "\n"
     )
-    tree_checks.raise_on_problems(elf_report, tree, rules.dangling)
+    allowed_dangling = rules.dangling if brand.id == DEFAULT_BRAND else None
+    tree_checks.raise_on_problems(elf_report, tree, allowed_dangling)
 
 
 def _rebranded(node: Node, brand: Brand) -> Node:
@@ -137,6 +175,20 @@ def _add_flavor(
     )
 
 
+def _add_packages(
+    tree: dict[str, Node], step: guest.Step, brand: Brand
+) -> installed.Installed | None:
+    """Apply and return the layer of the brand's packages, and add its first-boot units."""
+    packages = None
+    if "installed" in step.inputs:
+        packages = installed.load(step.inputs["installed"]).without(brand.first_boot)
+        installed.add_files(tree, packages, (*brand.packages, *packages.report.own_packages))
+        apply.overlay(tree, list(bytecode.nodes(packages.nodes, PYTHON_ROOTS)))
+    for rule in brand.first_boot:
+        apply.overlay(tree, first_boot.units(rule))
+    return packages
+
+
 def _add_brand(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
     apply.overlay(
         tree, overlays.read(brand.directory, brand.overlay, flavor.architecture(step), "brand")
@@ -144,6 +196,9 @@ def _add_brand(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
     brand, version = load_for_image(brand.directory, step.inputs["version"])
     files = render_files(brand, version, flavor.of(step))
     apply.overlay(tree, [file(path, data, "brand") for path, data in sorted(files.items())])
+    if brand.default_config:
+        data = brand.default_config.read_bytes()
+        apply.overlay(tree, [file(DEFAULT_CONFIG, data, "brand", 0o600)])
 
 
 def _add_images(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
@@ -178,7 +233,7 @@ def _add_notices(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
         found.append(Notice("mypyc", "", content(tree, runtime).decode()))
     locked = for_architecture(brand.directory / licences.LOCKED, flavor.architecture(step).debian)
     if locked.exists():
-        found += licences.completed(licences.in_tree(tree), locked)
+        found += licences.completed((*licences.in_tree(tree), *installed.notices_in(tree)), locked)
     apply.overlay(tree, [licences.archive("system", found)])
 
 
@@ -190,13 +245,16 @@ def _add_policy(tree: dict[str, Node], step: guest.Step) -> None:
     apply.overlay(tree, [file(path, data, "os/selinux") for path, data in files.items()])
 
 
-def _add_accounts(tree: dict[str, Node], rules: config.TreeConfig, epoch: int) -> None:
-    accounts = sysusers.Accounts()
-    files = {
+def _sysusers_files(tree: Mapping[str, Node]) -> dict[str, str]:
+    return {
         path.removeprefix(_SYSUSERS): content(tree, path).decode("utf-8")
         for path in tree
         if path.startswith(_SYSUSERS) and path.endswith(".conf")
     }
+
+
+def _add_accounts(tree: dict[str, Node], rules: config.TreeConfig, epoch: int) -> None:
+    files, accounts = _sysusers_files(tree), sysusers.Accounts()
     sysusers.apply(accounts, files, rules.ids)
     for name, text in sysusers.for_machines(files, accounts).items():
         if text != files[name]:

@@ -28,7 +28,7 @@ from services.lib.disk import pcr_policy, pe
 from services.lib.proc import run
 from services.lib.secureboot import boot_files
 from services.lib.text import textfile
-from tools.brand import load_for_image, loader_release
+from tools.brand import DEFAULT_SLOT_MIB, load_for_image, loader_release
 from tools.image import flavor
 from tools.image.boot import authenticode, bios, cmdline, loaders, signatures
 from tools.image.errors import ImageError
@@ -50,6 +50,9 @@ def build(step: guest.Step) -> None:
         if name in step.inputs
         for argument in cmdline.parse(textfile.read(step.inputs[name]), name, architecture)
     )
+    if brand.slot_mib != DEFAULT_SLOT_MIB:  # for coreos-install, which partitions the disk
+        arguments += (f"strake.slot={brand.slot_mib}",)
+    arguments += brand.kernel_arguments
     line = cmdline.fill(arguments, slot, str(version), brand.hostname)
     kernel = step.inputs["kernel"] / "bzImage"
     if is_x86:

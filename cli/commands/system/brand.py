@@ -167,7 +167,11 @@ def _use_service(selected: Brand, uri: ServiceUri, create: bool, replace: bool) 
     help="Only add and remove packages. All others keep their versions.",
 )
 def lock(selected: Brand, keep_versions: bool) -> None:
-    """Resolve the packages that brand NAME adds to the image, and write its packages.lock."""
+    """Resolve the packages that brand NAME adds to the image, and write its packages.lock.
+
+    The packages are also installed on trial. That gives their accounts IDs in install.lock, and
+    names the services that no preset enables.
+    """
     lock_brand(selected, keep_versions=keep_versions)
 
 
@@ -183,10 +187,11 @@ def lock_brand(selected: Brand, as_json: bool = False, keep_versions: bool = Fal
         locked = modules_before.packages
         return locked if keep_versions else holds.kept(all_holds, locked, catalogue)
 
-    with hold_check.relocking(), spinner("resolving packages"):
+    notes: list[str] = []
+    with hold_check.relocking(), spinner("resolving the packages, and installing them on trial"):
         modules, gaps = module_lock.update(repo_root(), store_dir(), selected, held)
         found = lock_packages(
-            repo_root(), store_dir(), selected, lambda _: None, keep_versions, all_holds
+            repo_root(), store_dir(), selected, notes.append, keep_versions, all_holds
         )
         warnings = lock_brand_sources(repo_root(), store_dir(), selected.directory, found)
     for line in (*warnings, *gaps):
@@ -194,10 +199,12 @@ def lock_brand(selected: Brand, as_json: bool = False, keep_versions: bool = Fal
     changed = [str(each) for each in (*changes(before, found), *changes(modules_before, modules))]
     count = len(found.packages) + len(modules.packages)
     if as_json:
-        click.echo(json.dumps({"packages": count, "changes": changed}, indent=2))
+        click.echo(json.dumps({"packages": count, "changes": changed, "notes": notes}, indent=2))
         return
     for line in changed:
         click.echo(line)
+    for line in notes:
+        click.echo(f"note: {line}", err=True)
     click.echo(f"{count} packages of {selected.name} are locked, {len(changed)} changed")
     if (found, modules) != (before, modules_before):
         click.echo(_commit_hint(selected, f"Lock the packages of {selected.name}"))

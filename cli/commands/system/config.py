@@ -65,7 +65,7 @@ def check(
     also lists the changes that the config would make. See docs/configure/config-check.md.
     """
     flavor = flavor_of(brand, flavor)
-    arguments = image_inventory.kernel_arguments(flavor)
+    arguments = image_inventory.kernel_arguments(flavor, brand)
     context = Context(addresses=addresses.UNSUBSTITUTED, cmdline=arguments)
     result = ctl.check(ctl.read_file(file), image_inventory.load(brand, flavor), context, files_dir)
     output = json.dumps(result.as_json(contents=show_contents)) if as_json else None

@@ -7,6 +7,7 @@ flavor adds a committed inventory too.
 
 from __future__ import annotations
 
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 import click
@@ -16,8 +17,10 @@ from services.config.predict import scan
 from services.config.predict.inventory import Inventory
 from services.lib import files
 from services.lib.release import flavors
+from services.lib.release.extension_names import STANDARD
 from services.lib.text import textfile
-from tools.brand import BrandError, load_brand
+from tools import optional_parts
+from tools.brand import Brand, BrandError, load_brand, removed_packages
 from tools.image.boot import cmdline
 from tools.workspace import repo_root
 
@@ -32,13 +35,19 @@ def load(brand: str, flavor: str = flavors.DEFAULT) -> Inventory:
     inventory = _read(repo_root() / DEFAULT)
     if flavor == flavors.METAL:
         inventory.update(_read(repo_root() / _METAL))
+    selected = None if brand == _DEFAULT_BRAND else load_brand(directory)
+    if selected:
+        _leave_out(inventory, selected)
     if (directory / "inventory.json").exists():
         inventory.update(_read(directory / "inventory.json"))
     elif (directory / "packages.lock").exists():
         command = f"./strake config inventory --brand {brand}"
         click.echo(f"note: the packages of {brand} are unknown until you run `{command}`", err=True)
     scan.add_overlay(inventory, directory / "overlay")
-    if extensions := sorted(path.parent.name for path in directory.glob("extensions/*/overlay")):
+    extensions = sorted(path.parent.name for path in directory.glob("extensions/*/overlay"))
+    if selected:
+        extensions += (f"-{name}" for name in selected.removed.parts if name in STANDARD)
+    if extensions:
         scan.add_extensions(inventory, extensions)
     own_kernel = (repo_root() / "os/kernel/fragments", directory / "kernel.d")
     for fragments in own_kernel if flavor == flavors.DEFAULT else ():
@@ -47,7 +56,16 @@ def load(brand: str, flavor: str = flavors.DEFAULT) -> Inventory:
     return inventory
 
 
-def kernel_arguments(flavor: str = flavors.DEFAULT) -> str:
+def _leave_out(inventory: Inventory, brand: Brand) -> None:
+    patterns = optional_parts.files(removed_packages(brand), brand.removed.parts)
+    for path in list(inventory.nodes):
+        if any(fnmatchcase(path, f"/{pattern}") for pattern in patterns):
+            del inventory.nodes[path]
+            inventory.targets.pop(path, None)
+            inventory.contents.pop(path, None)
+
+
+def kernel_arguments(flavor: str = flavors.DEFAULT, brand: str = _DEFAULT_BRAND) -> str:
     """Return the kernel arguments that are the same in every release."""
     names = ["os/image/cmdline.toml"]
     if flavor == flavors.METAL:
@@ -55,7 +73,8 @@ def kernel_arguments(flavor: str = flavors.DEFAULT) -> str:
     arguments = (
         a for name in names for a in cmdline.parse(textfile.read(repo_root() / name), name)
     )
-    return " ".join(argument for argument in arguments if "{" not in argument)
+    own = () if brand == _DEFAULT_BRAND else load_brand(_directory(brand)).kernel_arguments
+    return " ".join(argument for argument in (*arguments, *own) if "{" not in argument)
 
 
 def tree_target(brand: str) -> str:

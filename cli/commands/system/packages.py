@@ -25,7 +25,7 @@ from release.vendor.brand import holds
 from release.vendor.brand.hold_check import HoldCheck
 from release.vendor.brand.packages import debian_architectures, load_brand_lock, lock_is_stale
 from tools.brand import Brand, load_brand
-from tools.debian import commands, source_lock
+from tools.debian import commands, local_files, source_lock
 from tools.debian.lock import NATIVE
 from tools.debian.lock import load as load_lock
 from tools.debian.sync import sync as sync_packages
@@ -208,6 +208,7 @@ def sync(directory: Path, as_json: bool) -> None:
         for brand in _brands():
             for each in debian_architectures(brand) if brand.packages else ():
                 own = load_brand_lock(brand, each)
+                local_files.add_to_store(own.packages, brand.directory, store_dir())
                 done += sync_packages(own.packages, directory, store_dir(), progress)
             if for_modules := module_lock.load(brand).packages:
                 done += sync_packages(for_modules, directory, store_dir(), progress)

@@ -32,10 +32,12 @@ from release.vendor.product import (
     create_product,
     load,
     set_base,
+    upgrade_notes,
 )
 from release.vendor.product.settings import FILE
 from release.workflows.hotfix import launcher
 from services.lib.release.version import parse_version
+from services.lib.text.controls import printable
 from tools.brand import load_brand
 from tools.workspace import HOTFIX_TREE_ENV, cache_dir, code_root, repo_root
 
@@ -176,8 +178,9 @@ def update(requested: str) -> None:
     path of a wheel or source distribution. If `sources` is not set, the newest release is the
     installed version.
 
-    The change to strake.toml is committed separately. The product's extra packages are then
-    resolved, and its kernel options are checked, against the new base.
+    The change to strake.toml is committed separately, and the upgrade notes between the two bases
+    are printed. The product's extra packages are then resolved, and its kernel options are checked,
+    against the new base.
     """
     root, found = _product()
     bases, product = BaseCache.in_cache(cache_dir()), WorkTree(root)
@@ -196,8 +199,7 @@ def update(requested: str) -> None:
     hold_check = HoldCheck(root, log, root, found.name)
     hold_check.require_current()
     if holds.load([root]):
-        if not bases.git.has_commit(found.base.commit):
-            bases.from_git(found.sources or str(root), found.base.commit)
+        _fetch_current_base(bases, root, found)
         hold_check.require_base(bases.git, found.base.commit, selected.commit)
     if packaged:
         bases.store_in(selected, product)
@@ -208,8 +210,27 @@ def update(requested: str) -> None:
     )
     if packaged:
         click.echo(_PUSH_TAGS_NOTE)
+    _print_upgrade_notes(bases, root, found, selected)
     _check_against_base(root, found.name, selected)
     suggest("see what changes", command="./strake diff")
+
+
+def _fetch_current_base(bases: BaseCache, root: Path, found: Settings) -> None:
+    """Put the base that the product had into the cache. Raises ProductError."""
+    if not bases.git.has_commit(found.base.commit):
+        bases.from_git(found.sources or str(root), found.base.commit)
+
+
+def _print_upgrade_notes(bases: BaseCache, root: Path, found: Settings, selected: Base) -> None:
+    if parse_version(selected.version) < parse_version(found.base.version):
+        return
+    try:
+        _fetch_current_base(bases, root, found)
+    except ProductError as error:
+        log(f"warning: read docs/migrate/upgrading.md of the new base, because {error.message}")
+        return
+    for page in upgrade_notes.between(bases.git, found.base.commit, selected.commit):
+        click.echo("\n".join(("", *map(printable, page.splitlines()), "")))
 
 
 def _from_package(bases: BaseCache, requested: str) -> Base:

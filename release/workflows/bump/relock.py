@@ -3,23 +3,22 @@
 from __future__ import annotations
 
 import functools
-import tempfile
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from difflib import get_close_matches
 from pathlib import Path
 
 from release.contents.drivers import lock as module_lock
 from release.vendor.brand import packages as brand_packages
+from release.vendor.brand import resolution
 from release.vendor.brand.holds import FILE as HOLDS_FILE
 from release.vendor.brand.holds import PackageHold
 from release.workflows.bump.errors import BumpError
 from release.workflows.sources import archive
 from services.lib import files
 from services.lib.release.debian_version import Version
-from services.lib.text import textfile
 from tools.brand import Brand
-from tools.debian import commands, hold, origins, package_list, source_lock, sources
+from tools.debian import commands, hold, local_files, origins, package_list, source_lock, sources
 from tools.debian import lock as locks
 from tools.debian.catalogue import Catalogue
 from tools.debian.deb822 import Stanza
@@ -37,6 +36,8 @@ class Relocked:
     Attributes:
         path: its file.
         is_used: whether a brand is built from it. If not, its packages are not downloaded.
+        brand: the brand whose packages it locks, if it is that lock.
+        replaced: the base's packages that conflict with those of the brand.
     """
 
     path: Path
@@ -44,15 +45,20 @@ class Relocked:
     after: Lock
     architecture: str = NATIVE
     is_used: bool = True
+    brand: Brand | None = None
+    replaced: tuple[str, ...] = ()
 
     @property
     def is_changed(self) -> bool:
         """Whether packages changed. A newer date of the indices alone does not count."""
         old, new = (
-            ({(each.sha256, each.sets) for each in lock.packages}, lock.wanted)
+            {(each.sha256, each.sets) for each in lock.packages}
             for lock in (self.before, self.after)
         )
-        return old != new
+        is_edited = any(
+            self.after.wanted.get(name) != was for name, was in self.before.wanted.items()
+        )
+        return old != new or is_edited
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,6 +218,8 @@ class _Scope:
     def of(cls, root: Path, brands: Sequence[Brand], name: str, catalogue: Catalogue) -> _Scope:
         users = [each for each in brands if name in brand_packages.debian_architectures(each)]
         own = [(e, brand_packages.load_brand_lock(e, name)) for e in users if e.packages]
+        for brand, lock in own:
+            local_files.add_to_store(lock.packages, brand.directory, catalogue.store)
         base = locks.load(commands.lock_path(root, name))
         with_modules = [each for each in users if name == NATIVE and module_lock.is_needed(each)]
         return cls(name, name == NATIVE or bool(users), base, own, catalogue, with_modules)
@@ -251,12 +259,13 @@ def _relock(
     ]
     new = new if found[0].is_changed else base
     for brand, before in scope.own:
-        kept = {each.name: each for each in (*held(before.packages), *new.subset("image"))}
-        listed = _package_list(root, brand, architecture)
-        resolved = commands.resolve_lock(listed, catalogue, kept.values())
-        after = brand_packages.brand_lock(new, resolved)
+        resolved = resolution.resolve_packages(root, brand, new, catalogue, held(before.packages))
         path = brand_packages.lock_path(brand, architecture)
-        found.append(Relocked(path, before, after, architecture))
+        found.append(
+            Relocked(
+                path, before, resolved.lock, architecture, brand=brand, replaced=resolved.replaced
+            )
+        )
     for brand in scope.with_modules:
         before = module_lock.load(brand)
         after = module_lock.resolve(root, brand, new, catalogue, held(before.packages))
@@ -272,6 +281,18 @@ def write(relocked: Relocked, catalogue: Catalogue) -> source_lock.Gaps:
     relocked.path.parent.mkdir(exist_ok=True)
     files.write(relocked.path, locks.dump(relocked.after).encode())
     return source_lock.update(relocked.path.parent, relocked.after.packages, catalogue)
+
+
+def record_installations(root: Path, store: Path, relocked: Sequence[Relocked]) -> list[str]:
+    """Install the written locks of each brand on trial. Return notes. Raises StrakeError."""
+    notes = []
+    for brand in {lock.brand.id: lock.brand for lock in relocked if lock.brand}.values():
+        names = brand_packages.debian_architectures(brand)
+        written = {name: brand_packages.load_brand_lock(brand, name) for name in names}
+        replaced = {name for lock in relocked if lock.brand is brand for name in lock.replaced}
+        notes += brand_packages.record_installation(root, store, brand, written, replaced)
+        brand_packages.update_build_file(brand)
+    return notes
 
 
 def _with_sources(names: Collection[str], scopes: Sequence[_Scope]) -> set[str]:
@@ -343,17 +364,6 @@ def _unknown(name: str, states: Iterable[Mapping[str, Stanza]]) -> BumpError:
         if close
         else f"the names are in os/packages/packages.lock and {sources.FILE}",
     )
-
-
-def _package_list(root: Path, brand: Brand, architecture: str) -> package_list.PackageList:
-    """Return the brand's set, and the image that it extends."""
-    with tempfile.TemporaryDirectory(prefix="strake-brand-") as name:
-        path = Path(name, "packages.toml")
-        text = textfile.read(commands.package_list_path(root))
-        path.write_text(text + brand_packages.package_set_toml(brand), "utf-8")
-        listed = package_list.load(path, architecture)
-    names = ("image", brand_packages.SET)
-    return replace(listed, sets=tuple(each for each in listed.sets if each.name in names))
 
 
 def _refuse_downgrades(relocked: Relocked) -> None:

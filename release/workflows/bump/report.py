@@ -100,7 +100,7 @@ class Report:
             "New dependencies": [_new_line(each) for each in self.changes if each.new_in],
             "Removed": [f"{each.name} {each.before}" for each in self.changes if not each.after],
             "Fixed vulnerabilities": list(_fix_lines(self.changes)),
-            "Changed maintainer scripts, which the build does not run": [
+            "Changed maintainer scripts, which the build runs only for a brand's packages": [
                 f"{each.name}: {', '.join(each.scripts or ['the old package is gone'])}"
                 for each in self.changes
                 if each.scripts != {}

@@ -14,7 +14,7 @@ from release.source_tree import settings
 from release.source_tree.git import GitError, WorkTree
 from release.vendor.brand import holds
 from release.vendor.brand.hold_check import HoldCheck
-from release.workflows.bump import relock, report, reviews
+from release.workflows.bump import databases, relock, report, reviews
 from release.workflows.bump.errors import BumpError
 from release.workflows.bump.report import Report
 from release.workflows.sources import archive
@@ -165,6 +165,8 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
     gaps = [(each.is_used, relock.write(each, catalogue)) for each in plan.locks]
     hold_check.require_met(clone.root)
     warnings = dict.fromkeys(line for is_used, each in gaps if is_used for line in each.lines())
+    notes = relock.record_installations(clone.root, request.store, plan.locks)
+    warnings |= dict.fromkeys((*databases.major_versions(changes), *notes))
     found = effects.complete(Report(changes, tuple(warnings), all_holds, plan.kept_back))
     effects.show(found)
     is_base_changed = any(

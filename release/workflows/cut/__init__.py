@@ -11,6 +11,7 @@ The parts, from top to bottom:
     older_tree       publishes what the commands of an early release have cut
     cut              runs the steps in order
     signatures       verifies the cut's own signatures
+    slot_size        refuses a release that the oldest machines cannot hold
     push             pushes the cut's commits before it publishes
     stage            manages the staging directory
     checks, modules  the checks that run before signing; the one for unused modules

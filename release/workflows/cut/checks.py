@@ -32,7 +32,7 @@ from services.lib.files import link_or_copy
 from services.lib.release import variants
 from services.lib.release.variants import Variant
 from services.lib.release.version import Version
-from tools.brand import PINNED_ROOT, Brand
+from tools.brand import DEFAULT_BRAND, PINNED_ROOT, Brand, removed_packages
 
 BootTest = Callable[[Path], tuple[str, ...]]
 """Boots the disk image in a directory and returns the problems found."""
@@ -171,7 +171,10 @@ def _sboms(candidate: Candidate) -> Iterator[str]:
     licences = {each["name"]: each["licenseDeclared"] for each in spdx["packages"]}
     versions = {each["name"]: each["versionInfo"] for each in spdx["packages"]}
     components = {each["name"] for each in cyclonedx["components"]}
+    removed = removed_packages(candidate.brand)
     for package in architectures.image_packages(candidate.root, candidate.variant):
+        if package.name in removed:
+            continue
         if versions.get(package.name) != package.version or package.name not in components:
             yield f"{package.name} {package.version} is missing from at least one SBOM"
         elif licences[package.name] in ("", "NOASSERTION"):
@@ -214,6 +217,8 @@ def _root(candidate: Candidate) -> Iterator[str]:
 
 
 def _modules(candidate: Candidate) -> Iterator[str]:
+    if candidate.brand.id != DEFAULT_BRAND:
+        return  # A vendor may remove a program, but cannot edit the base's list of modules.
     for path in modules.unused(candidate.tree, candidate.root):
         yield f"no program in the image imports /{path}: remove it from the image"
 

@@ -33,7 +33,7 @@ from release.vendor.brand.hold_check import HoldCheck
 from release.workflows.comparison import downgrades
 from release.workflows.comparison.changes import channel_notes
 from release.workflows.comparison.guard import Guard
-from release.workflows.cut import architectures, secureboot
+from release.workflows.cut import architectures, secureboot, slot_size
 from release.workflows.cut.checks import BOOT, CHECKS, Candidate, CheckResult, run_checks
 from release.workflows.cut.signatures import require_trusted_signer, verify_release
 from release.workflows.cut.stage import (
@@ -183,6 +183,7 @@ def plan_cut(request: Request) -> tuple[Version, ApprovedChange]:
     holds = hold_check(request)
     holds.require_current()
     holds.require_met()
+    slot_size.require_fit(request.brand, repository.store, state)
     version = _choose_version(request, state)
     kinds = (v.kind(kind) for v in request.brand.variants for kind in (Kind.SLOT, Kind.UKI))
     unbuilt = Manifest(version, tuple(Artifact(kind, "0" * 64, 0, kind) for kind in kinds))

@@ -28,7 +28,7 @@ from release.vendor.brand.packages import debian_architectures
 from services.lib import files
 from services.lib.release import flavors
 from tools.brand import Brand
-from tools.debian import fetch, lock, mirrors, settings
+from tools.debian import fetch, local_files, lock, mirrors, settings
 from tools.debian import store as stores
 from tools.debian.errors import MirrorError
 from tools.debian.lock import LockedPackage
@@ -90,6 +90,8 @@ def save(
     """
     paths = (root / path for path in _lock_paths(brand.directory.name, debian_architectures(brand)))
     locks = {path: lock.load(path).packages for path in paths if path.exists()}
+    for listed in locks.values():
+        local_files.add_to_store(listed, brand.directory, store)
     packages = {each.sha256: each for listed in locks.values() for each in listed}
     unused = unused_sets(brand)
     needed = [

@@ -22,6 +22,7 @@ from tools.debian.store import content_path
 from tools.debian.transport import Transport
 
 Files = Mapping[Source, tuple[SourceFile, ...]]
+_NOT_DEBIAN = "it does not come from Debian, so its source cannot be collected"
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -98,7 +99,7 @@ def collect(root: Path, brand: Brand, pool: Path, network: Network) -> Collectio
         source: tuple(file for file in files if file.sha256 not in absent)
         for source, files in sorted(wanted.items())
     }
-    return Collection(present, tuple(sorted([*gaps, *_built_elsewhere(brand)])))
+    return Collection(present, tuple(sorted({*gaps, *_built_elsewhere(brand)})))
 
 
 def _locked(
@@ -115,6 +116,9 @@ def _locked(
         if not path.exists():
             continue
         packages, locked = lock.load(path).packages, sources.load(path.with_name(sources.FILE))
+        own = [package for package in packages if not package.is_debian]
+        gaps += [Gap(f"{each.name} {each.version}", "", _NOT_DEBIAN) for each in own]
+        packages = tuple(package for package in packages if package.is_debian)
         if locked.packages != sources.fingerprint(packages):
             shipped = [each for each in packages if sets & sources.shipped_sets(each)]
             controls = catalogue().for_architecture(architecture).available_controls(shipped)

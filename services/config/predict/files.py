@@ -222,7 +222,7 @@ def _homes(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _extensions(setup: ProvisionedMachine) -> Iterator[Notice]:
-    published = (*extension_names.STANDARD, *setup.machine.text(extension_names.PUBLISHED).split())
+    published = extension_names.published(setup.machine.text(extension_names.PUBLISHED))
     for path in (path for path in extension_names.LISTS if path in setup.texts):
         for name in sorted(setup.extensions.difference(published)):
             if name in setup.texts[path]:

@@ -12,6 +12,7 @@ a datasource fails, `Metadata.complete` is False and `notes` has the reason, so 
 The parts, from top to bottom:
 
     offline, online                      the order of the datasources, without and with a network
+    brand_default                        the config in the image, for a machine that gets no other
     erase                                erases an applied first-boot config from VMware's guestinfo
     guestinfo, drives                    VMware's guestinfo; the OpenStack config drive and NoCloud
     azure, digitalocean, ec2, gce, hetzner, openstack, vultr

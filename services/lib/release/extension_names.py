@@ -1,9 +1,17 @@
 """The system extensions that a release publishes, and the files that name them."""
 
 STANDARD = ("cockpit", "docker", "kubernetes")
-"""Every release publishes these."""
+"""A release publishes these, unless its brand removes them."""
 PUBLISHED = "/usr/lib/strake/published-extensions"
-"""Names the extensions that the brand publishes besides the standard ones."""
+"""Names the extensions that the brand publishes besides the standard ones, and as `-NAME` the
+standard ones that it removes."""
 OWNER_LIST = "/etc/strake/extensions.conf"
 LISTS = ("/etc/flatcar/enabled-sysext.conf", OWNER_LIST)
 """The files in which the owner enables published extensions. The later one takes precedence."""
+
+
+def published(text: str) -> tuple[str, ...]:
+    """Return the extensions of a release, given the text of the file `PUBLISHED`."""
+    words = text.split()
+    names = (name for name in (*STANDARD, *words) if not name.startswith("-"))
+    return tuple(name for name in names if f"-{name}" not in words)

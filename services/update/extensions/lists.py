@@ -84,7 +84,7 @@ def load(host: ExtensionHost) -> EnabledLists:
 
 def published(host: ExtensionHost) -> frozenset[str]:
     """Return the names of the extensions that were built with the running release."""
-    return frozenset({*extension_names.STANDARD, *host.text(extension_names.PUBLISHED).split()})
+    return frozenset(extension_names.published(host.text(extension_names.PUBLISHED)))
 
 
 def add(host: ExtensionHost, name: str, path: str = OWN) -> None:

@@ -712,7 +712,8 @@ def test_core_dumps_are_kept_within_limits(tmp_path: Path, free: int, kept: int)
 
 def test_installer_layout_matches_the_image_layout() -> None:
     text = (SCRIPTS.parents[1] / "bin/coreos-install").read_text()
-    rows = [line for line in text.splitlines() if ", type=" in line]
+    default = text.partition("${slot_mib:=")[2].partition("}")[0]
+    rows = [line for line in text.replace("${slot_mib}", default).splitlines() if ", type=" in line]
     plan = layout.load(Path("os/image/layout.toml"))
     types = {"$root": str(plan.partitions[1].type)}
     found = [dict(field.split("=") for field in row.split(", ")) for row in rows]

@@ -13,7 +13,7 @@ reason = "…"              the rationale for the size
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from uuid import UUID
 
@@ -46,6 +46,14 @@ class Layout:
     slot_budget: int
     partitions: tuple[PartitionSpec, ...]
     metal_slot_budget: int = 0
+
+    def with_slot_size(self, mib: int) -> Layout:
+        """Return the layout with root slots of another size."""
+        partitions = tuple(
+            replace(part, bytes=mib * MIB) if part.content in ("root", "spare") else part
+            for part in self.partitions
+        )
+        return replace(self, partitions=partitions)
 
 
 def load(path: Path) -> Layout:

@@ -3,6 +3,9 @@
 The parts, from top to bottom:
 
     tree_checks, unit_checks, ordering    checks of the finished tree
+    installed                             the layer that dpkg made of a brand's packages
+    first_boot, state_files               what a machine makes or gets outside the image
+    removals                              the parts that a brand leaves out
     additions                             a brand's Containerfile and carried container images
     config, apply, overlays               `tree.toml` and the overlay files
     etc_snapshot                          the copy of /etc that machines merge into theirs

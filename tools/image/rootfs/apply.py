@@ -144,7 +144,7 @@ def resolve_owners(tree: dict[str, Node], accounts: Accounts, config: TreeConfig
     if problems:
         raise ImageError(
             "unknown users or groups:\n  " + "\n  ".join(sorted(problems)),
-            "add them to os/rootfs/overlay/usr/lib/sysusers.d",
+            "define them in usr/lib/sysusers.d of the overlay",
         )
 
 

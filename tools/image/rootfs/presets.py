@@ -71,13 +71,13 @@ def decide(rules: Iterable[Rule], unit: str) -> tuple[bool, tuple[str, ...]]:
     return True, ()
 
 
-def parse_install(texts: Iterable[str], name: str) -> Install:
+def parse_install(texts: Iterable[str], name: str, *, is_strict: bool = True) -> Install:
     """Parse the [Install] section of a unit file followed by its drop-ins.
 
     Assignments append to a list, and an empty assignment resets it.
 
     Raises:
-        DataError: a key is unknown.
+        DataError: a key is unknown, and `is_strict`. Otherwise it is ignored, as systemd does.
     """
     lists: dict[str, list[str]] = {key: [] for key in _KEYS}
     for text in texts:
@@ -85,8 +85,10 @@ def parse_install(texts: Iterable[str], name: str) -> Install:
             key = entry.key or entry.line
             if entry.section != "Install" or key.startswith(("[", "X-")):
                 continue
-            if key not in _KEYS:
+            if key not in _KEYS and is_strict:
                 raise DataError(f"{name}: [Install] has an unknown key {key}")
+            if key not in _KEYS:
+                continue
             words = entry.value.split()
             lists[key] = [*lists[key], *words] if words else []
     return Install(

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from tools.image.errors import DataError
 
@@ -18,7 +18,10 @@ NOLOGIN = "/usr/sbin/nologin"
 REGULAR_IDS = range(1000, 60001)
 """The UIDs and GIDs of accounts that are not system accounts (login.defs(5))."""
 _DAY = 86400
-_NAME = re.compile(r"[a-z_][a-z0-9_-]{0,30}\Z", re.IGNORECASE)
+_NAME = re.compile(r"[a-z_][a-z0-9_.-]{0,31}\Z", re.IGNORECASE)
+_DEFINITION = re.compile(
+    r"""(?:^[ \t]*|['"]|\\n)(u!?|g)[ \t]+([A-Za-z_][\w.-]*)[ \t]+(\d+)(:\S+)?""", re.MULTILINE
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +106,24 @@ def apply(accounts: Accounts, files: Mapping[str, str], ids: Mapping[str, int]) 
             _add_member(accounts, line)
 
 
+def defined(files: Mapping[str, str], ids: Mapping[str, int]) -> Accounts:
+    """Return the names and IDs that sysusers.d files define. They may refer to other groups.
+
+    Raises:
+        DataError: a line is invalid, or an ID is missing or already in use.
+    """
+    accounts = Accounts()
+    lines = [line for name in sorted(files) for line in _parse(name, files[name])]
+    for line in lines:
+        if line.kind == "g" and line.name not in accounts.groups:
+            _add_group(accounts, line, _resolve_id(line, line.id, ids))
+    for line in lines:
+        if line.kind in ("u", "u!") and line.name not in accounts.users:
+            uid, colon, _ = line.id.partition(":")
+            _add_user(accounts, replace(line, id=f"{uid}:0") if colon else line, ids)
+    return accounts
+
+
 def for_machines(files: Mapping[str, str], accounts: Accounts) -> dict[str, str]:
     """Return the sysusers.d files with those lines commented out that machines must not apply.
 
@@ -126,6 +147,44 @@ def for_machines(files: Mapping[str, str], accounts: Accounts) -> dict[str, str]
         )
         for name in sorted(files)
     }
+
+
+def user_line(user: User, uid: int, group: str) -> str:
+    """Return the line that defines a user. `group` is the name or the ID of its primary group."""
+    gecos = re.sub(r'["\\%]', "", user.gecos)
+    return f'u {user.name} {uid}:{group} "{gecos}" {user.home or "-"} {user.shell or "-"}'
+
+
+def of_base_passwd(passwd: str, group: str) -> str:
+    """Return a sysusers.d file for Debian's static accounts, given base-passwd's master files."""
+    lines = [f"g {row[0]} {row[2]}" for row in (text.split(":") for text in group.splitlines())]
+    for name, _, uid, gid, gecos, home, shell in (text.split(":") for text in passwd.splitlines()):
+        lines.append(user_line(User(name, 0, 0, gecos, home, shell), int(uid), gid))
+    return _text(lines)
+
+
+def unclaimed(text: str, accounts: Accounts) -> list[str]:
+    """Return the `u` and `g` lines of a file whose names and IDs are not in use."""
+    uids = {name: user.uid for name, user in accounts.users.items()}
+    found = []
+    for raw in text.splitlines():
+        for entry in _parse("", raw):
+            used = accounts.groups if entry.kind == "g" else uids
+            if entry.name not in used and int(entry.id.partition(":")[0]) not in used.values():
+                found.append(raw)
+    return found
+
+
+def fixed_ids(text: str) -> tuple[dict[str, int], dict[str, int]]:
+    """Return the UIDs and GIDs in whatever looks like a sysusers.d line, also inside a script."""
+    uids: dict[str, int] = {}
+    gids: dict[str, int] = {}
+    own_groups: dict[str, int] = {}
+    for kind, name, number, group in _DEFINITION.findall(text):
+        (gids if kind == "g" else uids).setdefault(name, int(number))
+        if kind != "g" and not group:
+            own_groups.setdefault(name, int(number))
+    return uids, own_groups | gids
 
 
 def _parse(name: str, text: str) -> Iterable[_Line]:
@@ -154,8 +213,8 @@ def _resolve_id(line: _Line, id_field: str, ids: Mapping[str, int]) -> int:
     if line.name not in ids:
         raise DataError(
             f"{line.where}: {line.name} has no UID or GID",
-            "give it an ID that never changes: in that line, in a sysusers.d file whose name sorts"
-            " earlier, or under [ids] in os/rootfs/tree.toml",
+            "give it an ID that never changes: in that line, or in a sysusers.d file whose name"
+            " sorts earlier",
         )
     return ids[line.name]
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import stat
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
 
 from services.lib.text.plural import counted
 from tools.elf import tree as elf_tree
-from tools.elf.check import ElfReport, check
+from tools.elf.check import ElfReport, Violation, check
 from tools.elf.policy import Policy
 from tools.image.errors import TreeError
 from tools.image.rootfs import ordering, unit_checks
@@ -21,6 +22,15 @@ _FILE_TYPES = {
     Kind.SYMLINK: stat.S_IFLNK,
 }
 _NEVER_ELF = (".py", ".pyc", ".conf", ".service", ".socket", ".target", ".pem", ".crt", ".gz")
+_ADD_PACKAGE = "add the package that provides it to packages in brand.toml"
+_REMEDIES = {
+    "needed": _ADD_PACKAGE,
+    "interpreter": _ADD_PACKAGE,
+    "textrel": "rebuild it with -fPIC",
+    "setid": "use a rule in /etc/sudoers.d, or put the program into a .deb file",
+    "capability": "give its unit AmbientCapabilities=, or put the program into a .deb file",
+}
+"""What a vendor can do about each kind of violation, without editing the base."""
 
 
 def report(tree: Mapping[str, Node], policy: Policy) -> ElfReport:
@@ -29,16 +39,42 @@ def report(tree: Mapping[str, Node], policy: Policy) -> ElfReport:
     return check(elf_tree.Tree(entries), policy)
 
 
+def for_vendor(
+    elf_report: ElfReport, tree: Mapping[str, Node], debian: Collection[str], own: Collection[str]
+) -> ElfReport:
+    """Return the report without what the base's rules say about a brand's packages.
+
+    Debian's packages declare what they need, and plug-ins often rely on their program's libraries.
+    So the one violation that remains is a program in one of the brand's `own` packages, which needs
+    a library that is nowhere in the tree.
+    """
+    names = {path.rpartition("/")[2] for path in tree}
+    kept: list[Violation] = []
+    for violation in elf_report.violations:
+        if violation.package in own and violation.rule == "needed":
+            library = violation.what.split()[1].rstrip(",")
+            if elf_report.files[violation.path].interpreter and library not in names:
+                what = f"needs {library}, which no package has"
+                remedy = "add its package to Depends, or to packages in brand.toml"
+                kept.append(replace(violation, what=what, remedy=remedy))
+        elif violation.rule != "stale" and violation.package not in (*debian, *own):
+            kept.append(replace(violation, remedy=_REMEDIES.get(violation.rule, "remove the file")))
+    return replace(elf_report, violations=tuple(kept))
+
+
 def raise_on_problems(
-    elf_report: ElfReport, tree: Mapping[str, Node], allowed_dangling: Iterable[str]
+    elf_report: ElfReport, tree: Mapping[str, Node], allowed_dangling: Iterable[str] | None
 ) -> None:
     """Check symlinks and units, and fail if these checks or the ELF report found problems.
+
+    If `allowed_dangling` is None, any link may dangle.
 
     Raises:
         TreeError: the message has one line per problem.
     """
     lines = [violation.line() for violation in elf_report.violations]
-    lines += dangling_links(tree, allowed_dangling)
+    if allowed_dangling is not None:
+        lines += dangling_links(tree, allowed_dangling)
     lines += unit_checks.problems(tree)
     lines += ordering.cycles(tree)
     if lines:

@@ -9,6 +9,8 @@ from tools.image.rootfs import presets
 from tools.image.tree.nodes import Kind, Node, add_node, content, symlink
 
 ORIGIN = "presets"
+OWN_ORIGINS = ("overlay", "brand", "Containerfile")
+"""The origins of units whose author runs the build, and can correct them."""
 SUFFIXES = (
     ".service",
     ".socket",
@@ -46,7 +48,8 @@ def enable(tree: dict[str, Node], scope: Scope) -> dict[str, str]:
     for name in _unit_files(tree, scope):
         drop_ins = _texts(tree, f"{scope.units}/{name}.d", ".conf")
         texts = [_text(tree, f"{scope.units}/{name}"), *(drop_ins[n] for n in sorted(drop_ins))]
-        units[name] = presets.parse_install(texts, name)
+        is_own = tree[f"{scope.units}/{name}"].origin in OWN_ORIGINS
+        units[name] = presets.parse_install(texts, name, is_strict=is_own)
     links = presets.links(units, rules)
     for path, unit in links.items():
         add_node(tree, symlink(f"{scope.links}/{path}", f"/{scope.units}/{unit}", ORIGIN))
@@ -74,4 +77,4 @@ def _texts(tree: Mapping[str, Node], folder: str, suffix: str) -> dict[str, str]
 
 
 def _text(tree: Mapping[str, Node], path: str) -> str:
-    return content(tree, path).decode("utf-8")
+    return content(tree, path).decode("utf-8", "replace")

@@ -1,0 +1,47 @@
+import io
+
+import pytest
+from click.testing import CliRunner
+
+from cli.commands.system.installer import installer
+from services.installer import settings
+from services.installer.settings import Settings
+from services.installer.testkit import iso
+
+CONFIG = b"#cloud-config\nhostname: till\n"
+
+
+@pytest.fixture
+def make(tmp_path):
+    def run(*options, source=None, config=CONFIG, output="out.iso"):
+        (tmp_path / "in.iso").write_bytes(source or iso())
+        (tmp_path / "config").write_bytes(config)
+        paths = (tmp_path / "in.iso", "--config", tmp_path / "config", "-o", tmp_path / output)
+        return CliRunner().invoke(installer, [*map(str, paths), *options])
+
+    return run
+
+
+def test_only_the_settings_change(make, tmp_path):
+    assert make("--disk", "/dev/sda").exit_code == 0
+    copy, wanted = (tmp_path / "out.iso").read_bytes(), Settings(disks=("/dev/sda",), config=CONFIG)
+    assert settings.read(io.BytesIO(copy)) == wanted
+    assert copy == iso(wanted.encode())
+
+
+@pytest.mark.parametrize(
+    ("disk", "changes", "problem"),
+    [
+        ("/dev/sda1", {}, "not a whole disk"),
+        ("sda", {}, "not a whole disk"),
+        ("/dev/sda", {"output": "in.iso"}, "the ISO itself"),
+        ("/dev/sda", {"source": iso()[:-9000]}, "truncated"),
+        ("/dev/sda", {"config": b"#cloud-config\nhostname: [\n"}, "has errors"),
+        ("/dev/sda", {"config": CONFIG + b"#\n" * 20000}, "there is space for"),
+    ],
+    ids=["partition", "name", "same file", "truncated", "invalid config", "large config"],
+)
+def test_bad_input_writes_nothing(make, tmp_path, disk, changes, problem):
+    done = make("--disk", disk, **changes)
+    assert problem in f"{done.output}{done.exception}"
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["config", "in.iso"]

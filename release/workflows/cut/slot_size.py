@@ -1,0 +1,52 @@
+"""Refuse a release that the brand's oldest machines cannot hold.
+
+A machine keeps the root slots with which it was installed. So each release states the smallest slot
+that it must fit, and its build fails if it does not. Here, that statement is compared with those of
+the published releases: it may stay or shrink, but never grow. That also protects the machines of
+releases that the repository no longer has.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+from release.errors import ReleaseError
+from release.repository import State
+from release.repository.release_files import published_file
+from release.repository.store import Store
+from release.workflows.hotfix import contents
+from services.lib.release.version import Version
+from services.lib.trust.layout import Blob
+from tools.brand import DEFAULT_SLOT_MIB, Brand
+
+
+class SlotSizeError(ReleaseError):
+    """A brand allows a larger system than its installed machines can hold."""
+
+
+def require_fit(brand: Brand, store: Store, state: State | None) -> None:
+    """Raise SlotSizeError if a published release has promised to fit smaller slots."""
+    if state is None:
+        return
+    for version, size in sorted(_published(store, state), key=lambda found: found[1]):
+        if size < brand.oldest_slot_mib:
+            raise SlotSizeError(
+                f"machines that run {version} may have root slots of {size} MiB, which cannot grow,"
+                f" but brand.toml allows a system of {brand.oldest_slot_mib} MiB",
+                f"set oldest_slot_size_mib = {size}; new machines still get slot_size_mib",
+            )
+
+
+def _published(store: Store, state: State) -> Iterator[tuple[Version, int]]:
+    """Yield the newest release of each channel, with the smallest slot that it fits."""
+    for name in state.channel_names():
+        channel = state.channel(name)
+        if channel is None or not channel.offers:
+            continue
+        offer = max(channel.offers, key=lambda each: each.version)
+        for artifact in contents.manifest_of(store, name, offer).artifacts:
+            if artifact.kind.endswith("image-facts"):
+                blob = Blob(artifact.name, artifact.sha256, artifact.size)
+                facts = json.loads(published_file(store, name, offer.version, blob).read_bytes())
+                yield offer.version, facts.get("slot", {}).get("oldest_slot_mib", DEFAULT_SLOT_MIB)

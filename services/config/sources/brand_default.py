@@ -1,0 +1,40 @@
+"""The default config that a brand has put into the image, for a machine that is given none.
+
+The owner's config replaces it for good. That config may be on a drive that is removed after the
+first boot, so the machine remembers that it has had one.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from services.config.sources.metadata import Metadata
+from services.config.sources.system import System
+from services.lib import files
+
+CONFIG = "/usr/lib/strake/default-config"
+_REPLACED = "/var/lib/strake/config/default-replaced"
+
+
+def complete(metadata: Metadata, system: System, root: Path = Path("/")) -> Metadata:
+    """Return the result of all datasources, with the default config if none of them has user data.
+
+    A datasource that has failed may have some. A live system gets none, because a config may format
+    disks.
+
+    Raises:
+        OSError: the owner's config cannot be noted.
+    """
+    default = system.read(CONFIG)
+    if not default or system.read(_REPLACED) is not None:
+        return metadata
+    if metadata.user_data:
+        marker = root / _REPLACED.lstrip("/")
+        marker.parent.mkdir(parents=True, exist_ok=True)
+        files.write(marker, b"The owner's config has replaced the default one.\n")
+        return metadata
+    is_live = system.arguments.get("strake.state") == "memory"
+    if is_live or not metadata.complete:
+        return metadata
+    return replace(metadata, user_data=default)

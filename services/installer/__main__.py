@@ -1,0 +1,191 @@
+"""Install the live system as its ISO's settings say, if it has any, and reboot."""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import json
+import os
+import platform
+import sys
+import tempfile
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+from uuid import UUID
+
+from services.installer import boot_entry, decision, settings
+from services.installer.decision import Action, DiskFacts
+from services.installer.settings import Settings
+from services.lib import files
+from services.lib.cli.exits import report_errors
+from services.lib.errors import StrakeError
+from services.lib.proc import run
+from services.lib.secureboot.firmware import Firmware
+from services.lib.systemd import systemctl
+
+_RECEIPT = "loader/installed-by"
+_MOTD = Path("/run/motd.d/50-install")
+_DEVICE_TIMEOUT_S = 30
+_CDROMEJECT = 0x5309
+_COLUMNS = "PATH,PKNAME,PARTLABEL,PARTUUID,START,SIZE,LOG-SEC"
+
+
+@report_errors()
+def main() -> int:
+    """Return the exit status. An error is also shown at each login."""
+    try:
+        _install(platform.freedesktop_os_release())
+    except StrakeError as error:
+        _say(f"The unattended installation has failed: {error.message}")
+        raise
+    return 0
+
+
+def _install(release: Mapping[str, str]) -> None:
+    label = f"{release['ID']}_{release['IMAGE_VERSION']}".upper()
+    label = label.replace(".", "_").replace("-", "_")[:32]
+    medium = _wait_for(Path("/dev/disk/by-label", label))
+    if medium is None:
+        print(f"no drive has the label {label}, so there are no settings")
+        return
+    with medium.open("rb") as iso:
+        wanted = settings.read(iso)
+    if wanted is None:
+        return
+    disk = _target(wanted, medium)
+    receipt = hashlib.sha256(label.encode() + wanted.encode()).hexdigest()
+    facts = _inspect(disk)
+    action = decision.decide(facts, receipt, erase=wanted.erase)
+    if action is Action.REFUSE:
+        raise StrakeError(
+            f"{disk} has data, and was not changed",
+            "make the ISO with --erase, or run coreos-install by hand",
+        )
+    if action is Action.INSTALL:
+        _write(disk, wanted, receipt)
+    starts_next = _prefer(disk, release["NAME"])
+    is_ejected = _eject(medium)
+    if starts_next or (is_ejected and action is Action.INSTALL):
+        _say(f"{release['NAME']} is installed on {disk}. Rebooting into it.")
+        systemctl.run("reboot")
+    else:
+        _say(f"{release['NAME']} is installed on {disk}. Remove the installer, and reboot.")
+
+
+def _wait_for(*devices: Path) -> Path | None:
+    """Return the first device that exists, once udev has seen those that the kernel has found."""
+    deadline = time.monotonic() + _DEVICE_TIMEOUT_S
+    run(["udevadm", "settle"], check=False)
+    while not devices[0].exists() and time.monotonic() < deadline:
+        time.sleep(0.5)
+    return next((device.resolve() for device in devices if device.exists()), None)
+
+
+def _target(wanted: Settings, medium: Path) -> Path:
+    parent = _block_devices(medium)[0]["pkname"]
+    installer = Path("/dev", parent) if parent else medium
+    others = [Path(name) for name in wanted.disks if Path(name).resolve() != installer]
+    if not others or (disk := _wait_for(*others)) is None:
+        raise StrakeError(
+            f"this machine has no disk {' or '.join(wanted.disks)} besides the installer"
+        )
+    if disk == installer:
+        raise StrakeError(f"{disk} is the installer itself")
+    return disk
+
+
+def _block_devices(device: Path) -> list[dict[str, Any]]:
+    """Return the device, followed by its partitions."""
+    listed = run(["lsblk", "--json", "--list", "--bytes", "--output", _COLUMNS, device]).text
+    return list(json.loads(listed)["blockdevices"])
+
+
+def _partitions(disk: Path) -> list[dict[str, Any]]:
+    found = (row for row in _block_devices(disk) if row["start"] is not None)
+    return sorted(found, key=lambda row: row["start"])
+
+
+def _inspect(disk: Path) -> DiskFacts:
+    partitions = _partitions(disk)
+    paths = {row["partlabel"]: Path(row["path"]) for row in partitions}
+    receipt = ""
+    if "ESP" in paths:
+        with suppress(StrakeError, OSError), _mounted(paths["ESP"], "ro") as esp:
+            receipt = (esp / _RECEIPT).read_text().strip()
+    with disk.open("rb") as stream:
+        starts_with_zeros = not stream.read(1 << 20).strip(b"\0")
+    return DiskFacts(
+        is_blank=starts_with_zeros and not _has_signature(disk),
+        partitions=tuple(row["partlabel"] or "" for row in partitions),
+        has_state="STATE" in paths and _has_signature(paths["STATE"]),
+        receipt=receipt,
+    )
+
+
+def _has_signature(device: Path) -> bool:
+    return bool(run(["wipefs", "--no-act", "--noheadings", device]).text.strip())
+
+
+def _write(disk: Path, wanted: Settings, receipt: str) -> None:
+    with tempfile.NamedTemporaryFile(prefix="config-") as config:
+        config.write(wanted.config)
+        config.flush()
+        options = ["-c", config.name] if wanted.config else []
+        run(["coreos-install", "-d", disk, *options], on_line=print)
+    run(["udevadm", "settle"], check=False)
+    with _mounted(Path(_partitions(disk)[0]["path"]), "rw") as esp:
+        files.write_synced(esp / _RECEIPT, f"{receipt}\n".encode())
+
+
+@contextmanager
+def _mounted(partition: Path, options: str) -> Iterator[Path]:
+    place = Path(tempfile.mkdtemp(prefix="esp-"))
+    run(["mount", "-t", "vfat", "-o", options, partition, place])
+    try:
+        yield place
+    finally:
+        run(["umount", place])
+
+
+def _prefer(disk: Path, title: str) -> bool:
+    """Ask the firmware to start the disk. Return whether the next boot is expected to do so."""
+    if not Path("/sys/firmware/efi").exists():
+        return False
+    row = _partitions(disk)[0]
+    sector = row["log-sec"]
+    esp = boot_entry.Esp(
+        uuid=UUID(row["partuuid"]), start=row["start"] * 512 // sector, size=row["size"] // sector
+    )
+    program = "EFI/BOOT/BOOTAA64.EFI" if platform.machine() == "aarch64" else "EFI/BOOT/BOOTX64.EFI"
+    try:
+        return boot_entry.put_first(Firmware(), boot_entry.load_option(title, esp, program))
+    except OSError as error:
+        print(f"cannot change the firmware's boot order: {error.strerror}")
+        return False
+
+
+def _eject(medium: Path) -> bool:
+    """Eject the installer if it is a CD. Return whether that worked."""
+    descriptor = os.open(medium, os.O_RDONLY | os.O_NONBLOCK)
+    try:
+        fcntl.ioctl(descriptor, _CDROMEJECT)
+    except OSError:
+        return False
+    finally:
+        os.close(descriptor)
+    return True
+
+
+def _say(text: str) -> None:
+    """Show a line on the screen and the serial port, and at each login."""
+    _MOTD.parent.mkdir(exist_ok=True)
+    _MOTD.write_text(f"{text}\n")
+    with suppress(OSError):
+        Path("/dev/kmsg").write_text(f"<0>installer: {text[:800]}\n")
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,67 @@
+"""Make the firmware start an installed system first (UEFI 2.10, sections 3.1 and 10.3)."""
+
+from __future__ import annotations
+
+import struct
+from dataclasses import dataclass
+from uuid import UUID
+
+from services.lib.secureboot.firmware import GLOBAL, Firmware
+
+_ACTIVE = 1
+_MEDIA, _HARD_DRIVE, _FILE_PATH = 4, 1, 4
+_GPT = 2
+_END = b"\x7f\xff\x04\0"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Esp:
+    """The first partition of a GPT disk. `start` and `size` are in the disk's sectors."""
+
+    uuid: UUID
+    start: int
+    size: int
+
+
+def load_option(title: str, esp: Esp, program: str) -> bytes:
+    """Return the value of a Boot#### variable for a program on an ESP."""
+    partition = struct.pack("<IQQ16sBB", 1, esp.start, esp.size, esp.uuid.bytes_le, _GPT, _GPT)
+    file = _text("\\" + program.replace("/", "\\"))
+    path = _node(_HARD_DRIVE, partition) + _node(_FILE_PATH, file) + _END
+    return struct.pack("<IH", _ACTIVE, len(path)) + _text(title) + path
+
+
+def put_first(firmware: Firmware, option: bytes) -> bool:
+    """Put an entry first in the boot order, and select it for the next boot.
+
+    Return False if it was first already: then the firmware has passed it over for this boot.
+
+    Raises:
+        OSError: the firmware refuses a variable.
+    """
+    stored = firmware.read("BootOrder", GLOBAL)
+    order = list(struct.unpack_from(f"<{len(stored) // 2}H", stored))
+    values = {number: firmware.read(_name(number), GLOBAL) for number in (*order, *range(0x100))}
+    equal = [number for number, value in values.items() if value == option]
+    if equal and order[:1] == equal[:1]:
+        return False
+    unused = (number for number in range(0x10000) if not firmware.read(_name(number), GLOBAL))
+    own = equal[0] if equal else next(number for number in unused if number not in order)
+    if not equal:
+        firmware.write(_name(own), GLOBAL, option)
+    firmware.write("BootNext", GLOBAL, struct.pack("<H", own))
+    order = [own, *(number for number in order if number != own)]
+    firmware.write("BootOrder", GLOBAL, struct.pack(f"<{len(order)}H", *order))
+    return True
+
+
+def _name(number: int) -> str:
+    return f"Boot{number:04X}"
+
+
+def _node(subtype: int, data: bytes) -> bytes:
+    return struct.pack("<BBH", _MEDIA, subtype, 4 + len(data)) + data
+
+
+def _text(text: str) -> bytes:
+    return f"{text}\0".encode("utf-16-le")

@@ -1,0 +1,226 @@
+"""The layer that dpkg has made of a brand's packages (see `tools.install`), and its use in a tree.
+
+    layer.tar, layer.json   the new and changed files, with the names of their owners
+    report.json             the accounts, the enabled units and the other fields of `Report`
+
+The layer goes over the base and its overlay, whose /etc the scripts have seen and may have changed.
+The brand's own overlay comes after it.
+"""
+
+from __future__ import annotations
+
+import json
+import stat
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+
+from services.lib.release import notices
+from tools import install_lock
+from tools.image.errors import ImageError
+from tools.image.rootfs import apply, first_boot, state_files, sysusers
+from tools.image.rootfs.sysusers import Accounts, User
+from tools.image.tree import layers, tarball
+from tools.image.tree.nodes import Blob, Kind, Node, content, file
+from tools.install_lock import InstallLock
+from tools.package_settings import FirstBoot
+
+NOTICES = "added"
+"""The name of the archive with the copyright notices of the layer's packages."""
+SCRIPTS = "maintainer scripts"
+"""The origin of the layer's files that belong to no package."""
+SYSUSERS = "usr/lib/sysusers.d/zz-packages.conf"
+
+_UNITS = "usr/lib/systemd/system"
+_RELOCK = "./strake lock --keep-versions"
+_INIT_UNIT = """\
+[Unit]
+Description=The init script {name}
+Wants=network-online.target
+After=network-online.target
+
+[Service]
+Type=forking
+GuessMainPID=no
+RemainAfterExit=yes
+Environment=SYSTEMCTL_SKIP_REDIRECT=true
+ExecStart=/etc/init.d/{name} start
+ExecStop=/etc/init.d/{name} stop
+
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """What an installation has done, besides changing files. The field names are JSON keys.
+
+    Attributes:
+        users: each new user, without its IDs, and the name of its primary group.
+        members: each new pair of a user and a further group.
+        enabled: the units that would be enabled on Debian.
+        removed: the paths of the base that are gone.
+        own_packages: those of `packages` that do not come from Debian.
+        static: the accounts that every Debian system has, as the text of a sysusers.d file.
+    """
+
+    users: tuple[tuple[User, str], ...] = ()
+    groups: tuple[str, ...] = ()
+    members: tuple[tuple[str, str], ...] = ()
+    enabled: tuple[str, ...] = ()
+    removed: tuple[str, ...] = ()
+    packages: tuple[str, ...] = ()
+    own_packages: tuple[str, ...] = ()
+    static: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Installed:
+    """The layer's nodes by path, and its report."""
+
+    nodes: Mapping[str, Node]
+    report: Report
+
+    def without(self, rules: Iterable[FirstBoot]) -> Installed:
+        """Return the layer without the files that each machine makes for itself."""
+        nodes = dict(self.nodes)
+        for rule in rules:
+            first_boot.leave_out(nodes, rule)
+        return replace(self, nodes=nodes)
+
+    @property
+    def privileged(self) -> list[str]:
+        """The absolute paths of the files that are setuid or setgid, or have capabilities."""
+        return sorted(f"/{path}" for path, node in self.nodes.items() if _is_privileged(node))
+
+
+def write(layer: Installed, directory: Path, epoch: int) -> None:
+    """Store a layer in a directory."""
+    archive = tarball.write(layer.nodes, directory / "layer.tar", epoch)
+    (directory / "layer.json").write_text(tarball.dump_index(archive))
+    (directory / "report.json").write_text(json.dumps(asdict(layer.report), indent=1) + "\n")
+
+
+def load(directory: Path) -> Installed:
+    """Return the layer that `write` has stored."""
+    fields = json.loads((directory / "report.json").read_text())
+    lists = {key: tuple(value) for key, value in fields.items() if isinstance(value, list)}
+    lists["users"] = tuple((User(**user), group) for user, group in fields["users"])
+    lists["members"] = tuple(map(tuple, fields["members"]))
+    archive = tarball.load_index(directory / "layer.json", directory / "layer.tar")
+    return Installed(archive.tree(), Report(**lists, static=fields["static"]))
+
+
+def add_files(tree: dict[str, Node], layer: Installed, listed: Collection[str]) -> None:
+    """Apply the files that belong into the image.
+
+    A file of the base's overlay stays, unless the brand has `listed` the package that has its path.
+    So a mere dependency on kmod does not replace the base's `modprobe`.
+    """
+    for path in layer.report.removed:
+        if not state_files.on_state(path):
+            layers.remove(tree, path)
+    for path, node in sorted(layer.nodes.items()):
+        old = tree.get(path)
+        is_from_base = old is not None and old.origin in ("overlay", apply.ORIGIN)
+        is_dependency = node.origin in layer.report.packages and node.origin not in listed
+        if state_files.on_state(path) or (is_from_base and is_dependency):
+            continue
+        if old is not None and old.kind is node.kind is Kind.DIRECTORY:
+            if node.owner != ("root", "root"):
+                tree[path] = node
+        elif old is not None and old.kind is Kind.SYMLINK and node.kind is Kind.DIRECTORY:
+            raise ImageError(
+                f"{node.origin} has the directory /{path}, which is a link in the base"
+            )
+        else:
+            apply.overlay(tree, [node])
+    apply.overlay(tree, list(_init_script_units(tree, layer.report)))
+    apply.overlay(tree, list(_id_ranges(tree)))
+
+
+def add_state(tree: dict[str, Node], layer: Installed) -> None:
+    """Add what creates the layer's files on STATE, unless the complete tree already does that."""
+    state = [node for path, node in layer.nodes.items() if state_files.on_state(path)]
+    apply.overlay(tree, list(state_files.nodes(state, tree, layer.report.packages)))
+
+
+def accounts(report: Report, ids: InstallLock, known: Accounts) -> Node:
+    """Return the sysusers.d file for the accounts that the rest of the tree does not define.
+
+    Raises:
+        ImageError: an account has no locked ID, or the tree gives it another one.
+    """
+    names = [("user", user.name, ids.users) for user, _ in report.users]
+    names += [("group", name, ids.groups) for name in report.groups]
+    defined = {
+        "user": {name: user.uid for name, user in known.users.items()},
+        "group": known.groups,
+    }
+    for kind, name, locked in names:
+        if name not in locked:
+            raise ImageError(
+                f"a package creates the {kind} {name}, which has no ID in {install_lock.FILE}",
+                "lock the brand's packages again",
+                command=_RELOCK,
+            )
+        if defined[kind].get(name, locked[name]) != locked[name]:
+            raise ImageError(
+                f"the {kind} {name} has the ID {defined[kind][name]} in sysusers.d, but"
+                f" {locked[name]} in {install_lock.FILE}",
+                "give it the ID that your releases had, in both places",
+            )
+    owner_ids = install_lock.OWNER_IDS
+    lines = [f"r - {owner_ids[0]}-{owner_ids[-1]}", *sysusers.unclaimed(report.static, known)]
+    lines += [f"g {name} {ids.groups[name]}" for name in report.groups if name not in known.groups]
+    lines += [
+        sysusers.user_line(user, ids.users[user.name], group)
+        for user, group in report.users
+        if user.name not in known.users
+    ]
+    lines += [f"m {user} {group}" for user, group in report.members]
+    return file(SYSUSERS, "".join(f"{line}\n" for line in lines).encode(), "sysusers.d")
+
+
+def notices_in(tree: Mapping[str, Node]) -> tuple[notices.Notice, ...]:
+    """Return the copyright notices of the packages that a layer has added to a tree."""
+    path = f"{notices.DIRECTORY}/{NOTICES}{notices.SUFFIX}"
+    return notices.unpack(content(tree, path), path) if path in tree else ()
+
+
+def require_allowed(layer: Installed, ids: InstallLock) -> None:
+    """Raise ImageError if the layer has a privileged file that `lock` has not recorded."""
+    if unknown := sorted(set(layer.privileged) - set(ids.privileged)):
+        raise ImageError(
+            f"{layer.nodes[unknown[0][1:]].origin} gives {unknown[0]} privileges, but"
+            f" {install_lock.FILE} does not list that file",
+            "lock the brand's packages again",
+            command=_RELOCK,
+        )
+
+
+def _is_privileged(node: Node) -> bool:
+    is_setid = node.mode & (stat.S_ISUID | stat.S_ISGID)
+    return node.kind is Kind.FILE and bool(is_setid or node.xattrs)
+
+
+def _init_script_units(tree: Mapping[str, Node], report: Report) -> Iterator[Node]:
+    """Yield a service for each init script that has none, since the image lacks the generator."""
+    for unit in report.enabled:
+        name = unit.removesuffix(".service")
+        if f"etc/init.d/{name}" in tree and f"{_UNITS}/{unit}" not in tree:
+            text = _INIT_UNIT.format(name=name)
+            yield file(f"{_UNITS}/{unit}", text.encode(), tree[f"etc/init.d/{name}"].origin)
+
+
+def _id_ranges(tree: Mapping[str, Node]) -> Iterator[Node]:
+    """Yield the settings that keep the owner's new system accounts out of the brand's IDs."""
+    first = install_lock.OWNER_IDS[0]
+    for path, settings in (
+        ("etc/login.defs", f"SYS_UID_MIN {first}\nSYS_GID_MIN {first}\n"),
+        ("etc/adduser.conf", f"FIRST_SYSTEM_UID={first}\nFIRST_SYSTEM_GID={first}\n"),
+    ):
+        if path in tree:
+            text = content(tree, path) + f"\n# Lower IDs belong to the image.\n{settings}".encode()
+            yield replace(tree[path], blob=Blob.of(text))

@@ -1,0 +1,42 @@
+"""Leave the parts and packages that a brand has removed out of a root tree."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from fnmatch import fnmatchcase
+
+from tools import optional_parts
+from tools.image.rootfs.units import SYSTEM
+from tools.image.tree.nodes import Blob, Kind, Node, content, real_path
+
+
+def remove(tree: dict[str, Node], packages: Collection[str], parts: Collection[str]) -> None:
+    """Remove their files, the links to those, and the lines of presets that enable their units."""
+    if not packages and not parts:
+        return
+    patterns = optional_parts.files(packages, parts)
+    gone = {
+        path
+        for path, node in tree.items()
+        if (node.origin in packages and node.kind is not Kind.DIRECTORY)
+        or any(fnmatchcase(path, pattern) for pattern in patterns)
+    }
+    gone |= {
+        path
+        for path, node in tree.items()
+        if node.kind is Kind.SYMLINK and real_path(tree, path) in gone
+    }
+    for path in gone:
+        del tree[path]
+    for path, node in tree.items():
+        if path.startswith(f"{SYSTEM.presets}/") and node.blob is not None:
+            tree[path] = replace(node, blob=Blob.of(_without_units(tree, path, gone)))
+
+
+def _without_units(tree: Mapping[str, Node], preset: str, gone: Collection[str]) -> bytes:
+    def names_removed_unit(line: str) -> bool:
+        return any(f"{SYSTEM.units}/{word}" in gone for word in line.split()[1:2])
+
+    lines = content(tree, preset).decode().splitlines(keepends=True)
+    return "".join(line for line in lines if not names_removed_unit(line)).encode()

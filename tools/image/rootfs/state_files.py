@@ -1,0 +1,90 @@
+"""What packages put where a machine has its own files: /var, /opt, /srv, /home and /usr/local.
+
+These places are on the STATE partition, which is empty at the first boot and which no update
+changes. So their contents go into /usr/share/factory, and tmpfiles.d(5) creates them at each boot:
+
+    a directory                            is created if it is missing
+    a package's program or web page        becomes a link into the image, and so follows updates
+    any other file                         is copied if it is missing, and is then the machine's
+
+For example, /opt/acme/bin/agent becomes a link to /usr/share/factory/var/opt/acme/bin/agent, and
+/var/lib/acme/seed.db becomes a copy. Nothing that exists is changed, not even its owner or mode.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
+
+from tools.image.tree.nodes import Kind, Node, content, file
+
+FACTORY = "usr/share/factory"
+TMPFILES = "usr/lib/tmpfiles.d/zz-packages.conf"
+
+_LINKED = {"home": "var/home", "opt": "var/opt", "srv": "var/srv", "usr/local": "var/local"}
+_FOR_PROGRAMS = ("var/local/", "var/opt/", "var/srv/", "var/www/")
+_CREATING_TYPES = "CDFLQdfpqv"
+
+
+def on_state(path: str) -> str:
+    """Return the place of a path below /var, or "" if the path is in the image."""
+    for link, target in {**_LINKED, "var": "var"}.items():
+        if f"{path}/".startswith(f"{link}/"):
+            return target + path.removeprefix(link)
+    return ""
+
+
+def nodes(
+    state: Iterable[Node], tree: Mapping[str, Node], packages: Collection[str]
+) -> Iterator[Node]:
+    """Yield the factory's files and the tmpfiles.d file, without what `tree` already declares."""
+    declared, lines = _declared(tree), []
+    places = {on_state(node.path): node for node in state}
+    for path, node in sorted(places.items()):
+        if path == "var" or path in declared:
+            continue
+        user, group = node.owner if all(node.owner) else (str(node.uid), str(node.gid))
+        name, source = _escaped(f"/{path}"), _escaped(f"/{FACTORY}/{path}")
+        if node.kind is Kind.DIRECTORY:
+            lines.append(f"d {name} :{node.mode:04o} :{user} :{group} -")
+            continue
+        is_program = path.startswith(_FOR_PROGRAMS) and node.origin in packages and user == "root"
+        if is_program or (node.blob is not None and node.blob.size):
+            yield replace(node, path=f"{FACTORY}/{path}")
+        if node.kind is Kind.SYMLINK:
+            lines.append(f"L {name} - - - - {_escaped(node.target)}")
+        elif is_program:
+            lines.append(f"L {name} - - - - {source}")
+        elif node.blob is not None and node.blob.size:
+            lines.append(f"C {name} :{node.mode:04o} :{user} :{group} - {source}")
+        else:
+            lines.append(f"f {name} :{node.mode:04o} :{user} :{group} -")
+    text = "".join(f"{line}\n" for line in ("# The files that packages need on STATE.", *lines))
+    yield file(TMPFILES, text.encode(), "tmpfiles.d")
+
+
+def _declared(tree: Mapping[str, Node]) -> set[str]:
+    """Return the paths below /var that the tree's tmpfiles.d files create."""
+    found = set()
+    for path, node in tree.items():
+        folder = path.rpartition("/")[0]
+        if folder not in ("usr/lib/tmpfiles.d", "etc/tmpfiles.d") or node.blob is None:
+            continue
+        for line in content(tree, path).decode("utf-8", "replace").splitlines():
+            try:
+                kind, name, *_ = shlex.split(line, comments=True)
+            except ValueError:
+                continue
+            if kind[:1] in _CREATING_TYPES:
+                found.add(on_state(name.strip("/")))
+    return found
+
+
+def _escaped(path: str) -> str:
+    """Return a path with the C escapes and the `%%` of tmpfiles.d(5)."""
+    data = path.replace("%", "%%").encode("utf-8", "surrogateescape")
+    return "".join(
+        chr(byte) if 0x20 < byte < 0x7F and byte not in b"\\\"'" else f"\\x{byte:02x}"
+        for byte in data
+    )

@@ -1,0 +1,15 @@
+"""Install a brand's packages with dpkg, so that they work as they do on Debian.
+
+The base is only unpacked, and its few maintainer scripts are replaced by data. That does not scale
+to whatever a vendor may add. So dpkg installs those packages in a scratch copy of the base, without
+a network and without root, and what it changes there becomes a layer of the root tree.
+`tools.image.rootfs.installed` applies that layer.
+
+The parts, from top to bottom:
+
+    step     the build step, which `lock` also runs as a trial
+    layer    turns the scratch root after dpkg into the layer
+    scratch  writes the scratch root, and runs dpkg in it
+    choice   which packages of the base the scratch root needs, and the order of the others
+    rules    the parser of os/packages/install/install.toml
+"""

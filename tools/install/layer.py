@@ -1,0 +1,145 @@
+"""Turn the scratch root after dpkg into a layer: what the packages and their scripts have changed.
+
+Owners are recorded by name, because the IDs in the scratch root need not be those of the image.
+The links with which scripts enable units are only reported, because presets decide that.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
+from fnmatch import fnmatchcase
+
+from tools.image.errors import ImageError
+from tools.image.rootfs.installed import SCRIPTS, Installed, Report
+from tools.image.rootfs.sysusers import User
+from tools.image.tree.nodes import Kind, Node, content
+from tools.install.rules import InstallRules
+
+_TEMPORARY = (
+    "dev",
+    "proc",
+    "run/*",
+    "tmp/*",
+    "var/tmp/*",
+    "root/*",
+    "boot/*",
+    "sys/*",
+    "*/__pycache__*",
+)
+_DOCUMENTATION = tuple(
+    f"usr/share/{name}*" for name in ("bug/", "doc/", "doc-base/", "info/", "lintian/", "man/")
+)
+_ENABLING_LINK = re.compile(r"etc/systemd/(system|user)/[^/]+\.(wants|requires|upholds)(/[^/]+)?")
+_UNIT_IN_ETC = re.compile(r"etc/(systemd/(?:system|user)/[^/]+\.[a-z]+)")
+_INIT_LINK = re.compile(r"etc/rc[2-5S]\.d/S\d\d(.+)")
+
+
+def difference(
+    before: Mapping[str, Node],
+    after: Mapping[str, Node],
+    rules: InstallRules,
+    own_packages: Collection[str],
+) -> Installed:
+    """Return the layer. It has no documentation but that of the brand's `own_packages`.
+
+    Raises:
+        ImageError: a file belongs to an ID that has no name.
+    """
+    users, groups = _rows(after, "etc/passwd"), _rows(after, "etc/group")
+    user_names = {int(row[2]): name for name, row in users.items()}
+    group_names = {int(row[2]): name for name, row in groups.items()}
+    nodes = {}
+    for path, node in after.items():
+        is_wanted = _is_changed(before.get(path), node) or _matches(path, rules.restore)
+        is_documentation = _matches(path, _DOCUMENTATION) and node.origin not in own_packages
+        is_left_out = _matches(path, (*rules.leave_out, *_TEMPORARY)) or _enables(node)
+        if not is_wanted or is_documentation or is_left_out:
+            continue
+        node = replace(node, origin=node.origin or SCRIPTS, path=_unit_path(node, after))
+        owner = (user_names.get(node.uid), group_names.get(node.gid))
+        if owner[0] and owner[1]:
+            node = replace(node, uid=0, gid=0, owner=(owner[0], owner[1]))
+        nodes[node.path] = _without_contents_of_logs(node)
+    known_users, known_groups = _rows(before, "etc/passwd"), _rows(before, "etc/group")
+    report = Report(
+        users=tuple(_user(row, group_names) for row in users.values() if row[0] not in known_users),
+        groups=tuple(sorted(groups.keys() - known_groups.keys())),
+        members=tuple(sorted(_members(groups) - _members(known_groups))),
+        enabled=tuple(sorted(_enabled(after.values(), rules) - _enabled(before.values(), rules))),
+        removed=tuple(sorted(before.keys() - after.keys())),
+    )
+    return Installed(nodes, report)
+
+
+def _is_changed(old: Node | None, new: Node) -> bool:
+    if old is None or new.xattrs or (new.uid, new.gid) != (0, 0):
+        return True
+    if new.kind is Kind.DIRECTORY and f"{new.path}/".startswith("var/"):
+        return True  # A machine's /var is empty, and packages expect Debian's directories there.
+    return _signature(old) != _signature(new)
+
+
+def _signature(node: Node) -> tuple[object, ...]:
+    # The scratch root's files are always writable by their owner.
+    return node.kind, node.mode | 0o600, node.blob.sha256 if node.blob else node.target
+
+
+def _matches(path: str, patterns: Iterable[str]) -> bool:
+    return any(fnmatchcase(path, pattern) for pattern in patterns)
+
+
+def _enables(node: Node) -> bool:
+    """Return whether a node is one that `systemctl enable` makes: a dependency or an alias."""
+    is_alias = node.kind is Kind.SYMLINK and node.target != "/dev/null" and node.origin == ""
+    return bool(
+        _ENABLING_LINK.fullmatch(node.path) or (is_alias and _UNIT_IN_ETC.fullmatch(node.path))
+    )
+
+
+def _unit_path(node: Node, tree: Mapping[str, Node]) -> str:
+    """Return a node's path, with a unit file in /etc moved to where presets apply to it."""
+    found = _UNIT_IN_ETC.fullmatch(node.path)
+    if found and node.kind is Kind.FILE and f"usr/lib/{found[1]}" not in tree:
+        return f"usr/lib/{found[1]}"
+    return node.path
+
+
+def _without_contents_of_logs(node: Node) -> Node:
+    if node.blob is not None and node.path.startswith("var/log/"):
+        return replace(node, blob=node.blob.of(b""))
+    return node
+
+
+def _enabled(nodes: Iterable[Node], rules: InstallRules) -> set[str]:
+    """Return the system units and the init scripts that links enable, the latter as services."""
+    found, init_scripts, units = set(), set(), set()
+    for node in nodes:
+        name = node.path.rpartition("/")[2]
+        if (link := _ENABLING_LINK.fullmatch(node.path)) and link[1] == "system" and link[3]:
+            found.add(name)
+        elif script := _INIT_LINK.fullmatch(node.path):
+            init_scripts.add(f"{script[1].removesuffix('.sh')}.service")
+        elif node.path == f"usr/lib/systemd/system/{name}":
+            units.add(name)
+    found |= init_scripts - units
+    return {
+        name for name in found if not _matches(f"usr/lib/systemd/system/{name}", rules.leave_out)
+    }
+
+
+def _rows(tree: Mapping[str, Node], path: str) -> dict[str, list[str]]:
+    rows = (line.split(":") for line in content(tree, path).decode().splitlines())
+    return {row[0]: row for row in sorted(rows)}
+
+
+def _members(groups: Mapping[str, list[str]]) -> set[tuple[str, str]]:
+    return {(user, name) for name, row in groups.items() for user in row[3].split(",") if user}
+
+
+def _user(row: list[str], group_names: Mapping[int, str]) -> tuple[User, str]:
+    name, _, _, gid, gecos, home, shell = row
+    if int(gid) not in group_names:
+        raise ImageError(f"a package's script gave the user {name} a group that does not exist")
+    return User(name, 0, 0, gecos.rstrip(","), home, shell), group_names[int(gid)]

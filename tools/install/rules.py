@@ -1,0 +1,67 @@
+"""The parser of `install.toml`. Each of these tables maps a name or a pattern to its reason:
+
+    [tools]          packages that the scratch root has, but that are shipped only if one needs them
+    [emulator]       the package that runs another architecture's programs
+    [assumed]        packages of the base that scripts use without depending on them
+    [skip]           programs that do nothing during the installation
+    [restore]        files that the base drops from its packages, and that the layer brings back
+    [needs_port_53]  DNS servers for which systemd-resolved gives up its own port
+    [leave_out]      files that never go into the layer
+
+`[[first_boot]]` has the keys of that table in brand.toml, but for `command`.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from services.lib.text import textfile, toml
+from tools.image.errors import DataError
+from tools.package_settings import FirstBoot
+
+DIRECTORY = Path("os/packages/install")
+FILE = "install.toml"
+SCRIPTS = "usr/lib/strake/first-boot"
+"""Where an image has the scripts of the directory first-boot."""
+
+
+@dataclass(frozen=True, slots=True)
+class InstallRules:
+    """The contents of the file, without the reasons."""
+
+    tools: tuple[str, ...] = ()
+    emulator: tuple[str, ...] = ()
+    assumed: tuple[str, ...] = ()
+    skip: tuple[str, ...] = ()
+    restore: tuple[str, ...] = ()
+    needs_port_53: tuple[str, ...] = ()
+    leave_out: tuple[str, ...] = ()
+    first_boot: tuple[FirstBoot, ...] = ()
+
+
+def load(directory: Path) -> InstallRules:
+    """Read the file in a directory. Raises DataError."""
+    with toml.parse(textfile.read(directory / FILE, DataError), FILE, DataError) as top:
+
+        def names(key: str) -> tuple[str, ...]:
+            return tuple(top.table(key).mapping())
+
+        return InstallRules(
+            tools=names("tools"),
+            emulator=names("emulator"),
+            assumed=names("assumed"),
+            skip=names("skip"),
+            restore=names("restore"),
+            needs_port_53=names("needs_port_53"),
+            leave_out=names("leave_out"),
+            first_boot=tuple(
+                FirstBoot(
+                    name=row.string("name"),
+                    files=row.strings("files"),
+                    command=f"/{SCRIPTS}/{row.string('name')}",
+                    before=row.strings("before", default=()),
+                )
+                for row in top.table_array("first_boot", "name")
+            ),
+        )

@@ -1,0 +1,221 @@
+"""The scratch root: a copy of the base on disk, in which dpkg runs the scripts of packages.
+
+It uses the sandbox of a Containerfile's RUN, which has one user and no network. fakeroot pretends
+that there are other users. The directory /.install has the files of os/packages/install/scratch,
+and those that this module and the script `install` exchange.
+
+The clock is real, because libfaketime deadlocks programs that use jemalloc. Only `date` is fixed.
+"""
+
+from __future__ import annotations
+
+import collections
+import json
+import os
+import re
+import shutil
+import stat
+import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from services.lib import proc
+from services.lib.files import link_or_copy
+from tools.containerfile import launcher
+from tools.debian import deb822
+from tools.debian.unpack import clean_path
+from tools.elf.capability import encode_capabilities
+from tools.elf.tree import CAPABILITY_XATTR
+from tools.image.errors import ImageError
+from tools.image.tree.merge import Package
+from tools.image.tree.nodes import Blob, Kind, Node, content
+from tools.install_lock import InstallLock
+from tools.sandbox import enter
+
+_SOURCES = Path(__file__).resolve().parents[2]
+_EXCHANGE = ".install"
+_DATABASE = "var/lib/dpkg"
+_TIMEOUT_S = 2 * 3600
+_KINDS = {"d": Kind.DIRECTORY, "f": Kind.FILE, "l": Kind.SYMLINK}
+_FAILURE = re.compile(
+    r"dpkg: error processing (?:package|archive) (?:\S*/)?(\S+?)(?:\.deb|:\w+)? \("
+)
+_LINES_BEFORE_FAILURE = 12
+
+
+@dataclass(frozen=True, slots=True)
+class Emulator:
+    """qemu-user for an architecture: its program, and the line that binfmt_misc registers."""
+
+    program: bytes
+    registration: str
+
+
+class ScratchRoot:
+    """A scratch root in the directory `work`. Call `write`, `register` and `install` in turn."""
+
+    def __init__(self, work: Path, epoch: int, time_zone: str = "UTC") -> None:
+        self._work, self._root, self._epoch = work, work / "root", epoch
+        self._time_zone = time_zone
+        self._exchange = self._root / _EXCHANGE
+
+    def write(self, tree: Mapping[str, Node], scripts: Path) -> None:
+        """Create the files of a tree, and the directory /.install with a copy of `scripts`."""
+        for path, node in sorted(tree.items()):
+            place = self._root / path
+            if node.kind is Kind.SYMLINK:
+                place.symlink_to(node.target)
+                continue
+            if node.kind is Kind.DIRECTORY:
+                place.mkdir()
+            else:
+                place.write_bytes(content(tree, path))
+            place.chmod(node.mode | stat.S_IRUSR | stat.S_IWUSR)
+        self._exchange.mkdir()
+        for source in sorted(scripts.rglob("*")):
+            copy = self._exchange / source.relative_to(scripts)
+            if source.is_dir():
+                copy.mkdir()
+            else:
+                shutil.copyfile(source, copy)
+                copy.chmod(0o755)
+
+    def register(
+        self, packages: Sequence[Package], controls: Mapping[str, Mapping[str, str]]
+    ) -> None:
+        """Write a database of dpkg in which these packages, which the tree has, are installed."""
+        database, stanzas = self._root / _DATABASE, []
+        for name in ("info", "updates", "alternatives", "triggers"):
+            (database / name).mkdir(parents=True, exist_ok=True)
+        (database / "info/format").write_text("1\n")
+        for package in packages:
+            fields = {k: v for k, v in controls[package.name].items() if not k.endswith("depends")}
+            stanzas.append(deb822.dump({**fields, "status": "install ok installed"}))
+            is_shared = fields.get("multi-arch") == "same"
+            stem = f"{package.name}:{fields['architecture']}" if is_shared else package.name
+            listed = "".join(f"/{node.path}\n" for node in package.nodes)
+            (database / f"info/{stem}.list").write_bytes(os.fsencode(listed))
+        (database / "status").write_text("\n".join(stanzas), "utf-8")
+
+    def install(
+        self,
+        debs: Mapping[str, Path],
+        *,
+        ids: InstallLock,
+        skip: Sequence[str],
+        emulator: Emulator | None,
+        log: Callable[[str], None],
+    ) -> None:
+        """Install packages. dpkg unpacks them in the order of `debs`. Raises ImageError."""
+        (self._exchange / "debs").mkdir()
+        for name, path in debs.items():
+            link_or_copy(path, self._exchange / f"debs/{name}.deb")
+        lists = {
+            "order": [f"/{_EXCHANGE}/debs/{name}.deb" for name in debs],
+            "names": list(debs),
+            "skip": skip,
+            "uids": [f"{name}:{uid}" for name, uid in ids.users.items() if uid < 1000],
+            "gids": [f"{name}:{gid}" for name, gid in ids.groups.items() if gid < 1000],
+            "adduser.conf": [f"UID_POOL=/{_EXCHANGE}/uids", f"GID_POOL=/{_EXCHANGE}/gids"],
+            "capabilities": [],
+        }
+        for name, lines in lists.items():
+            (self._exchange / name).write_text("".join(f"{line}\n" for line in lines))
+        self._run(self._config(emulator), log)
+
+    def files(self) -> dict[str, Node]:
+        """Return the tree after the installation. A file's origin is its package, if it has one."""
+        origins, tree = dict(self._listed()), {}
+        for row in os.fsdecode((self._exchange / "files").read_bytes()).split("\0")[:-1]:
+            letter, mode, uid, gid, path = row.split(" ", 4)
+            if letter not in _KINDS:
+                continue  # Sockets, FIFOs and devices are made by the programs that use them.
+            node = Node(
+                path, _KINDS[letter], int(mode, 8), int(uid), int(gid), origins.get(path, "")
+            )
+            place = self._root / path
+            if node.kind is Kind.SYMLINK:
+                node = replace(node, target=os.readlink(place))
+            elif node.kind is Kind.FILE:
+                place.chmod(0o600)
+                node = replace(node, blob=Blob.of_file(place))
+            tree[path] = node
+        for line in (self._exchange / "capabilities").read_text().splitlines():
+            path, _, text = line.removeprefix("/").partition("\t")
+            if path in tree:
+                xattrs = () if text == "-r" else ((CAPABILITY_XATTR, encode_capabilities(text)),)
+                tree[path] = replace(tree[path], xattrs=xattrs)
+        return tree
+
+    def _listed(self) -> Iterator[tuple[str, str]]:
+        for listing in sorted((self._root / _DATABASE / "info").glob("*.list")):
+            package = listing.stem.partition(":")[0]
+            for path in os.fsdecode(listing.read_bytes()).splitlines():
+                yield clean_path(path.lstrip("/") or ".", package), package
+
+    def _config(self, emulator: Emulator | None) -> dict[str, object]:
+        config: dict[str, object] = {
+            "argv": ["/usr/bin/fakeroot-sysv", f"/{_EXCHANGE}/install"],
+            "root": str(self._root),
+            "staging": str(self._work),
+            "owners": str(self._work / "owners.json"),
+            "binds": [],
+            "cwd": "/",
+            "uid": 0,
+            "gid": 0,
+            "env": {
+                "PATH": f"/{_EXCHANGE}/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+                "HOME": "/root",
+                "LC_ALL": "C.UTF-8",
+                "TZ": self._time_zone,
+                "DEBIAN_FRONTEND": "noninteractive",
+                "DEBCONF_NONINTERACTIVE_SEEN": "true",
+                "FAKEROOTDONTTRYCHOWN": "1",
+                "PERL_HASH_SEED": "0",
+                "PYTHONDONTWRITEBYTECODE": "1",
+                "PYTHONHASHSEED": "0",
+                "SOURCE_DATE_EPOCH": str(self._epoch),
+            },
+        }
+        if emulator:
+            (self._exchange / "qemu").write_bytes(emulator.program)
+            (self._exchange / "qemu").chmod(0o755)
+            *match, _, flags = emulator.registration.strip().split(":")
+            config["binfmt"] = ":".join((*match, f"/{_EXCHANGE}/qemu", flags))
+        return config
+
+    def _run(self, config: Mapping[str, object], log: Callable[[str], None]) -> None:
+        recent: collections.deque[str] = collections.deque(maxlen=_LINES_BEFORE_FAILURE)
+        failure: list[str] = []
+
+        def on_line(line: str) -> None:
+            log(line)
+            if failure and failure[-1].startswith("dpkg: error") and line.startswith(" "):
+                failure.append(line)
+            if line.startswith(("Setting up ", "Preparing to unpack ")):
+                recent.clear()
+            recent.append(line)
+            if not failure and _FAILURE.match(line):
+                failure.extend(recent)
+
+        (self._work / "config.json").write_text(json.dumps(config))
+        argv = [sys.executable, "-s", "-B", "-m", launcher.MODULE, str(self._work / "config.json")]
+        done = proc.run(
+            argv,
+            env={"PYTHONPATH": str(_SOURCES)},
+            on_line=on_line,
+            timeout=_TIMEOUT_S,
+            check=False,
+        )
+        if done.returncode == 0:
+            return
+        lines = "".join(f"\n  {line.removeprefix('sandbox: ')}" for line in failure or recent)
+        if done.returncode == enter.FAILED:
+            hint = "this needs user namespaces, and for arm64 also Linux 6.7 or later"
+            raise ImageError(f"dpkg cannot be started:{lines}", hint, command="./strake doctor")
+        package = next((found[1] for found in map(_FAILURE.match, failure) if found), "a package")
+        raise ImageError(
+            f"dpkg cannot install {package}:{lines}",
+            "scripts run without a network, hardware or systemd; do such work in a unit",
+        )

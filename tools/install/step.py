@@ -1,0 +1,224 @@
+"""Build step that installs a brand's packages, and writes the result as a layer.
+
+    python3 -m tools.install.step --store DIR --spec step.json
+
+It takes the spec of `tools.sandbox.step`, but runs on the host, because a step's sandbox cannot
+start another one. No program runs outside the scratch root, and that has nothing of the host.
+
+Tools: the brand's set `brand-tools`. Debs: the sets `image` and `brand`, and for arm64 also
+`brand-emulator`. Inputs: `install` (os/packages/install), `package-files` (the brand's install.lock
+and .deb files) and `base-config` (tree.toml, and the overlay's /etc and sysusers.d). The parameter
+`vary` gives scripts other IDs and another date, which shows `lock` the files that depend on them.
+
+Outputs: see `tools.image.rootfs.installed`.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from services.lib.errors import StrakeError
+from services.lib.files import remove_tree
+from services.lib.text import textfile
+from tools import install_lock
+from tools.debian import fetch, local_files, lock
+from tools.debian.deb import Deb
+from tools.image.rootfs import apply, config, first_boot, installed, licences, sysusers
+from tools.image.rootfs.installed import Installed
+from tools.image.tree import debs, merge
+from tools.image.tree.nodes import Kind, Node, content, directory, file, from_directory, symlink
+from tools.install import choice, layer, rules
+from tools.install.scratch import Emulator, ScratchRoot
+from tools.sandbox.step import StepSpec, reporter
+
+IMAGE, BRAND, TOOLS, EMULATOR = "image", "brand", "brand-tools", "brand-emulator"
+_DIRECTORIES = (
+    *("dev", "opt", "proc", "run/lock", "srv", "var/mail", "var/opt"),
+    *(f"usr/local/{name}" for name in ("bin", "etc", "lib", "sbin", "share")),
+)
+_LINKS = {"var/run": "/run", "var/lock": "/run/lock", "var/spool/mail": "../mail"}
+"""What the script of base-files adds to its files."""
+_NO_STUB_RESOLVER = file(
+    "usr/lib/systemd/resolved.conf.d/50-dns-server.conf",
+    b"# The image has a DNS server that needs port 53.\n[Resolve]\nDNSStubListener=no\n",
+    installed.SCRIPTS,
+)
+_TOMORROW = "AHEAD-24"
+"""A time zone in which it is always another day."""
+_UNUSUAL_IDS = (119, 120, 121, 997, 998, 999)
+"""The IDs that adduser, useradd and systemd-sysusers would give to the first new accounts."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Packages:
+    """A step's packages: the names in each set, and the file and control fields of each."""
+
+    sets: Mapping[str, tuple[str, ...]]
+    paths: Mapping[str, Path]
+    controls: Mapping[str, Mapping[str, str]]
+    own: frozenset[str]
+
+    def read(self, names: Iterable[str], spool: Path) -> list[merge.Package]:
+        versions = {name: fields["version"] for name, fields in self.controls.items()}
+        chosen = {name: self.paths[name] for name in names}
+        return debs.read_all(chosen, versions, spool, len(os.sched_getaffinity(0)))
+
+
+def build(spec: StepSpec, store: Path, log: Callable[[str], None]) -> None:
+    """Write the outputs. Raises StrakeError."""
+    (store / "work").mkdir(parents=True, exist_ok=True)
+    work = Path(tempfile.mkdtemp(prefix="step-", dir=store / "work"))
+    try:
+        spec.out.mkdir(parents=True, exist_ok=True)
+        installed.write(_install(spec, _fetch(spec, store), work, log), spec.out, spec.epoch)
+    finally:
+        remove_tree(work)
+
+
+def _fetch(spec: StepSpec, store: Path) -> _Packages:
+    sets = {path.stem: lock.load_packages(path) for path in (spec.tools, *spec.debs)}
+    locked = {package.name: package for packages in sets.values() for package in packages}
+    local_files.add_to_store(locked.values(), spec.inputs["package-files"], store)
+    paths = fetch.ensure(locked.values(), store)
+    own = frozenset(name for name, package in locked.items() if not package.is_debian)
+    return _Packages(
+        sets={name: tuple(package.name for package in packages) for name, packages in sets.items()},
+        paths=paths,
+        controls={name: Deb(path).control() for name, path in paths.items()},
+        own=own,
+    )
+
+
+def _install(
+    spec: StepSpec, packages: _Packages, work: Path, log: Callable[[str], None]
+) -> Installed:
+    source = spec.inputs["install"]
+    settings = rules.load(source)
+    ids = install_lock.load(spec.inputs["package-files"] / install_lock.FILE)
+    shipped = packages.sets[BRAND]
+    controls = {
+        name: fields for name, fields in packages.controls.items() if name not in ids.replaced
+    }
+    tools = choice.with_dependencies({*packages.sets[TOOLS], *choice.essential(controls)}, controls)
+    needed = choice.with_dependencies({*shipped, *tools, *settings.assumed}, controls)
+    log(f"unpack {len(needed) - len(shipped)} packages of the base")
+    present = packages.read(set(needed) - set(shipped), work / "debs")
+    before = merge.merge(present, {})
+    static = _configure_base(before, spec)
+    # dpkg and the other tools must work before dpkg has installed them.
+    early = merge.merge(packages.read(set(tools) & set(shipped), work / "debs"), {})
+    root = ScratchRoot(work, spec.epoch, _TOMORROW if spec.params.get("vary") else "UTC")
+    root.write(early | before, source / "scratch")
+    root.register(present, controls)
+    root.install(
+        {name: packages.paths[name] for name in needed if name in shipped},
+        ids=ids,
+        skip=settings.skip,
+        emulator=_emulator(packages, work),
+        log=log,
+    )
+    after = root.files()
+    result = layer.difference(before, after, settings, packages.own)
+    nodes = dict(result.nodes)
+    notices = licences.of_packages(after, {name: packages.paths[name] for name in shipped}, None)
+    apply.overlay(nodes, [licences.archive(installed.NOTICES, notices)])
+    if not set(settings.needs_port_53).isdisjoint(shipped):
+        apply.overlay(nodes, [_NO_STUB_RESOLVER])
+    for rule in settings.first_boot:
+        if rule.name in shipped:
+            first_boot.leave_out(nodes, rule)
+            script = (source / "first-boot" / rule.name).read_bytes()
+            program = file(rule.command.lstrip("/"), script, first_boot.ORIGIN, 0o755)
+            apply.overlay(nodes, [program, *first_boot.units(rule, at_every_boot=True)])
+    report = replace(
+        result.report, packages=shipped, own_packages=tuple(sorted(packages.own)), static=static
+    )
+    return Installed(nodes, report)
+
+
+def _configure_base(tree: dict[str, Node], spec: StepSpec) -> str:
+    """Give unpacked packages the base's settings and accounts. Return Debian's static accounts."""
+    source = spec.inputs["base-config"]
+    changes = config.parse(textfile.read(source / "tree.toml"), "tree.toml")
+    for path, node in list(tree.items()):
+        if node.kind is Kind.HARDLINK:
+            tree[path] = replace(tree[node.target], path=path)
+    links = _LINKS | {
+        path: target
+        for path, target in changes.alternatives.items()
+        if path.startswith(("usr/bin/", "usr/sbin/", "etc/localtime"))
+    }
+    nodes = [
+        directory("", "base-files"),
+        *(directory(path, "base-files") for path in _DIRECTORIES),
+        *(symlink(path, target, apply.ORIGIN) for path, target in links.items()),
+        *from_directory(source / "overlay", "overlay"),
+        file("usr/sbin/policy-rc.d", b"#!/bin/sh\nexit 101\n", "", 0o755),
+        file(
+            "usr/sbin/setcap",
+            (spec.inputs["install"] / "scratch/bin/setcap").read_bytes(),
+            "",
+            0o755,
+        ),
+    ]
+    for path in ("var/run", "var/lock"):
+        tree.pop(path, None)
+    apply.overlay(tree, nodes)
+    accounts = sysusers.Accounts()
+    files = {path.name: textfile.read(path) for path in source.glob("overlay/usr/lib/sysusers.d/*")}
+    static = sysusers.of_base_passwd(
+        *(
+            content(tree, f"usr/share/base-passwd/{name}.master").decode()
+            for name in ("passwd", "group")
+        )
+    )
+    files["~static"] = static
+    if spec.params.get("vary"):
+        files["~unused"] = "".join(f"u unused-{number} {number}\n" for number in _UNUSUAL_IDS)
+    sysusers.apply(accounts, files, changes.ids)
+    tables = accounts.files(spec.epoch)
+    apply.overlay(
+        tree, [file(path, text.encode(), "", mode) for path, (text, mode) in tables.items()]
+    )
+    return static
+
+
+def _emulator(packages: _Packages, work: Path) -> Emulator | None:
+    if EMULATOR not in packages.sets:
+        return None
+    tree = merge.merge(packages.read(packages.sets[EMULATOR], work / "emulator"), {})
+    (registration,) = (path for path in tree if path.endswith("binfmt.d/qemu-aarch64.conf"))
+    return Emulator(content(tree, "usr/bin/qemu-aarch64"), content(tree, registration).decode())
+
+
+def main() -> int:
+    """Run the command line, and return the exit status."""
+    parser = argparse.ArgumentParser(prog="tools.install.step", description=__doc__)
+    parser.add_argument("--store", type=Path, required=True, help="the package store")
+    parser.add_argument("--spec", type=Path, required=True, help="the step's spec (JSON)")
+    options = parser.parse_args()
+    try:
+        spec = StepSpec.parse(options.spec.read_text())
+        log = reporter(spec.name, options.store)
+        started = time.monotonic()
+        log(f"run {spec.program}")
+        build(spec, options.store.resolve(), log)
+        log(f"done in {time.monotonic() - started:.1f} s")
+    except StrakeError as error:
+        print(error.render(), file=sys.stderr)
+        return 1
+    except OSError as error:
+        print(f"error: {error.filename or 'the step'}: {error.strerror}", file=sys.stderr)
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
