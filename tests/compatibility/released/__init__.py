@@ -38,6 +38,8 @@ The parts, from top to bottom:
     release_data        checks of released TUF repositories and OCI exports, and of a released
                         product's settings
     update_server_data  checks of a released update server's databases, tokens and REST routes
+    update_server_changes
+                 the recorded outputs of released update servers that were wrong, and now differ
     old_agent           runs a released update agent against a new export
     architectures       checks that released update agents never read a file for arm64
     old_publisher       runs this tree's release commands on a released repository and keyring
