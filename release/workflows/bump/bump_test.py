@@ -57,7 +57,7 @@ def test_everything_is_updated_checked_and_committed_with_a_report(world):
         "libnew 2 in image, for curl",
         "Removed:\n  libold 1",
         "openssl: CVE-2026-0002",
-        "does not run:\n  curl: postinst",
+        "for a brand's packages:\n  curl: postinst",
     ):
         assert line in message
     assert "-echo 1\n+echo 2" in result.report.text(diffs=True)

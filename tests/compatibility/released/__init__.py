@@ -39,7 +39,7 @@ The parts, from top to bottom:
                         product's settings
     update_server_data  checks of a released update server's databases, tokens and REST routes
     update_server_changes
-                 the recorded outputs of released update servers that were wrong, and now differ
+                        the recorded outputs of released update servers that now differ
     old_agent           runs a released update agent against a new export
     architectures       checks that released update agents never read a file for arm64
     old_publisher       runs this tree's release commands on a released repository and keyring
