@@ -203,7 +203,7 @@ def test_the_systems_layer_has_changes_and_no_temporary_files(project: Project) 
         ("RUN true && X=1 apt-get install -y htop || true", ":2: apt-get cannot", "[add] table"),
         ("RUN echo 1f >/etc/machine-id", ":2: /etc/machine-id would be the same", "remove it"),
         ("COPY Containerfile /etc/ssh/ssh_host_rsa_key", "the same on every machine", "remove it"),
-        ("COPY Containerfile /usr/lib/bootc/kargs.d/", "does not use bootc", "machine's config"),
+        ("COPY Containerfile /usr/lib/bootc/kargs.d/", "does not use bootc", "kernel_arguments"),
         (
             "RUN d=/usr/lib/bootc/bound-images.d && mkdir -p $d && ln -s /a.image $d",
             ":2: /usr/lib/bootc/bound-images.d/a.image has no effect",
