@@ -16,6 +16,7 @@ from services.update_server.api.access import AppId, Authenticated
 from services.update_server.api.routing import Items, Scope, Time, items
 from services.update_server.model import Reason, State, version_key
 from services.update_server.policy import architecture
+from services.update_server.policy.lifecycle import HARMLESS_SILENCE
 from services.update_server.store import participants, samples, schema
 from services.update_server.store.schema import events, machines, tallies
 
@@ -191,7 +192,8 @@ async def count_failures(access: Authenticated, app_id: AppId, group_id: str) ->
         failed = sa.select(
             known.state, known.error_code, known.id, known.error_text.label("detail")
         )
-        return await _by_cause(conn, app_id, failed.where(mine, known.state.in_(_FAILURES)))
+        failed = failed.where(mine, _is_failure(known.state, known.error_text))
+        return await _by_cause(conn, app_id, failed)
 
 
 @router.get("/rollouts/{rollout_id}/failures")
@@ -211,7 +213,7 @@ async def count_rollout_failures(
                 sent.kind.label("state"), sent.error_code, sent.machine_id.label("id"), sent.detail
             )
             .filter_by(**scope, target=rollout.version)
-            .where(sent.kind.in_(_FAILURES), sent.time >= rollout.created_at)
+            .where(_is_failure(sent.kind, sent.detail), sent.time >= rollout.created_at)
             .where(sent.time < end if end else sa.true())
         )
         if end:
@@ -222,6 +224,14 @@ async def count_rollout_failures(
             participants.in_rollout(rollout), kept.failure > ""
         )
         return await _by_cause(conn, rollout.app_id, sa.select(failed.union(recorded).subquery()))
+
+
+def _is_failure(
+    state: sa.ColumnElement[str], text: sa.ColumnElement[str]
+) -> sa.ColumnElement[bool]:
+    """Return the condition for a failure. Silence before the reboot is none."""
+    is_harmless = sa.or_(*(text.endswith(ending) for ending in HARMLESS_SILENCE))
+    return state.in_(_FAILURES) & ~((state == State.SILENT.value) & is_harmless)
 
 
 async def _by_cause(conn: AsyncConnection, app_id: str, query: sa.Select[Any]) -> Items[Failure]:

@@ -165,7 +165,9 @@ class Ticker:
             if rollout and widening.can_use(found, rollout):
                 state.put(widening.tick(state, rollout, whole, found, now, since))
         if current := state.rollout:
-            state.rollout = stalls.watch(state, current, evidence.of_group(current, counts), now)
+            own = (found for _, found in counted if found.rollout.id == current.id)
+            whole, found = evidence.of_group(current, counts), next(own, Snapshot(current))
+            state.rollout = stalls.watch(state, current, whole, found, now)
 
     async def _snapshot(self, state: GroupState, rollout: Rollout, whole: GroupCount) -> Snapshot:
         known, now, started = self._recent.get(rollout.id), self._clock(), time.monotonic()

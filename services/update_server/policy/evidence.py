@@ -124,12 +124,15 @@ class Snapshot:
 
     Attributes:
         machines: all of them if `is_complete`, and otherwise those that have failed.
+        reboot_waits: the distinct reasons of the machines that put off their reboot and were seen
+            within a day. An empty one stands for those that are just fetching an update.
     """
 
     rollout: Rollout
     machines: Sequence[Alike] = ()
     unmatched: tuple[str, ...] = ()
     is_complete: bool = True
+    reboot_waits: frozenset[str] = frozenset()
 
 
 class Part(enum.Enum):

@@ -39,12 +39,16 @@ MAY_FALL_SILENT = BUSY - {State.DEFERRED}
 MAX_LOGGED = 100
 """The most entries that a machine's requests add to its timeline within an hour."""
 
+UNEXPLAINED_WAIT = "the machine puts off the reboot"
+
 _HOUR = 3600
 _IDLE_TALK = (EventKind.OTHER, EventKind.REBOOTED)
 """Some clients send these in every check. They may use only half of the entries."""
 _RETURN_IS_ROLLBACK = 12 * _HOUR
 """A later return to an older version is a reinstallation, unless the client reports a rollback."""
 _BEFORE_REBOOT = (State.DOWNLOADING, State.DEFERRED)
+HARMLESS_SILENCE = tuple(f"in the state {state}" for state in _BEFORE_REBOOT)
+"""How the text about a silence ends if the machine had not rebooted, and so has not failed."""
 _STEPS = {
     EventKind.DOWNLOAD_STARTED: State.DOWNLOADING,
     EventKind.DOWNLOAD_FINISHED: State.DOWNLOADED,
@@ -255,7 +259,7 @@ def _apply_event(state: GroupState, change: Change, event: Event) -> None:
     elif kind in _STEPS and machine.state is not State.HELD:
         change.enter(State.HELD if installed and not machine.cleared else _STEPS[kind])
         if machine.state is State.DEFERRED:
-            change.explain(Wait(Reason.MACHINE, event.detail or "the machine puts off the reboot"))
+            change.explain(Wait(Reason.MACHINE, event.detail or UNEXPLAINED_WAIT))
 
 
 def _awaits_outcome(change: Change) -> bool:
@@ -332,6 +336,8 @@ def _fail(state: GroupState, change: Change, event: Event, outcome: State) -> No
         counted = any(each is state and goal == rollout.version for each, goal in counts_for)
         if not counted:
             counts_for.append((state, rollout.version))
+    last = machine.failed_version
+    is_unresolved = above(last, machine.version) and not _has_rolled_back(machine, last)
     machine.target = machine.failed_version = version
     machine.failed_at, machine.installed_in = change.now, None
     machine.error_code, machine.error_text = event.error_code, event.detail
@@ -339,7 +345,21 @@ def _fail(state: GroupState, change: Change, event: Event, outcome: State) -> No
     change.enter(outcome)
     change.explain(None)
     for group, goal in counts_for or [(state, version)]:
-        _count_failure(group, change, goal, event)
+        is_old = outcome is State.FAILED and _is_old_error(
+            group, machine, goal, failed_before=is_unresolved and last != goal
+        )
+        _count_failure(group, change, goal, event, counts=not is_old)
+
+
+def _is_old_error(
+    state: GroupState, machine: MachineRecord, goal: str, *, failed_before: bool
+) -> bool:
+    """Return whether a machine's errors began with another release, and say nothing of `goal`."""
+    record, rollout = state.participants.get((goal, machine.id)), state.rollout_of(goal)
+    if record is None or record.failure != State.FAILED:
+        return failed_before
+    # A retry is judged as the first attempt was, until a reset counts from zero.
+    return not record.strike and not (rollout and rollout.resets)
 
 
 def _apply_version(state: GroupState, change: Change, report: Report, last_seen: float) -> None:
@@ -488,15 +508,20 @@ def _waiting_state(state: GroupState, machine: MachineRecord, wait: Wait, *, sta
     return State.HELD if staged else State.WAITING
 
 
-def _count_failure(state: GroupState, change: Change, goal: str, event: Event) -> None:
+def _count_failure(
+    state: GroupState, change: Change, goal: str, event: Event, *, counts: bool = True
+) -> None:
     known = state.participants.get((goal, change.machine.id))
     before = tally.in_this_round(known, state.rollout_of(goal)).strike if known else ""
     was_retry = event.kind is EventKind.FAILED and known and known.failure == State.FAILED
     if was_retry and (rollout := state.rollout_of(goal)):
         state.put(stages.end_retry(rollout, change.machine))
     rolled_back = event.target if event.kind is EventKind.ROLLED_BACK else ""
-    _count(state, change, goal, lambda record: tally.failed(record, event), rolled_back)
-    if state.participants[goal, change.machine.id].strike != before and event not in change.alarms:
+    _count(
+        state, change, goal, lambda record: tally.failed(record, event, counts=counts), rolled_back
+    )
+    is_news = state.participants[goal, change.machine.id].strike != before
+    if (is_news or not (counts or was_retry)) and event not in change.alarms:
         change.alarms.append(event)
 
 

@@ -19,7 +19,7 @@ from services.update_server.model import (
 from services.update_server.policy import limits, obstacles, rollouts, stages
 from services.update_server.policy.catalog import above
 from services.update_server.policy.decision import DEFAULT_INTERVAL, GroupState
-from services.update_server.policy.evidence import GroupCount
+from services.update_server.policy.evidence import DAY, GroupCount
 from services.update_server.policy.obstacles import Obstacle
 from services.update_server.policy.waits import moment
 
@@ -43,7 +43,7 @@ def describe(
     """Return a rollout's progress. `awaited` has up to one machine more than it names."""
     names = ", ".join(machine.alias or machine.id for machine in awaited[:MAX_NAMED])
     names += " and others" if len(awaited) > MAX_NAMED else ""
-    blocked = _at_rest(state, rollout) or _blocked(state, rollout, whole, names)
+    blocked = _at_rest(state, rollout) or blocker(state, rollout, whole, names)
     text, hint = blocked or Obstacle(_activity(state, rollout, whole, now))
     seconds = None
     if rollout.state is RolloutState.FINISHED:
@@ -52,8 +52,10 @@ def describe(
         seconds = _seconds_left(state, rollout, whole, now)
     elif not blocked:
         hint = _look_at(names) if names else "the rollout goes on by itself"
-    if rollout.stalled_at and rollout.moved_at and rollout.state is RolloutState.RUNNING:
-        causes = () if blocked else _causes(whole)
+    if rollout.moved_at and stands_still(rollout, whole, now):
+        causes = [] if blocked else list(_causes(whole))
+        if names and not rollout.stalled_at:  # Without an alarm, nothing else names them.
+            causes.append(f"waiting for {names}")
         text = "; ".join((f"no progress since {moment(rollout.moved_at)}: {text}", *causes))
     is_current = state.group.rollout_id == rollout.id
     found = _warnings(state, rollout, whole, names) if is_current else ()
@@ -70,8 +72,14 @@ def describe(
     )
 
 
+def stands_still(rollout: Rollout, whole: GroupCount, now: float) -> bool:
+    """Return whether a running rollout has stalled, or has waited a day for machines to reboot."""
+    is_put_off = whole.reasons[Reason.MACHINE] and now - (rollout.moved_at or now) >= DAY
+    return rollout.state is RolloutState.RUNNING and bool(rollout.stalled_at or is_put_off)
+
+
 def _causes(whole: GroupCount) -> Iterator[str]:
-    """Yield what keeps the machines of a stalled rollout from updating."""
+    """Yield what keeps the machines of a rollout from updating."""
     if deferring := whole.reasons[Reason.MACHINE]:
         yield f"the update is put off by {counted(deferring, 'machine')}"
     if failed := whole.failed - whole.silent:
@@ -126,7 +134,9 @@ def _at_rest(state: GroupState, rollout: Rollout) -> Obstacle | None:
             return None
 
 
-def _blocked(state: GroupState, rollout: Rollout, whole: GroupCount, names: str) -> Obstacle | None:
+def blocker(
+    state: GroupState, rollout: Rollout, whole: GroupCount, names: str = ""
+) -> Obstacle | None:
     """Return why time alone will not move a running rollout on, or None."""
     if obstacle := obstacles.suspension(state, rollout) or _missing_files(state, rollout):
         return obstacle

@@ -3,10 +3,14 @@
 A rollout *moves* when a machine updates, a stage soaks or a share grows. It has *stalled* while it
 is on hold, or after a day without a move. A wait for the group's next window is no stall.
 A stall lasts until the rollout moves, because a hold for errors ends after an hour by itself.
+
+Machines that keep checking in, and only put off their reboot, get eight days. That covers a weekly
+window of their own. Other causes, such as a reboot lock or a failed hook, may never end.
 """
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 
 from services.update_server.model import (
@@ -18,16 +22,19 @@ from services.update_server.model import (
     RolloutState,
     State,
 )
-from services.update_server.policy import evidence, limits, rollouts
+from services.update_server.policy import evidence, limits, progress, rollouts, stages
 from services.update_server.policy.decision import GroupState
-from services.update_server.policy.evidence import DAY, HOUR, GroupCount
+from services.update_server.policy.evidence import DAY, HOUR, RESERVED_FOR, GroupCount, Snapshot
+from services.update_server.policy.lifecycle import UNEXPLAINED_WAIT
 from services.update_server.policy.waits import moment
 
 _WINDOW_GRACE = 6 * HOUR
 """The time that machines get to update after a window has opened."""
 
 
-def watch(state: GroupState, rollout: Rollout, whole: GroupCount, now: float) -> Rollout:
+def watch(
+    state: GroupState, rollout: Rollout, whole: GroupCount, snapshot: Snapshot, now: float
+) -> Rollout:
     """Return a group's current rollout with `stalled_at` set or cleared."""
     if rollout.state not in rollouts.SERVING:
         return replace(rollout, stalled_at=None) if rollout.stalled_at else rollout
@@ -40,7 +47,10 @@ def watch(state: GroupState, rollout: Rollout, whole: GroupCount, now: float) ->
     is_stalled = moved_at is not None and (
         moved_at < (rollout.stalled_at or 0)
         or bool(rollouts.held(rollout))
-        or _is_overdue(state.group.policy, moved_at, now)
+        or (
+            _is_overdue(state.group.policy, moved_at, now)
+            and (now - moved_at > RESERVED_FOR or not _only_waits(state, rollout, whole, snapshot))
+        )
     )
     stalled_at = (rollout.stalled_at or now) if is_stalled else None
     return replace(rollout, moved_at=moved_at, stalled_at=stalled_at)
@@ -53,6 +63,21 @@ def _has_work(rollout: Rollout, whole: GroupCount) -> bool:
         return rollout.updated < rollout.members
     # Machines that are gone leave the count, but a rollout that they have left has not ended.
     return whole.updated < whole.members or (rollout.had_members and not whole.versions)
+
+
+def _only_waits(state: GroupState, rollout: Rollout, whole: GroupCount, snapshot: Snapshot) -> bool:
+    """Return whether a rollout will go on when its machines reboot in their own time."""
+    if not snapshot.reboot_waits or not all(map(_is_own_window, snapshot.reboot_waits)):
+        return False
+    success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
+    can_succeed = 100 * (whole.members - whole.failed) >= success_percent * whole.members
+    return (can_succeed or rollout.percent < 100) and not progress.blocker(state, rollout, whole)
+
+
+def _is_own_window(reason: str) -> bool:
+    """Return whether a machine names its window as the reason to wait, or names no reason."""
+    words = re.findall(r"\w+", reason.lower())
+    return reason in ("", UNEXPLAINED_WAIT) or ("window" in words and "lock" not in words)
 
 
 def _is_overdue(policy: Policy, moved_at: float, now: float) -> bool:

@@ -17,16 +17,15 @@ def in_this_round(participant: Participant, rollout: Rollout | None) -> Particip
     return replace(participant, resets=rollout.resets, strike="")
 
 
-def failed(participant: Participant, event: Event) -> Participant:
-    """Return the record after an error, a rollback or silence."""
+def failed(participant: Participant, event: Event, *, counts: bool = True) -> Participant:
+    """Return the record after an error, a rollback or silence, which `counts` as evidence."""
     kind = event.kind.value
     if _SEVERITY.index(kind) >= _SEVERITY.index(participant.failure):
         participant = replace(
             participant, failure=kind, error_code=event.error_code, detail=event.detail
         )
-    return replace(
-        participant, succeeded=False, strike=max(participant.strike, kind, key=_SEVERITY.index)
-    )
+    strike = max(participant.strike, kind if counts else "", key=_SEVERITY.index)
+    return replace(participant, succeeded=False, strike=strike)
 
 
 def heard_from(participant: Participant) -> Participant:

@@ -10,6 +10,7 @@ from typing import Any
 
 from services.update_server.model import (
     BUSY,
+    UNDER_WAY,
     Application,
     Channel,
     Event,
@@ -22,6 +23,7 @@ from services.update_server.model import (
     Plan,
     Policy,
     Progress,
+    Reason,
     Report,
     Rollout,
     State,
@@ -41,7 +43,7 @@ from services.update_server.policy import (
     widening,
 )
 from services.update_server.policy.catalog import Catalog
-from services.update_server.policy.decision import Decision, GroupState, poll_interval
+from services.update_server.policy.decision import Decision, GroupState, needs, poll_interval
 
 MONDAY_NOON = 1_798_459_200.0
 """2026-12-28 12:00 UTC."""
@@ -202,7 +204,8 @@ class World:
                 if rollout.ended_at is None or evidence.is_wanted(rollout, whole):
                     found = self.snapshot(rollout)
                     state.put(widening.tick(state, rollout, whole, found, self.now, since))
-            self.rollout = stalls.watch(state, self.rollout, self._whole(self.rollout), self.now)
+            waits = evidence.Snapshot(self.rollout, reboot_waits=self._reboot_waits(self.rollout))
+            self.rollout = stalls.watch(state, self.rollout, whole, waits, self.now)
 
     def progress(self) -> Progress:
         return progress.describe(self.state, self.rollout, self._whole(self.rollout), (), self.now)
@@ -214,17 +217,29 @@ class World:
     def snapshot(self, rollout: Rollout) -> evidence.Snapshot:
         """Count as `store.evidence` does in SQL. A test compares the two."""
         records = {k[1]: v for k, v in self.state.participants.items() if k[0] == rollout.version}
+        waits = self._reboot_waits(rollout)
         if not evidence.needs_complete_count(rollout, self._whole(rollout)):
             names = [name for name, record in records.items() if record.failure]
-            return evidence.Snapshot(rollout, self._count(rollout, names), is_complete=False)
+            return evidence.Snapshot(rollout, self._count(rollout, names), (), False, waits)
         unmatched = tuple(
             canary
             for canary in rollout.plan.canaries
             if not any(shares.is_selected(machine, canary) for machine in self.machines.values())
         )
         return evidence.Snapshot(
-            rollout, self._count(rollout, {*self.machines, *records}), unmatched
+            rollout, self._count(rollout, {*self.machines, *records}), unmatched, True, waits
         )
+
+    def _reboot_waits(self, rollout: Rollout) -> frozenset[str]:
+        waits = set()
+        for machine in self.machines.values():
+            if machine.state not in UNDER_WAY or not needs(rollout, machine.version):
+                continue
+            if machine.reason == Reason.MACHINE and machine.last_seen >= self.now - evidence.DAY:
+                waits.add(machine.reason_text)
+            elif machine.state in BUSY and machine.changed_at >= self.now - evidence.HOUR:
+                waits.add("")
+        return frozenset(waits)
 
     def _count(self, rollout: Rollout, names: Collection[str]) -> list[evidence.Alike]:
         found = Counter(self._facts(rollout, name) for name in sorted(names))

@@ -239,5 +239,8 @@ def live_through(seed: int, counts: Counter[str]) -> None:
             break
         quiet_for = world.now - max(fleet.updated_at, world.rollout.created_at)
         if quiet_for >= 3 * DAY and not policy.get("windows"):
-            expect("says so", world.rollout.stalled_at and world.progress().seconds_left is None)
+            shown = world.progress()
+            is_excused = quiet_for <= 8 * DAY + fleet.step and "put off by" in shown.status
+            expect("says so", world.rollout.stalled_at or is_excused)
+            expect("says so", shown.seconds_left is None)
     expect("arrives", not fleet.lacking("2.0.0"))

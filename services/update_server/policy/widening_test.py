@@ -319,3 +319,59 @@ def test_a_stall_says_why_the_machines_have_not_updated():
     assert world.progress().status.endswith(
         "; the update is put off by 1 machine; the update failed on 1 machine"
     )
+
+
+def put_off(world, days, why="its own window is closed"):
+    for _ in range(2 * days):
+        world.now += 43_200
+        world.check("a", staged=NEW, channel="alpha", wait_reason=why)
+        world.wait(10)
+
+
+@pytest.mark.parametrize("plan", [Plan(), Plan((Stage(0), Stage(100)), canaries=("a",))])
+def test_a_machine_that_waits_for_its_own_window_is_a_stall_only_after_eight_days(plan):
+    world = World(plan)
+    put_off(world, 7)
+    shown = world.progress()
+    assert (world.rollout.stalled_at, shown.seconds_left) == (None, None)
+    assert shown.status.startswith("no progress since") and "put off by 1 machine" in shown.status
+    put_off(world, 2)
+    assert world.rollout.stalled_at
+
+
+def test_a_machine_that_puts_off_its_reboot_and_vanishes_is_a_stall():
+    world = World()
+    put_off(world, 2)
+    world.now += 86_400
+    world.wait(10)
+    assert world.rollout.stalled_at
+
+
+@pytest.mark.parametrize("why", ["the reboot lock is held by b", "a drain hook failed"])
+def test_a_wait_for_anything_but_a_window_is_a_stall_after_a_day(why):
+    world = World()
+    put_off(world, 3, why)
+    assert world.rollout.stalled_at
+
+
+@pytest.mark.parametrize("recovers", [False, True])
+def test_errors_that_began_with_the_previous_release_hold_nothing(recovers):
+    def fail(version):
+        for name in "abc":
+            world.check(name, version)
+            world.report(name, EventKind.FAILED, version)
+        world.wait(10)
+
+    world = World()
+    fail(OLD)
+    world.now += 4000
+    world.wait(10)
+    if recovers:
+        assert world.update(list("abc")) == list("abc")
+    world.sign(NEWEST)
+    world.follow()
+    for _ in range(1 if recovers else 2):
+        world.now += 4000
+        fail(NEW if recovers else OLD)
+        assert (world.rollout.failed, world.rollout.brake_failed) == (3, 3 * recovers)
+        assert ("on hold" in world.progress().status) is recovers

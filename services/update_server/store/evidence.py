@@ -10,7 +10,15 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.lib.release import flavors
-from services.update_server.model import MachineRecord, Reason, Rollout, State, same_version
+from services.update_server.model import (
+    BUSY,
+    UNDER_WAY,
+    MachineRecord,
+    Reason,
+    Rollout,
+    State,
+    same_version,
+)
 from services.update_server.model.settings import REPORTED_LABELS
 from services.update_server.policy import evidence as rules
 from services.update_server.policy import shares, stages
@@ -47,7 +55,26 @@ async def snapshot(
         rows = recorded.where(_record.failure > "").subquery()
     found = await conn.execute(sa.select(rows, sa.func.count()).group_by(*rows.c))
     names = await unmatched(conn, rollout) if is_complete else ()
-    return rules.Snapshot(rollout, [rules.Alike._make(row) for row in found], names, is_complete)
+    alike = [rules.Alike._make(row) for row in found]
+    waits = await _reboot_waits(conn, rollout, counts, now)
+    return rules.Snapshot(rollout, alike, names, is_complete, waits)
+
+
+async def _reboot_waits(
+    conn: AsyncConnection, rollout: Rollout, counts: Sequence[rules.Count], now: float
+) -> frozenset[str]:
+    older = {c.version for c in counts if c.state in UNDER_WAY and needs(rollout, c.version)}
+    if not older:
+        return frozenset()
+    puts_off = (_machine.reason == Reason.MACHINE.value) & (_machine.last_seen >= now - rules.DAY)
+    has_begun = _machine.state.in_(sorted(BUSY)) & (_machine.changed_at >= now - rules.HOUR)
+    texts = sa.select(sa.case((puts_off, _machine.reason_text), else_="")).where(
+        _in_group(rollout),
+        _machine.version.in_(sorted(older)),
+        _machine.state.in_(sorted(UNDER_WAY)),
+        puts_off | has_begun,
+    )
+    return frozenset(await conn.scalars(texts.distinct()))
 
 
 async def unmatched(conn: AsyncConnection, rollout: Rollout) -> tuple[str, ...]:

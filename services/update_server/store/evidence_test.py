@@ -27,5 +27,6 @@ async def test_the_database_and_the_histories_agree_on_the_evidence(db):
             expected.unmatched,
             expected.is_complete,
         )
+        assert counted.reboot_waits == expected.reboot_waits, seed
         proofs += sum(alike.ran > 0 for alike in counted.machines)
     assert proofs

@@ -165,7 +165,8 @@ async def _describe(
     whole = await evidence.of_group(conn, rollout)
     is_running = rollout.state is RolloutState.RUNNING
     found = []
-    if rollout.stalled_at or (is_running and (rollout.stuck or whole.members < _SMALL_GROUP)):
+    is_still = rollout.stalled_at or progress_rules.stands_still(rollout, whole, now)
+    if is_still or (is_running and (rollout.stuck or whole.members < _SMALL_GROUP)):
         found = await evidence.awaited(conn, state, rollout, now, progress_rules.MAX_NAMED + 1)
     awaited = [stalls.explain(state, rollout, machine, now) for machine in found]
     return progress_rules.describe(state, rollout, whole, awaited, now)
