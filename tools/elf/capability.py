@@ -50,7 +50,8 @@ def encode_capabilities(text: str) -> bytes:
     for clause in text.lower().split():
         names, *actions = re.split(r"(?=[=+-])", clause)
         bits = _bits(names)
-        for operator, *flags in actions:
+        for action in actions:
+            operator, flags = action[0], action[1:]
             for flag in sets:
                 if operator == "=" or (operator == "-" and flag in flags):
                     sets[flag] &= ~bits

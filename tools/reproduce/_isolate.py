@@ -63,7 +63,7 @@ def _mirror_settings(host: Mapping[str, str]) -> dict[str, str]:
     for mirror in mirrors.choose_preferred(store, host).mirrors:
         if isinstance(mirror, mirrors.ContentMirror):
             found[settings.CONTENT] = mirror.base
-        else:
+        elif isinstance(mirror, mirrors.DebianMirror):
             found[settings.DEBIAN] = f"{mirror.debian} {mirror.security}"
     return found
 

@@ -8,6 +8,7 @@ python_sources(
                 "./config.py",
                 "./containers.py",
                 "./discovery.py",
+                "./draining.py",
                 "./eviction.py",
                 "./grants.py",
                 "./health.py",

@@ -279,9 +279,7 @@ class World:
             forgiven=not is_of_this_round or not (is_known or record.member),
             granted=(machine.granted_by, machine.granted_for) == ("g", rollout.version),
             installed=machine.installed_in is not None,
-            ran=-1
-            if ran is None
-            else max((s for s in evidence.soaks(rollout) if s <= ran), default=-1),
+            ran=max([-1.0, *(s for s in evidence.soaks(rollout) if ran is not None and s <= ran)]),
             overdue=machine.last_seen < evidence.overdue_before(self.state.group.policy, self.now),
             age=max((step for step in evidence.AGES if step <= age), default=0),
             tester=next(

@@ -2,6 +2,8 @@
 
 import datetime
 import shutil
+from collections.abc import Collection
+from pathlib import Path
 
 import pytest
 
@@ -12,7 +14,7 @@ from release.workflows.hotfix.testkit import Vendor
 from tests.compatibility.released import brand, recorded
 
 
-def open_brand(sample, work):
+def open_brand(sample: Path, work: Path) -> Vendor:
     """Return a vendor whose checkout and repository are the sample's. This patches the process."""
     patch = pytest.MonkeyPatch()
     vendor = Vendor.in_directory(work, patch)
@@ -33,7 +35,7 @@ def open_brand(sample, work):
     return vendor
 
 
-def compare_outputs(vendor, sample, ignored=()):
+def compare_outputs(vendor: Vendor, sample: Path, ignored: Collection[str] = ()) -> None:
     """Run each recorded command and compare its output. Commit the pipelines that they write."""
     for file, command in recorded.commands(sample / "expected").items():
         printed = ok(*command.partition("./strake ")[2].split()).stdout

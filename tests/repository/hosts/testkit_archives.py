@@ -21,7 +21,7 @@ class _Pool(dict[str, bytes]):
     def __init__(self, packages: Iterable[LockedPackage]) -> None:
         self._packages = {f"/{package.pool}": package for package in packages}
 
-    def get(self, path: str) -> bytes | None:
+    def get(self, path: str) -> bytes | None:  # type: ignore[override]
         package = self._packages.get(unquote(path))
         if package is None:
             return None
