@@ -48,7 +48,10 @@ def test_user_data_is_applied_before_or_after_the_network(
         marker.parent.mkdir(parents=True)
         marker.write_text("{}")
     system = SimpleNamespace(
-        value=lambda _: "", interfaces=["eth0"], addresses=lambda: {"private_ipv4": INTERFACE}
+        read=lambda _: None,
+        value=lambda _: "",
+        interfaces=["eth0"],
+        addresses=lambda: {"private_ipv4": INTERFACE},
     )
 
     def network(_platform, _system, _client, progress):

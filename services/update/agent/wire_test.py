@@ -11,7 +11,6 @@ import itertools
 import json
 import os
 import socket
-import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
@@ -173,11 +172,11 @@ class World:
             found[4] = 0  # f_bavail
         return os.statvfs_result(found)
 
-    def atomic_writer(self, path: Path, *, temporary: Path) -> AbstractContextManager[BinaryIO]:
+    def atomic_writer(self, path: Path, **options) -> AbstractContextManager[BinaryIO]:
         if self.full_during_download and path.name == "difference":
             self.full_during_download = False
             return Path("/dev/full").open("wb", buffering=0)  # noqa: SIM115
-        return atomic_writer(path, temporary=temporary)
+        return atomic_writer(path, **options)
 
 
 @pytest.fixture
@@ -189,9 +188,7 @@ def world(tmp_path: Path, published: Published, monkeypatch: pytest.MonkeyPatch)
         world = World(tmp_path, published, server)
         world.nowhere = nowhere.getsockname()[1]
         monkeypatch.setattr(sources, "fetcher", lambda _: world.fetcher)
-        monkeypatch.setattr(
-            sys.modules[trust.Session.__module__], "atomic_writer", world.atomic_writer
-        )
+        monkeypatch.setattr("services.lib.files.atomic_writer", world.atomic_writer)
         monkeypatch.setattr(machines.os, "statvfs", world.statvfs)
         yield world
         world.closing.set()
@@ -410,10 +407,16 @@ def test_preview_size_is_exact_with_a_delta(world: World) -> None:
     assert world.update(BY_DELTA)[2] == len(delta)
 
 
-def test_a_server_that_stops_answering_with_ranges(world: World) -> None:
+@pytest.mark.parametrize(("connections", "most_refused"), [(1, 1), (8, 9)])
+def test_a_server_that_stops_answering_with_ranges(
+    world: World, connections: int, most_refused: int
+) -> None:
+    """Each connection is refused at most once. After several, the agent tries a single one."""
+    world.fetcher.connections = connections
     world.server.ranges_left = 1
     assert world.update(BY_BLOCKS)[0] == BY_BLOCKS
-    assert (world.server.ranges_left, str(world.host.reboot().version)) == (-1, BY_BLOCKS)
+    assert 1 <= -world.server.ranges_left <= most_refused
+    assert str(world.host.reboot().version) == BY_BLOCKS
 
 
 def test_corrupt_active_slot_falls_back_to_blocks(
