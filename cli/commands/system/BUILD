@@ -6,6 +6,7 @@ python_tests(
         ("cluster_test.py", "config_test.py", "installer_test.py"): {
             "dependencies": [
                 "//:build-tool",
+                "os/brands/strake:brand",
                 "os/image:cmdline.toml",
                 "os/inventory",
                 "os/kernel:fragments",

@@ -1,4 +1,5 @@
 import json
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -101,7 +102,7 @@ def test_check_knows_the_overlay_of_a_brand(folder, monkeypatch):
     units = folder / "os/brands/acme/overlay/usr/lib/systemd/system"
     units.mkdir(parents=True)
     (units / "acme.service").write_text("[Install]\nWantedBy=multi-user.target\n")
-    (folder / "os/brands/acme/brand.toml").touch()
+    shutil.copytree(repo_root() / "os/brands/strake", folder / "os/brands/acme", dirs_exist_ok=True)
     monkeypatch.setattr(image_inventory, "repo_root", lambda: folder)
     (folder / "a").write_text(
         "#cloud-config\ncoreos: {units: [{name: acme.service, enable: true}]}"
