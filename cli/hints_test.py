@@ -34,6 +34,7 @@ EXAMPLES = {
     "add-channel": "lts2027",
     "publish-advisories": "alpha",
     "check": "acme",
+    "copy": "PLACE",
     "cut": "alpha",
     "hotfix": "alpha",
     "lock": "acme",
@@ -43,6 +44,7 @@ EXAMPLES = {
     "rotate": "--replace KEY",
     "rules": "beta",
     "secure-boot": "acme",
+    "sources": "324.0.0 DIRECTORY",
 }
 """Example values for the variable parts of commands, by the word that precedes them."""
 
@@ -306,6 +308,10 @@ def test_every_suggested_command_runs(
             "./strake keys sign --all",
         ):
             call(*shlex.split(with_caller_options(step, options))[1:])
+    if command == "./strake repository copy":
+        options = _with_a_gate(tmp_path, monkeypatch)
+        configure = f"./strake repository configure --served {tmp_path / 'served'}"
+        assert call(*shlex.split(with_caller_options(configure, options))[1:]).exit_code == 0
     if command == "./strake doctor":  # Its other checks need the network and a whole clone.
         monkeypatch.setattr("cli.commands.development.doctor.CHECKS", {"git": doctor.git})
     if command == "./strake repository probe":

@@ -255,7 +255,11 @@ class Guard:
 
 def locked_package(package: LockedPackage) -> contents.Package:
     """Describe a package of a lock. Debian's pool has a folder for each source package."""
-    return {"version": package.version, "source": package.pool.split("/")[-2]}
+    # Debian's pool has a directory for each source: ARCHIVE/pool/COMPONENT/LETTER/SOURCE/FILE.
+    parts = package.pool.split("/")
+    has_source_directory = package.is_debian and len(parts) >= 6
+    source = parts[-2] if has_source_directory else package.name
+    return {"version": package.version, "source": source}
 
 
 def replaced(channel: Channel, version: Version) -> Iterator[Offer]:

@@ -76,7 +76,7 @@ def test_a_long_term_line_beside_stable(vendor, tmp_path, monkeypatch):
     assert "stable 324.2.1 lacks what lts2027 has in 324.2.2" in vendor.run("channels")
     vendor.next_day()
     vendor.run("cut alpha")
-    assert "this tree is another line" in vendor.refused("cut lts2027")
+    assert "325.2.0 is another line" in vendor.refused("cut lts2027")
 
     vendor.now += datetime.timedelta(days=80)
     assert "lts2027" in vendor.run("refresh --keep-days 2")
