@@ -2,9 +2,9 @@
 
 The parts, from top to bottom:
 
+    stalls        when a rollout has stalled, and what the machines that it waits for are doing
     lifecycle     what a request, or silence, does to a machine and its rollout
     progress      what a rollout waits for, how to go on, and how long it will take
-    stalls        when a rollout has stalled, and what the machines that it waits for are doing
     widening      what time and a new count do to a rollout
     evidence      what a group's machines show about a release: proofs, missing machines, holds
     obstacles     what keeps machines from a running rollout's version
