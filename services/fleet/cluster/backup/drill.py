@@ -53,6 +53,8 @@ def run(snapshot: Path, found: MemberSeed, prefix: str, work: Path) -> Contents:
     restoring.etcdutl("snapshot", "restore", str(snapshot), *cluster)
     options = [*cluster, "--listen-peer-urls", peer_url]
     options += ["--listen-client-urls", client_url, "--advertise-client-urls", client_url]
+    # As on a member. Without it, etcd's JSON gateway refuses a certificate that names a user.
+    options.append("--strict-cert-auth")
     for side in ("--", "--peer-"):
         options += [f"{side}cert-file={paths.certificate}", f"{side}key-file={paths.key}"]
         options += [f"{side}trusted-ca-file={paths.ca}", f"{side}client-cert-auth"]
@@ -65,7 +67,9 @@ def run(snapshot: Path, found: MemberSeed, prefix: str, work: Path) -> Contents:
                 return asyncio.run(_read(config, prefix, found))
             except StoreError as error:
                 if etcd.poll() is not None or time.monotonic() > end:
-                    cause = (log.read_text(errors="replace").splitlines() or [error.message])[-1]
+                    lines = log.read_text(errors="replace").splitlines()
+                    has_ended = etcd.poll() is not None
+                    cause = lines[-1] if has_ended and lines else error.message
                     raise BackupError(f"etcd does not serve the restored data: {cause}") from error
             time.sleep(_POLL_S)
 
