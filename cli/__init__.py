@@ -7,6 +7,7 @@ The parts, from top to bottom:
 
     __main__, installed    the entry points, in a clone and in the Python package
     commands               the commands, by subject
+    builds, machines       build targets and prepare virtual machines, for several commands
     options                the options and arguments that several commands share
     publication            what every command does after it has changed a repository
     remote_step            the entry point that Pants runs for each step of a build with `--remote`

@@ -104,6 +104,6 @@ def strake(context: click.Context) -> None:
     check_options(context)
     if os.environ.get("STRAKE_CLOUD_LOGIN"):
         # Imported lazily: only the jobs of a release pipeline need it.
-        from release.vendor.pipelines.login import logged_in
+        from release.branding.pipelines.login import logged_in
 
         context.with_resource(logged_in())

@@ -82,7 +82,7 @@ def test_ssh_waits_for_a_booting_machine(monkeypatch: pytest.MonkeyPatch, tmp_pa
     """The forwarded port accepts connections at once, but never sends an SSH banner."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.setattr(boot, "vm_programs", lambda *_: None)
-    monkeypatch.setattr(boot, "_SSH_TIMEOUT_S", 0)
+    monkeypatch.setattr("cli.machines._SSH_TIMEOUT_S", 0)
     vms = tmp_path / "strake" / "vm"
     with socket.create_server(("127.0.0.1", 0)) as server, claim(vms, "mine") as directory:
         server.settimeout(60)

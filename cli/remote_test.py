@@ -9,11 +9,10 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from cli import remote
+from cli import builds, remote
 from cli.app import strake
 from cli.command_table import command_name
 from cli.commands.releases import reproduce
-from cli.commands.system import build
 from tools.buildsystem.pants import BuildResult
 from tools.remote.endpoint import Endpoint
 from tools.remote.errors import RemoteError
@@ -26,10 +25,10 @@ def test_options_reach_pants(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.setenv("STRAKE_REMOTE_TOKEN_FILE", "token")
     seen: list[str] = []
-    monkeypatch.setattr(build, "repo_root", lambda: tmp_path)
+    monkeypatch.setattr(builds, "repo_root", lambda: tmp_path)
     monkeypatch.setattr(remote, "pants_options", lambda endpoint: (endpoint.dump(),))
     monkeypatch.setattr(
-        build.pants, "package", lambda *_, options: seen.extend(options) or BuildResult(())
+        builds.pants, "package", lambda *_, options: seen.extend(options) or BuildResult(())
     )
     args = ["--remote", URL, "--remote-ca=ca", "--remote-platform", "a=1, b=2", "build", "x:y"]
     assert CliRunner().invoke(strake, ["--remote-step-timeout=2h", *args]).exit_code == 0

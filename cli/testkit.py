@@ -10,10 +10,10 @@ import pytest
 from click.testing import CliRunner, Result
 
 from cli.app import strake
+from release.branding.brand.traces import ScanResult
 from release.manifest import Manifest
 from release.repository import Payload
 from release.rules.result import Outcome
-from release.vendor.brand.traces import ScanResult
 from release.workflows.cut.testkit import ROOT, FakeTree, make_tree
 from services.lib.errors import StrakeError
 from tests.runner.execute import Setting, Tick, execute
@@ -25,7 +25,9 @@ from tools.vm.programs import Programs
 
 _WITH_ROOT = (
     "commands.system.brand",
+    "builds",
     "commands.system.build",
+    "options.image_variant",
     "commands.releases.channels",
     "commands.releases.ci",
     "commands.releases.cut",

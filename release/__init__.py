@@ -11,7 +11,7 @@ The parts, from top to bottom:
     workflows    the release engineer's jobs: cut, hotfix, update the packages, collect the sources
     publishing   download pages, comparisons of releases, exports, and a server for testing
     assurance    verification, the gates of channels, rebuilds, audits and advisories
-    vendor       what a vendor sets up once: a brand, a product and its pipelines
+    branding     what a vendor sets up once: a brand, a product and its pipelines
     repository   maintains the TUF repository, in a directory or a bucket: add, promote, roll out,
                  withdraw, refresh
     signing      private keys, the key ceremony, and Sigstore bundles

@@ -7,6 +7,7 @@ The parts, from top to bottom:
                        read it with
     release_options    options and helpers that the release commands share to find the repository
                        and the keys
+    image_variant      the options that select the image to build or boot
     architectures      the options that name architectures, for the commands that publish or read
                        releases
     channel_name       the names of channels on the command line

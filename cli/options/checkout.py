@@ -10,8 +10,8 @@ from typing import TypeVar
 import click
 
 from cli.paths import assembled_product
+from release.branding.product import MergedTree
 from release.source_tree.git import WorkTree
-from release.vendor.product import MergedTree
 from release.workflows.hotfix.checkout import Checkout
 from tools.brand import Brand
 from tools.workspace import cache_dir

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 
 import click
 
+from release.branding.brand.new import ImageChoice
 from release.contents.artifacts import FORMATS_FILE, chosen_formats
-from release.vendor.brand.new import ImageChoice
 from tools.formats import table
 from tools.workspace import repo_root
 

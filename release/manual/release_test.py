@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from release.branding.brand.traces import find_traces
 from release.contents.artifacts import artifact_set
 from release.manual import step
-from release.vendor.brand.traces import find_traces
 from services.lib.release.version import Version
 from tools.brand import BrandError, ScanRules, load_brand
 

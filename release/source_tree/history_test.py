@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from release.branding.brand import create
 from release.contents import notes
 from release.contents.artifacts import artifact_set
 from release.source_tree import versions
 from release.source_tree.git import GitError, WorkTree
-from release.vendor.brand import create
 from release.workflows.cut.testkit import FakeTree, make_tree
 from services.lib.release.version import Version
 

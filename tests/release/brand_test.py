@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from release.vendor.brand import allow_internal_names, create, find_traces
+from release.branding.brand import allow_internal_names, create, find_traces
 from tools.brand import Brand
 from tools.debian import lock
 from tools.sandbox.step import StepSpec, run_step

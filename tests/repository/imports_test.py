@@ -31,7 +31,7 @@ OWNERS = {
     "_create_unverified_context": (),
     "CertificateBuilder": (
         "services.lib.certificates.pki",
-        "release.vendor.brand.secureboot",
+        "release.branding.brand.secureboot",
         "tests.harness.mocks.sigstore",
     ),
 }

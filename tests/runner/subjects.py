@@ -14,6 +14,7 @@ from pathlib import Path
 
 from release.assurance.rebuilds import commit_of
 from release.assurance.rebuilds.published import PROVENANCE
+from release.branding.product import settings as product_settings
 from release.contents.artifacts import BRANDS, artifact_set
 from release.manifest import Manifest, parse_manifest
 from release.repository.channel_log import listed_target
@@ -22,7 +23,6 @@ from release.signing.sigstore import parse_bundle, parse_statement
 from release.signing.sigstore.bundle import Envelope
 from release.source_tree import versions
 from release.source_tree.git import GitError, WorkTree
-from release.vendor.product import settings as product_settings
 from release.workflows.cut.stage import Stage, collect
 from services.lib import files
 from services.lib.release.version import Version

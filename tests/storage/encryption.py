@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 
-from release.vendor.brand.secureboot import generate_key_pair
+from release.branding.brand.secureboot import generate_key_pair
 from tests.harness.programs import package_tree
 from tests.harness.releases.derived import (
     TEST_CERTIFICATE,

@@ -11,7 +11,7 @@ from typing import Any
 
 import click
 
-from cli.commands.system.build import run_build
+from cli.builds import run_build
 from cli.groups import SubcommandGroup
 from cli.options.completers import complete_brands
 from cli.options.release_options import brand_dir

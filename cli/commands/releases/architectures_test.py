@@ -7,7 +7,7 @@ import pytest
 from cli.testkit import call, small_tree
 from release.assurance.audit import testkit
 from release.assurance.audit.testkit import control, cyclonedx, tracker
-from release.vendor.brand.consistency import find_inconsistencies
+from release.branding.brand.consistency import find_inconsistencies
 from release.workflows.cut.testkit import NOW
 
 FLAW = "CVE-2026-1001"

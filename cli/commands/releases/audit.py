@@ -15,7 +15,7 @@ from pathlib import Path
 
 import click
 
-from cli.commands.system.build import run_build
+from cli.builds import run_build
 from cli.hints import shell_path, with_caller_options
 from cli.options.architectures import ARCHITECTURE
 from cli.options.feeds import FeedFlags, feed_options, open_feeds
@@ -26,12 +26,12 @@ from release.assurance.advisories.baseline import AuditBaseline
 from release.assurance.audit import assess, contents, fields, output, settings
 from release.assurance.audit.model import PYPI, AuditError, Contents, Severity
 from release.assurance.audit.settings import FailOn, Threshold
+from release.branding.brand import holds
 from release.contents.artifacts import artifact_set
 from release.manifest import Artifact, Kind, Manifest, describe_file
 from release.repository import RepositoryError
 from release.signing.keys import KeysError
 from release.source_tree import versions
-from release.vendor.brand import holds
 from services.lib.release import flavors, variants
 from services.lib.release.version import LINE_NAME, Version, parse_version
 from services.lib.trust import Session, TrustError

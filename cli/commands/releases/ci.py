@@ -15,15 +15,15 @@ from cli.hints import propagate_options, shell_path, suggest
 from cli.options.completers import complete_brands
 from cli.options.release_options import TRUST, brand_dir
 from cli.paths import CallerPath, assembled_product
+from release.branding.pipelines import access as roles
+from release.branding.pipelines import generated, github, gitlab, runners
+from release.branding.pipelines.errors import PipelineError
+from release.branding.pipelines.identities import BrandKeys
+from release.branding.pipelines.keyless import missing_identities
+from release.branding.pipelines.plan import Job, Pipeline, Settings, jobs_of, make_plan
 from release.contents.artifacts import BRANDS, DEFAULT_BRAND
 from release.repository.bucket.providers import is_bucket, parse_url
 from release.signing.keys import Keyring, has_own_keys, load_keyring
-from release.vendor.pipelines import access as roles
-from release.vendor.pipelines import generated, github, gitlab, runners
-from release.vendor.pipelines.errors import PipelineError
-from release.vendor.pipelines.identities import BrandKeys
-from release.vendor.pipelines.keyless import missing_identities
-from release.vendor.pipelines.plan import Job, Pipeline, Settings, jobs_of, make_plan
 from services.lib.cli.table import format_table, table_row
 from tests.runner import plan as checks
 from tools.brand import load_brand

@@ -18,18 +18,18 @@ import pytest
 from cli.testkit import call, ok, small_tree, stub_slow_operations
 from release.assurance.audit import contents
 from release.assurance.audit import testkit as kit
-from release.repository.bucket.testkit import s3_server
-from release.signing.keys import load_keyring
-from release.signing.keys.keyring import Keyless
-from release.signing.keys.service.testkit import MockVault
-from release.vendor.pipelines.testkit import grant_roles
-from release.vendor.pipelines.testkit_forge import PROJECT, RELEASE_LOGIN, Forge, write_program
-from release.vendor.pipelines.testkit_runners import (
+from release.branding.pipelines.testkit import grant_roles
+from release.branding.pipelines.testkit_forge import PROJECT, RELEASE_LOGIN, Forge, write_program
+from release.branding.pipelines.testkit_runners import (
     LAUNCHER,
     PipelineRunner,
     RunnerPrograms,
     Trigger,
 )
+from release.repository.bucket.testkit import s3_server
+from release.signing.keys import load_keyring
+from release.signing.keys.keyring import Keyless
+from release.signing.keys.service.testkit import MockVault
 from release.workflows.bump.report import Report
 from release.workflows.bump.run import Result
 from release.workflows.cut.testkit import DEB, FakeTree

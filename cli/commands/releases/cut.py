@@ -11,6 +11,7 @@ from pathlib import Path
 
 import click
 
+from cli.builds import run_build
 from cli.commands.releases.effects import (
     detail_log,
     effect_options,
@@ -26,7 +27,6 @@ from cli.commands.releases.gate import (
     waiver_options,
 )
 from cli.commands.releases.package import make_packages
-from cli.commands.system.build import run_build
 from cli.hints import suggest
 from cli.option_sections import SectionedCommand
 from cli.options.architectures import drop_option
@@ -49,6 +49,7 @@ from cli.progress.builds import log
 from cli.progress.byte_bar import DelayedProgressBar
 from cli.progress.download_bar import download_bar
 from release.assurance.rebuilds import Store, Tally
+from release.branding.brand.packages import debian_architectures
 from release.contents.delta.sandboxed import generate_delta
 from release.errors import RefusedError
 from release.manifest import Policy
@@ -58,7 +59,6 @@ from release.signing.keys import has_own_keys, open_rsa
 from release.signing.sigstore import ArtifactSigner, KeySigner, find_token, keyless_signer
 from release.source_tree import versions
 from release.source_tree.git import GitError
-from release.vendor.brand.packages import debian_architectures
 from release.workflows import cut as cuts
 from release.workflows.comparison.guard import Guard
 from release.workflows.cut.boot import boot_problems

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import click
 
-from cli.commands.system.build import run_build
+from cli.builds import run_build
 from cli.options.architectures import ARCHITECTURE
 from cli.options.release_options import (
     brand_dir,

@@ -5,10 +5,10 @@ import re
 
 import pytest
 
-from cli.commands.system.build import first_build_notice, image_target
+from cli.builds import first_build_notice, image_target
 from cli.testkit import call, small_tree
+from release.branding.brand.consistency import find_inconsistencies
 from release.contents.artifacts import artifact_set
-from release.vendor.brand.consistency import find_inconsistencies
 from release.workflows.cut.testkit import FIRST
 from tools.brand import BrandError
 
@@ -42,7 +42,8 @@ def set_metal_only(tree, is_on):
 @pytest.fixture
 def new_brand(tmp_path, monkeypatch):
     tree = small_tree(tmp_path, monkeypatch)
-    monkeypatch.setattr("cli.commands.system.build.repo_root", lambda: tree.root)
+    for module in ("cli.builds", "cli.options.image_variant"):
+        monkeypatch.setattr(f"{module}.repo_root", lambda: tree.root)
     monkeypatch.setenv("STRAKE_REPOSITORY", str(tmp_path / "repository"))
 
     def create(*options):

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import click
 
+from cli.builds import run_build
 from cli.commands import schedule
-from cli.commands.system.build import run_build
 from cli.hints import shell_path, suggest
 from cli.options.channel_name import ChannelName, refuse_channel_as_version, require_channel
 from cli.options.completers import complete_checks

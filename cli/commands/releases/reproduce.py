@@ -12,8 +12,8 @@ from typing import Any
 
 import click
 
+from cli.builds import image_target, product_target
 from cli.commands.releases.reproduce_release import Options, reproduce_from_url, reproduce_release
-from cli.commands.system.build import image_target, product_target
 from cli.options.completers import complete_targets
 from cli.options.rebuilders import rebuilders_option
 from cli.options.release_options import (

@@ -12,11 +12,11 @@ import pytest
 
 from cli.testkit import call, ok, small_tree, stub_slow_operations
 from release.assurance.audit.testkit import with_wheel
+from release.branding.brand.hold_check import HoldCheck
+from release.branding.brand.holds import HoldError
 from release.repository import collect_garbage, withdraw
 from release.repository.bucket.testkit_memory import public_url
 from release.source_tree.git import WorkTree
-from release.vendor.brand.hold_check import HoldCheck
-from release.vendor.brand.holds import HoldError
 from release.workflows.bump.testkit import copy_world, make_world
 from release.workflows.cut.testkit import FIRST, NOW
 from tests.harness.programs import programs

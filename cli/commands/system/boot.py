@@ -11,19 +11,20 @@ from pathlib import Path
 import click
 
 from cli import remote
-from cli.commands.system.build import (
+from cli.builds import image_dir, image_target, run_build
+from cli.machines import vm_programs, wait_for_ssh
+from cli.options.image_variant import (
     architecture_option,
     brand_option,
+    firmware_option,
     flavor_of,
     flavor_option,
-    image_target,
     is_given,
     require_flavor_of,
-    run_build,
 )
 from cli.options.quantities import Mebibytes
 from cli.paths import CallerPath
-from cli.progress.builds import log, spinner
+from cli.progress.builds import log
 from services.lib.cli.table import table_lines
 from services.lib.proc import Output, run
 from services.lib.release import architectures, flavors
@@ -33,32 +34,18 @@ from tests.harness.mocks.clouds.guest import GUESTS, mock_cloud
 from tools.buildsystem import head_start
 from tools.vm import console
 from tools.vm.check import BootReport, boot_check
-from tools.vm.errors import VmTimeout
 from tools.vm.image import Image
 from tools.vm.launch import Options, check_arm64, launched, vm_dir
 from tools.vm.programs import Programs
 from tools.vm.spec import Credential
-from tools.vm.ssh import wait_for_banner
-from tools.vm.state import DEFAULT_NAME, VmState, claim, running
-from tools.vm.tree import diagnose_corruption, materialised
+from tools.vm.state import DEFAULT_NAME, claim, running
+from tools.vm.tree import diagnose_corruption
 
 _MEMORY, _CHECK_MEMORY = 1024, 512
 """Default memory in MiB: for interactive use, and for `--check`, as in the published figures."""
 
 _TOOLS = ("pybuild", "mkimage", "vm")
 """The tools trees that every first boot waits for, in the order in which it needs them."""
-
-_SSH_TIMEOUT_S = 180.0
-"""An emulated machine on a busy host can take this long to boot."""
-
-
-firmware_option = click.option(
-    "--firmware",
-    default="uefi",
-    show_default=True,
-    type=click.Choice(["uefi", "bios"]),
-    help="The machine's firmware.",
-)
 
 
 @click.command()
@@ -223,21 +210,6 @@ def fw_cfg_args(config: Path) -> tuple[str, ...]:
     return ("-fw_cfg", f"name=opt/org.strake/config,file={file}")
 
 
-def vm_programs(guest: Architecture = architectures.DEFAULT) -> Programs:
-    """Return QEMU and the other VM programs from the locked tools tree."""
-    with spinner("preparing QEMU and its tools"):
-        return Programs(materialised(guest))
-
-
-def image_dir(artifacts: tuple[Path, ...]) -> Path:
-    """Return the directory of the disk image among the artifacts of a build."""
-    directories = {path if path.is_dir() else path.parent for path in artifacts}
-    for directory in sorted(directories):
-        for disk in sorted(directory.rglob("disk.raw.zst")):
-            return disk.parent
-    return min(directories, default=Path("dist"))
-
-
 def render(report: BootReport) -> str:
     """Format a boot report as text."""
     used = report.memory_used
@@ -258,19 +230,6 @@ def render(report: BootReport) -> str:
     lines = table_lines(rows, min_widths=(13,), gap=1)
     lines += [f"problem       {problem}" for problem in report.problems]
     return "\n".join([*lines, "healthy" if report.ok else "NOT healthy"])
-
-
-def wait_for_ssh(machine: VmState) -> None:
-    """Wait until a machine that is booting accepts SSH connections. Raises VmTimeout."""
-    if wait_for_banner(machine.ssh_port, 0):
-        return
-    with spinner(f"waiting for the ssh server of machine {machine.name}"):
-        if not wait_for_banner(machine.ssh_port, _SSH_TIMEOUT_S):
-            raise VmTimeout(
-                f"the ssh server of machine {machine.name} "
-                f"did not respond within {_SSH_TIMEOUT_S:g} s",
-                f"see the console log in {machine.log}",
-            )
 
 
 def _run_interactive(directory: Path, options: Options, programs: Programs) -> None:

@@ -12,7 +12,7 @@ from typing import TypeVar, cast
 
 import click
 
-from cli.commands.system.build import run_build
+from cli.builds import run_build
 from cli.groups import SubcommandGroup
 from cli.hints import shell_path, suggest
 from cli.options.completers import complete_brands
@@ -21,11 +21,7 @@ from cli.options.key_services import service_option, service_uri, uri_option
 from cli.options.release_options import brand_dir, now
 from cli.paths import assembled_product, with_product_paths
 from cli.progress.builds import log, spinner
-from release.contents.artifacts import artifact_set
-from release.contents.drivers import lock as module_lock
-from release.signing.keys.service import ServiceUri
-from release.source_tree.versions import load
-from release.vendor.brand import (
+from release.branding.brand import (
     allow_internal_names,
     create,
     find_inconsistencies,
@@ -34,9 +30,13 @@ from release.vendor.brand import (
     lock_packages,
     replace_test_key,
 )
-from release.vendor.brand.hold_check import HoldCheck
-from release.vendor.brand.packages import load_brand_lock
-from release.vendor.brand.secureboot_service import KEY_NAME, use_service_key
+from release.branding.brand.hold_check import HoldCheck
+from release.branding.brand.packages import load_brand_lock
+from release.branding.brand.secureboot_service import KEY_NAME, use_service_key
+from release.contents.artifacts import artifact_set
+from release.contents.drivers import lock as module_lock
+from release.signing.keys.service import ServiceUri
+from release.source_tree.versions import load
 from release.workflows.sources.brand_lock import lock_brand_sources
 from services.lib.text.plural import counted
 from tools.brand import Brand, load_brand

@@ -3,206 +3,22 @@
 from __future__ import annotations
 
 import json
-import os
-import re
-import time
-from collections.abc import Iterable
-from dataclasses import dataclass
-from pathlib import Path
 
 import click
-from click.core import ParameterSource
 
-from cli import remote
-from cli.caches import scratch_cleanup
-from cli.options.architectures import ARCHITECTURE
-from cli.options.completers import complete_brands, complete_targets
-from cli.paths import assembled_product
-from cli.progress.builds import Durations, Progress
+from cli.builds import artifacts, image_target, run_build
+from cli.options.completers import complete_targets
+from cli.options.image_variant import (
+    architecture_option,
+    brand_option,
+    flavor_of,
+    flavor_option,
+    is_given,
+    require_flavor_of,
+)
 from services.lib.cli.table import table_row
-from services.lib.files import sha256
-from services.lib.release import architectures, flavors, variants
 from services.lib.release.architectures import Architecture
-from services.lib.text.plural import counted
-from tools.brand import DEFAULT_BRAND, BrandError, load_brand
-from tools.buildsystem import pants
-from tools.sandbox import output_cache
-from tools.workspace import cache_dir, repo_root, store_dir
-
-IMAGE = "os/image:strake"
-
-_NEEDS_KERNEL = re.compile(r"os/image:(strake|uki)|os/image/formats:.+|os/.+:(image|kernel)")
-_KERNEL_CPU_MINUTES, _OTHER_MINUTES = 60, 5
-
-
-@dataclass(frozen=True, slots=True)
-class Artifact:
-    """A built file with its size in bytes and its SHA-256 digest."""
-
-    path: Path
-    size: int
-    sha256: str
-
-
-brand_option = click.option(
-    "--brand",
-    default="strake",
-    envvar="STRAKE_BRAND",
-    shell_complete=complete_brands,
-    help="Use the image of this brand.  [default: strake]",
-)
-
-
-flavor_option = click.option(
-    "--flavor",
-    default=flavors.DEFAULT,
-    show_default=True,
-    type=click.Choice(flavors.ALL),
-    help="The flavor of the image. metal has the drivers and tools for physical servers.",
-)
-
-
-architecture_option = click.option(
-    "--arch",
-    "architecture",
-    default=architectures.DEFAULT.name,
-    show_default=True,
-    type=ARCHITECTURE,
-    callback=lambda _context, _parameter, name: architectures.named(name),
-    help="The CPU architecture of the image. arm64 has only the metal flavor.",
-)
-
-
-def is_given(name: str) -> bool:
-    """Return whether the running command's option `name` is on the command line."""
-    return click.get_current_context().get_parameter_source(name) is ParameterSource.COMMANDLINE
-
-
-def flavor_of(brand: str, option: str) -> str:
-    """Return the value of `--flavor` if it was given, and else the brand's first flavor."""
-    return option if is_given("flavor") else _main_flavor(brand)
-
-
-def require_flavor_of(architecture: Architecture, flavor: str) -> None:
-    """Raise click.UsageError if `--flavor` names a flavor that the architecture lacks."""
-    if architecture != architectures.DEFAULT and is_given("flavor") and flavor != flavors.METAL:
-        raise click.UsageError(f"{architecture} has only the metal flavor")
-
-
-def _main_flavor(brand: str) -> str:
-    directory = repo_root() / "os/brands" / brand
-    if brand == DEFAULT_BRAND or not (directory / "brand.toml").is_file():
-        return flavors.DEFAULT
-    return load_brand(directory).main_flavor
-
-
-def image_target(
-    brand: str, flavor: str = "", architecture: Architecture = architectures.DEFAULT
-) -> str:
-    """Return the target of a brand's disk image, by default that of its first flavor.
-
-    Raises:
-        BrandError: the brand has no such image.
-    """
-    variant = variants.of(architecture, flavor or _main_flavor(brand))
-    if brand == "strake":
-        return IMAGE if variant == variants.DEFAULT else f"os/image:{variant}"
-    # Imported lazily: booting the default brand does not need the release code.
-    from cli.options.release_options import brand_dir
-    from release.vendor.brand import find_inconsistencies
-    from release.vendor.brand.packages import lock_path, uses_dpkg
-
-    selected = load_brand(brand_dir(brand))
-    for line in find_inconsistencies(repo_root(), selected):
-        click.echo(f"warning: {line}", err=True)
-    if selected.packages and lock_path(selected).exists() and not uses_dpkg(selected):
-        click.echo(
-            f"warning: the packages of {selected.name} are only unpacked, so they get no accounts "
-            f"and no /var; to install them: ./strake brand lock {brand} --keep-versions",
-            err=True,
-        )
-    if variant not in selected.variants:
-        kind = "flavor" if variant.is_x86 else "architecture"
-        change = f'add {kind}s = ["{variant}"] to [add] in'
-        if variant == variants.DEFAULT:
-            change = "remove metal_only from"
-        raise BrandError(
-            f"{selected.name} has no {kind} {variant}",
-            f"{change} brand.toml, and lock the brand again",
-        )
-    name = "image" if variant == selected.variants[0] else variant.image_role
-    return f"os/brands/{brand}:{name}"
-
-
-def product_target(address: str) -> str:
-    """In a product, map a base image or format target to the product's equivalent."""
-    if assembled_product() is None:
-        return address
-    # Imported lazily: booting the default brand does not need the release code.
-    from release.contents.artifacts import BRANDS, brand_target
-
-    root = repo_root()
-    return brand_target(root, load_brand(root / BRANDS / os.environ["STRAKE_BRAND"]), address)
-
-
-def run_build(*targets: str, run: str = "") -> pants.BuildResult:
-    """Build targets, and print progress and a one-line summary to standard error.
-
-    Args:
-        run: a name for a build that runs the same steps every time; see `Progress`.
-
-    Raises:
-        BuildError: a step failed. The error carries the step's message.
-    """
-    targets = tuple(map(product_target, targets))
-    started = time.monotonic()
-    scratch_cleanup.sweep(store_dir() / "work")
-    endpoint = remote.configured()
-    options = remote.pants_options(endpoint) if endpoint else ()
-    if not endpoint and (notice := first_build_notice(targets, store_dir())):
-        click.echo(notice, err=True)
-    durations = Durations(cache_dir() / f"durations{'-remote' if endpoint else ''}.json")
-    with Progress(durations, run=run, targets=targets) as progress:
-        built = pants.package(targets, repo_root(), store_dir(), progress.report, options=options)
-    steps = "up to date" if progress.steps_run == 0 else f"{progress.steps_run} steps ran"
-    if endpoint and progress.steps_run:
-        steps += f" on {endpoint.url}"
-    seconds = time.monotonic() - started
-    what = f"{targets[0]} is" if len(targets) == 1 else f"{len(targets)} targets are"
-    click.echo(f"{what} built ({steps}, {seconds:.1f} s)", err=True)
-    return built
-
-
-def first_build_notice(targets: Iterable[str], store: Path) -> str:
-    """Return how long the targets take if they need a kernel and none was built yet, else ""."""
-    if (store / output_cache.DIRECTORY).is_dir() or not any(map(_needs_kernel, targets)):
-        return ""
-    cpus = len(os.sched_getaffinity(0))
-    minutes = round(_KERNEL_CPU_MINUTES / cpus) + _OTHER_MINUTES
-    return (
-        f"note: the first build compiles the kernel, and takes about {minutes} minutes with "
-        f"{counted(cpus, 'CPU')}.\n"
-        "hint: for a quick look, run `./strake boot --flavor metal`, which uses Debian's kernel"
-    )
-
-
-def _needs_kernel(target: str) -> bool:
-    brand = target.partition(":")[0].removeprefix("os/brands/")
-    return bool(_NEEDS_KERNEL.fullmatch(target)) and _main_flavor(brand) == flavors.DEFAULT
-
-
-def artifacts(built: pants.BuildResult) -> tuple[Artifact, ...]:
-    """Return every file of a build with its size and digest, sorted by path."""
-    files = (file for path in built.artifacts for file in _files(path))
-    return tuple(_artifact(file) for file in sorted(set(files)))
-
-
-def _files(path: Path) -> list[Path]:
-    return [p for p in path.rglob("*") if p.is_file()] if path.is_dir() else [path]
-
-
-def _artifact(path: Path) -> Artifact:
-    return Artifact(path, path.stat().st_size, sha256(path))
+from tools.workspace import repo_root
 
 
 @click.command()

@@ -1,7 +1,8 @@
 import pytest
 from click.testing import CliRunner
 
-from cli.commands.system.build import build, first_build_notice
+from cli.builds import first_build_notice
+from cli.commands.system.build import build
 from tools.sandbox import output_cache
 
 

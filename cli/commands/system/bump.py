@@ -14,10 +14,10 @@ import click
 
 from cli import remote
 from cli.commands import schedule
-from cli.commands.system.build import brand_option
 from cli.hints import propagate_options, suggest
 from cli.options.checkout import open_checkout
 from cli.options.feeds import FeedFlags, open_feeds
+from cli.options.image_variant import brand_option
 from cli.options.release_options import brand_dir, repository_dir, repository_option
 from cli.paths import assembled_product
 from cli.progress.builds import Durations, Progress, log

@@ -8,10 +8,11 @@ from pathlib import Path
 
 import click
 
+from cli.builds import run_build
 from cli.commands.system import image_inventory
-from cli.commands.system.build import brand_option, flavor_of, flavor_option, run_build
 from cli.groups import SubcommandGroup
 from cli.options.architectures import ARCHITECTURE
+from cli.options.image_variant import brand_option, flavor_of, flavor_option
 from cli.paths import CallerPath
 from services.config import addresses, butane, ctl, userdata
 from services.config.desired import Context

@@ -14,8 +14,9 @@ from pathlib import Path
 
 import click
 
-from cli.commands.system.boot import vm_programs, wait_for_ssh
-from cli.commands.system.build import IMAGE, brand_option, image_target, run_build
+from cli.builds import IMAGE, image_target, run_build
+from cli.machines import vm_programs, wait_for_ssh
+from cli.options.image_variant import brand_option
 from cli.progress.builds import spinner
 from services.console.tunnel import NotEnabledError, SshTarget, Tunnel, TunnelError, connected
 from services.lib.errors import StrakeError

@@ -8,8 +8,8 @@ from pathlib import Path
 import click
 
 from cli.commands.system import image_inventory
-from cli.commands.system.build import brand_option, flavor_of, flavor_option, is_given
 from cli.hints import shell_path
+from cli.options.image_variant import brand_option, flavor_of, flavor_option, is_given
 from cli.paths import CallerPath
 from services.config import addresses, ctl
 from services.config.desired import Context

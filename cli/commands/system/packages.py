@@ -20,10 +20,10 @@ from cli.options.release_options import brand_dir
 from cli.paths import CallerPath, assembled_product
 from cli.progress.builds import log
 from cli.progress.download_bar import download_bar
+from release.branding.brand import holds
+from release.branding.brand.hold_check import HoldCheck
+from release.branding.brand.packages import debian_architectures, load_brand_lock, lock_is_stale
 from release.contents.drivers import lock as module_lock
-from release.vendor.brand import holds
-from release.vendor.brand.hold_check import HoldCheck
-from release.vendor.brand.packages import debian_architectures, load_brand_lock, lock_is_stale
 from tools.brand import Brand, load_brand
 from tools.debian import commands, local_files, source_lock
 from tools.debian.lock import NATIVE

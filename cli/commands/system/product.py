@@ -19,11 +19,9 @@ from cli.options.completers import complete_brands
 from cli.options.images import image_choice, image_options
 from cli.paths import ASSEMBLED_FOR_ENV, CallerPath, calling_product, resolve_from_caller
 from cli.progress.builds import log
-from release.contents.artifacts import BRANDS
-from release.source_tree.git import WorkTree
-from release.vendor.brand import holds
-from release.vendor.brand.hold_check import HoldCheck
-from release.vendor.product import (
+from release.branding.brand import holds
+from release.branding.brand.hold_check import HoldCheck
+from release.branding.product import (
     Base,
     BaseCache,
     MergedTree,
@@ -34,7 +32,9 @@ from release.vendor.product import (
     set_base,
     upgrade_notes,
 )
-from release.vendor.product.settings import FILE
+from release.branding.product.settings import FILE
+from release.contents.artifacts import BRANDS
+from release.source_tree.git import WorkTree
 from release.workflows.hotfix import launcher
 from services.lib.release.version import parse_version
 from services.lib.text.controls import printable

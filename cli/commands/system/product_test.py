@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from cli.builds import product_target
 from cli.commands.system import product
-from cli.commands.system.build import product_target
 from cli.paths import ASSEMBLED_FOR_ENV, with_product_paths
 from cli.testkit import call, small_tree, stub_slow_operations
 from release.source_tree.git import WorkTree

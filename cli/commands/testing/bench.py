@@ -79,8 +79,8 @@ def image(cold: bool, boots: int, skip_builds: bool, baseline: Path | None, as_j
     Build and boot times depend on the host, so they have no absolute limit. With --beside, the two
     images are booted alternately, and the ratio of their times to login has a limit and a target.
     """
-    from cli.commands.system.boot import image_dir, vm_programs
-    from cli.commands.system.build import IMAGE, product_target, run_build
+    from cli.builds import IMAGE, image_dir, product_target, run_build
+    from cli.machines import vm_programs
     from tests.bench import boot as vm_bench
     from tools.vm import Image
 
@@ -109,7 +109,7 @@ def first_boot(rounds: int, as_json: bool) -> None:
     Both build a disk with the metal flavor's Debian packages, a dm-verity root and a UKI. The
     rebuild follows a change to one unit file. mkosi needs a Debian mirror.
     """
-    from cli.commands.system.boot import vm_programs
+    from cli.machines import vm_programs
     from tests.bench.first_boot import measure
 
     work = cache_dir() / "bench" / "first-boot"
@@ -251,8 +251,8 @@ def update(old: Path | None, commit: str | None, flavor: str, as_json: bool) -> 
     the same two images. The benchmark then measures an update check, and updates two virtual
     machines: one is idle, and the other serves etcd writes during the update.
     """
-    from cli.commands.system.boot import image_dir, vm_programs
-    from cli.commands.system.build import image_target, product_target, run_build
+    from cli.builds import image_dir, image_target, product_target, run_build
+    from cli.machines import vm_programs
     from cli.options.release_options import open_keys, pinned_root
     from release.contents.artifacts import DEFAULT_BRAND
     from release.source_tree.git import WorkTree
@@ -302,8 +302,8 @@ def update(old: Path | None, commit: str | None, flavor: str, as_json: bool) -> 
 @_record_option
 def selinux(boots: int, as_json: bool) -> None:
     """Measure what SELinux adds to idle memory, to the boot and to a container's start."""
-    from cli.commands.system.boot import image_dir, vm_programs
-    from cli.commands.system.build import IMAGE, run_build
+    from cli.builds import IMAGE, image_dir, run_build
+    from cli.machines import vm_programs
     from tests.bench import selinux as selinux_bench
     from tools.vm import Image
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from cli import remote as remote_options
-from cli.commands.system.build import artifacts, product_target, run_build
+from cli.builds import artifacts, product_target, run_build
 from cli.commands.testing.try_setup import scenario
 from cli.options.completers import complete_targets
 from cli.paths import CallerPath

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import click
 
-from cli.commands.system.boot import firmware_option
 from cli.commands.testing.try_setup import scenario
+from cli.options.image_variant import firmware_option
 from cli.paths import CallerPath
 from tests.compatibility import manuals as manual_steps
 from tests.console import administration

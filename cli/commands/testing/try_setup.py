@@ -10,8 +10,8 @@ from pathlib import Path
 
 import click
 
-from cli.commands.system.boot import vm_programs
-from cli.commands.system.build import run_build
+from cli.builds import run_build
+from cli.machines import vm_programs
 from cli.options.release_options import brand_dir
 from release.contents.artifacts import DEFAULT_BRAND, brand_target
 from services.lib.errors import StrakeError

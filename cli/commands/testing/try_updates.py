@@ -8,8 +8,8 @@ from pathlib import Path
 import click
 
 from cli.caches.protos import prepare
-from cli.commands.system.boot import firmware_option
 from cli.commands.testing.try_setup import scenario
+from cli.options.image_variant import firmware_option
 from cli.options.release_options import (
     brand_dir,
     existing_repository,

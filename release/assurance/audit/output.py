@@ -12,7 +12,7 @@ from typing import Any
 
 from release.assurance.audit.model import Basis, Binary, FeedInfo, Finding, Report, Severity, Status
 from release.assurance.audit.settings import Threshold
-from release.vendor.brand.holds import PackageHold
+from release.branding.brand.holds import PackageHold
 from services.lib.cli.durations import format_age
 from services.lib.cli.table import table_lines
 from services.lib.release import variants

@@ -10,11 +10,11 @@ from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from release.branding.brand import find_inconsistencies, lock_packages
 from release.contents.drivers import lock
 from release.contents.provenance.build_info import gather
 from release.errors import ReleaseError
 from release.source_tree.git import WorkTree
-from release.vendor.brand import find_inconsistencies, lock_packages
 from release.workflows.cut import CutError, cut
 from release.workflows.cut.secureboot import load_certificate
 from release.workflows.cut.testkit import assert_nothing_published, make_tree

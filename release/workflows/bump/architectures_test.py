@@ -2,9 +2,9 @@
 
 import pytest
 
+from release.branding.brand import holds
+from release.branding.brand import packages as brand_packages
 from release.repository import Store
-from release.vendor.brand import holds
-from release.vendor.brand import packages as brand_packages
 from release.workflows.bump.testkit import copy_world, make_world
 from release.workflows.sources import archive
 from tests.harness.programs import programs

@@ -8,11 +8,11 @@ from functools import partial
 
 import pytest
 
+from release.branding.brand import create, holds, lock_packages
+from release.branding.brand import packages as brand_packages
 from release.repository import Store
 from release.repository.bucket.testkit_memory import Connection
 from release.source_tree.git import GitError, WorkTree
-from release.vendor.brand import create, holds, lock_packages
-from release.vendor.brand import packages as brand_packages
 from release.workflows.bump import reviews
 from release.workflows.bump.errors import BumpError
 from release.workflows.bump.run import Request, SideEffects, bump

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 from pathlib import Path
 
+from release.branding.brand import packages as brand_packages
+from release.branding.brand import resolution
+from release.branding.brand.holds import FILE as HOLDS_FILE
+from release.branding.brand.holds import PackageHold
 from release.contents.drivers import lock as module_lock
-from release.vendor.brand import packages as brand_packages
-from release.vendor.brand import resolution
-from release.vendor.brand.holds import FILE as HOLDS_FILE
-from release.vendor.brand.holds import PackageHold
 from release.workflows.bump.errors import BumpError
 from release.workflows.sources import archive
 from services.lib import files

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from release.branding.brand.holds import PackageHold
 from release.sbom import debs
-from release.vendor.brand.holds import PackageHold
 from release.workflows.bump.relock import Plan
 from services.lib.release.debian_changelog import fixed_between
 from services.lib.text.controls import printable

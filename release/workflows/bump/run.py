@@ -9,11 +9,11 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from release.branding.brand import holds
+from release.branding.brand.hold_check import HoldCheck
 from release.contents.artifacts import BRANDS
 from release.source_tree import settings
 from release.source_tree.git import GitError, WorkTree
-from release.vendor.brand import holds
-from release.vendor.brand.hold_check import HoldCheck
 from release.workflows.bump import databases, relock, report, reviews
 from release.workflows.bump.errors import BumpError
 from release.workflows.bump.report import Report

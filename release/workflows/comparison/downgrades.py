@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 
+from release.branding.brand.packages import debian_architectures
 from release.repository import DamagedError, State
 from release.rules.requests import Loss
 from release.source_tree.git import GitError
-from release.vendor.brand.packages import debian_architectures
 from release.workflows.comparison.guard import (
     Guard,
     locked_package,

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import combinations
 
+from release.branding.brand import holds
 from release.contents.artifacts import BRANDS
 from release.repository import DamagedError, State, Store
 from release.rules.requests import Loss
 from release.source_tree.git import GitError
-from release.vendor.brand import holds
 from release.workflows.comparison.regressions import Kind, Regression, older_packages, reopened
 from release.workflows.hotfix import commits, contents
 from release.workflows.hotfix.checkout import Checkout

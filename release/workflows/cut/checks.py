@@ -22,10 +22,10 @@ from uuid import UUID
 from tuf.api.exceptions import RepositoryError
 from tuf.api.metadata import Metadata, Root
 
+from release.branding.brand.names import allow_internal_names
+from release.branding.brand.traces import find_traces
 from release.errors import ManifestError
 from release.manifest import Artifact, Kind, Manifest
-from release.vendor.brand.names import allow_internal_names
-from release.vendor.brand.traces import find_traces
 from release.workflows.cut import architectures, modules
 from services.lib.disk import verity
 from services.lib.files import link_or_copy

@@ -10,6 +10,8 @@ from functools import partial
 from pathlib import Path
 
 from release.assurance.qualification.gate import gather_facts
+from release.branding.brand.consistency import find_inconsistencies
+from release.branding.brand.hold_check import HoldCheck
 from release.canonical import Json
 from release.contents import notes as release_notes
 from release.contents import provenance, written_notes
@@ -28,8 +30,6 @@ from release.signing.keys import RsaSigner, is_test_key
 from release.signing.sigstore import ArtifactSigner, sign_release
 from release.source_tree import versions
 from release.source_tree.git import WorkTree
-from release.vendor.brand.consistency import find_inconsistencies
-from release.vendor.brand.hold_check import HoldCheck
 from release.workflows.comparison import downgrades
 from release.workflows.comparison.changes import channel_notes
 from release.workflows.comparison.guard import Guard

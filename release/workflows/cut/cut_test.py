@@ -13,6 +13,7 @@ import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from release.assurance.verify import Selection, verify
+from release.branding.brand.secureboot import generate_key_pair
 from release.errors import ManifestError, ReleaseError
 from release.manifest import Policy
 from release.repository import Payload, load_state, promote, refresh
@@ -23,7 +24,6 @@ from release.signing.sigstore.bundle import Envelope
 from release.source_tree.git import GitError, WorkTree
 from release.source_tree.versions import VersionTakenError
 from release.testkit import HOUR, make_keys, make_test_keys
-from release.vendor.brand.secureboot import generate_key_pair
 from release.workflows.cut import CutError, cut, published_versions
 from release.workflows.cut.secureboot import WrongCertificateError, load_certificate
 from release.workflows.cut.testkit import DEB, FIRST, NOW, FakeTree, assert_nothing_published

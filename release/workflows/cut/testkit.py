@@ -19,6 +19,7 @@ from uuid import UUID
 
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from release.branding.brand import replace_test_key
 from release.contents.artifacts import ARTIFACTS_FILE, FORMATS_FILE, artifact_set
 from release.manifest import describe_file
 from release.repository import Repository
@@ -26,7 +27,6 @@ from release.signing.keys import KeyDirectory, open_rsa
 from release.signing.sigstore import ArtifactSigner, KeySigner
 from release.source_tree.versions import load
 from release.testkit import make_keys
-from release.vendor.brand import replace_test_key
 from release.workflows.cut import Request, SideEffects, published_versions
 from release.workflows.cut.secureboot import load_certificate
 from services.lib.disk import verity

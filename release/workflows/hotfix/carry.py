@@ -17,6 +17,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from release.assurance.audit import settings as audit_settings
+from release.branding.brand import holds
+from release.branding.brand.secureboot_service import certified_key
 from release.contents.artifacts import BRANDS
 from release.contents.notes import CARRY_SUBJECT
 from release.repository import RepositoryError
@@ -25,8 +27,6 @@ from release.signing.keys import keyring as keyrings
 from release.signing.keys.service.uri import COMMAND, ServiceUri, is_service_uri
 from release.source_tree import settings
 from release.source_tree.git import WorkTree
-from release.vendor.brand import holds
-from release.vendor.brand.secureboot_service import certified_key
 from release.workflows.hotfix import brand_settings, launcher, own_entries
 from release.workflows.hotfix.checkout import Checkout
 from release.workflows.hotfix.errors import HotfixError

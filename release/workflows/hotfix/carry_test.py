@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
+from release.branding.brand.secureboot import generate_key_pair
 from release.source_tree.git import WorkTree
-from release.vendor.brand.secureboot import generate_key_pair
 from release.workflows.cut.testkit import NOW
 from release.workflows.hotfix import brand_settings, carry, commits
 from release.workflows.hotfix.checkout import Checkout

@@ -8,12 +8,12 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from release.branding.product import MergedTree
+from release.branding.product.history import VERSION
 from release.contents.artifacts import BRANDS, DEFAULT_BRAND
 from release.repository.last_seen import LastSeen
 from release.source_tree import versions
 from release.source_tree.git import GitError, WorkTree
-from release.vendor.product import MergedTree
-from release.vendor.product.history import VERSION
 from release.workflows.hotfix.errors import HotfixError
 from services.lib.release.version import Version, parse_version
 from tools.brand import Brand

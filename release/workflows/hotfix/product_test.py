@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
+from release.branding.product import BaseCache, MergedTree, create_product
 from release.source_tree.git import WorkTree
-from release.vendor.product import BaseCache, MergedTree, create_product
 from release.workflows.cut.testkit import make_tree
 from release.workflows.hotfix import commits
 from release.workflows.hotfix.checkout import Checkout

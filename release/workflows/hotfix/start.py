@@ -9,11 +9,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from release.branding.pipelines import github, gitlab
 from release.errors import FIRST_CUT
 from release.repository import DamagedError, Repository, State
 from release.source_tree import versions
 from release.source_tree.git import GitError
-from release.vendor.pipelines import github, gitlab
 from release.workflows.hotfix import carry, contents
 from release.workflows.hotfix.carry import Tools
 from release.workflows.hotfix.checkout import Checkout

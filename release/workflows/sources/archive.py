@@ -17,6 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
+from release.branding.brand.packages import debian_architectures
 from release.contents.artifacts import BRANDS
 from release.contents.drivers import lock as module_lock
 from release.repository import Store
@@ -24,7 +25,6 @@ from release.repository.bucket import BucketPath, contents
 from release.repository.bucket.client import TRANSFERS, in_parallel
 from release.repository.bucket.contents import DigestError
 from release.source_tree.git import WorkTree
-from release.vendor.brand.packages import debian_architectures
 from services.lib import files
 from services.lib.release import flavors
 from tools.brand import Brand

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from release.vendor.brand.packages import FILE
+from release.branding.brand.packages import FILE
 from tools.debian import commands, source_lock, sources
 from tools.debian import lock as locks
 from tools.debian.lock import Lock

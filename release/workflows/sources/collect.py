@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from release.branding.brand.packages import CONTAINERFILE, debian_architectures, lock_path
 from release.contents.drivers import lock as module_lock
-from release.vendor.brand.packages import CONTAINERFILE, debian_architectures, lock_path
 from services.lib.release import flavors
 from services.lib.text.plural import counted
 from services.lib.text.sizes import megabytes

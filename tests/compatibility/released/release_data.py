@@ -8,8 +8,8 @@ import shutil
 import tomllib
 from pathlib import Path
 
+from release.branding.product import settings
 from release.manifest import parse_manifest
-from release.vendor.product import settings
 from services.lib import trust
 from services.lib.release.version import load_version
 from services.lib.trust.file_names import MANIFEST

@@ -10,8 +10,8 @@ import struct
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from release.branding.brand.secureboot import generate_key_pair
 from release.signing.keys.rsa import open_rsa
-from release.vendor.brand.secureboot import generate_key_pair
 from services.lib.disk import pe
 from services.lib.secureboot import boot_files
 from services.lib.secureboot.boot_files import BootFiles

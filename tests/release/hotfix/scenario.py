@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from release.assurance.advisories import names
-from release.vendor.brand import secureboot
+from release.branding.brand import secureboot
 from services.lib.release import flavors
 from services.lib.release.version import parse_version
 from services.lib.secureboot import signed

@@ -1,0 +1,215 @@
+"""Consistency checks between a brand's brand.toml, BUILD file, lock file and overlay."""
+
+from __future__ import annotations
+
+import ast
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from release.branding.brand.packages import CONTAINERFILE, FILE, lock_is_stale, uses_dpkg
+from release.contents.drivers import targets as modules
+from services.config import addresses
+from services.config.desired import Context, Level, Remote
+from services.config.read import read
+from tools.brand import Brand
+
+_FRAGMENTS = "kernel.d"
+_EXTENSIONS = "extensions"
+_IMAGES = "images"
+_SUFFIX = ".config"
+
+
+def find_inconsistencies(root: Path, brand: Brand) -> list[str]:
+    """Return one message for each item that the build would silently omit or add.
+
+    Raises:
+        LockError: the brand's lock file or the package list under `root` cannot be read.
+    """
+    try:
+        call = _macro_arguments((brand.directory / "BUILD").read_text("utf-8-sig", "replace"))
+    except FileNotFoundError:
+        return ["BUILD is missing, so the brand has no build targets"]
+    except SyntaxError as error:
+        return [f"BUILD, line {error.lineno}: {error.msg}"]
+    arguments = call or {}
+    return [
+        *_check_packages(root, brand, built=bool(arguments.get("packages"))),
+        *_check_dpkg(brand, built=bool(arguments.get("dpkg"))),
+        *_check_removed(brand, call),
+        *_check_kernel(brand, built=bool(arguments.get("kernel"))),
+        *_check_extensions(brand, arguments),
+        *_check_containers(brand, arguments),
+        # The targets of the default brand are not in its directory.
+        *(() if call is None else _check_variants(brand, call)),
+        *_check_metal_only(brand, call),
+        *modules.inconsistencies(brand, arguments),
+        *_check_architectures(brand),
+        *_check_symlinks(brand),
+        *_check_default_config(brand),
+    ]
+
+
+def _macro_arguments(build_file: str) -> dict[str, Any] | None:
+    """Return the arguments of `brand_image`, or None without a call. Raises SyntaxError."""
+    for node in ast.walk(ast.parse(build_file)):
+        if isinstance(node, ast.Call) and ast.unparse(node.func) == "brand_image":
+            return {each.arg or "": _value(each) for each in node.keywords if each.arg != "debs"}
+    return None
+
+
+def _value(keyword: ast.keyword) -> object:
+    try:
+        return ast.literal_eval(keyword.value)
+    except ValueError:
+        message = f"cannot compare {ast.unparse(keyword)} with brand.toml: write the value out"
+        raise SyntaxError(message, ("BUILD", keyword.lineno, None, None)) from None
+
+
+def _names(arguments: Mapping[str, Any], key: str) -> set[str]:
+    value = arguments.get(key)
+    return set(map(str, value)) if isinstance(value, list | tuple) else set()
+
+
+def _check_packages(root: Path, brand: Brand, *, built: bool) -> list[str]:
+    if brand.packages and not built:
+        return [
+            "brand.toml has packages, but BUILD does not set packages=True: "
+            f"./strake brand lock {brand.directory.name}"
+        ]
+    if built and lock_is_stale(root, brand):
+        return [f"{FILE} does not match brand.toml: ./strake brand lock {brand.directory.name}"]
+    return []
+
+
+def _check_dpkg(brand: Brand, *, built: bool) -> list[str]:
+    if uses_dpkg(brand) == built:
+        return []
+    return [f"BUILD does not match {FILE}: set dpkg={not built} in brand_image()"]
+
+
+def _check_removed(brand: Brand, call: Mapping[str, Any] | None) -> list[str]:
+    if _names(call or {}, "without") == set(brand.removed.parts):
+        return []
+    remedy = f"./strake brand lock {brand.directory.name}"
+    return [f"brand.toml and BUILD remove different parts: {remedy}"]
+
+
+def _check_kernel(brand: Brand, *, built: bool) -> list[str]:
+    """Report kernel config fragments that are listed but not built, or built but not listed."""
+    listed = set(brand.kernel_fragments)
+    present = set((brand.directory / _FRAGMENTS).glob(f"*{_SUFFIX}"))
+    problems = []
+    if listed and not built:
+        problems.append("brand.toml has kernel_fragments, but BUILD does not set kernel=True")
+    if built and not listed:
+        problems.append("BUILD sets kernel=True, but brand.toml has no kernel_fragments")
+    for path in sorted(listed - present):
+        where = path.relative_to(brand.directory)
+        problems.append(f"{where} is listed, but only {_FRAGMENTS}/*{_SUFFIX} files are built")
+    for path in sorted(present - listed):
+        where = path.relative_to(brand.directory)
+        problems.append(f"{where} exists, but is not listed in kernel_fragments of brand.toml")
+    return problems
+
+
+def _check_extensions(brand: Brand, arguments: Mapping[str, Any]) -> list[str]:
+    """Report system extensions on which brand.toml, BUILD and the directory disagree."""
+    built, listed = _names(arguments, "extensions"), set(brand.extensions)
+    present = {path.parent.name for path in brand.directory.glob(f"{_EXTENSIONS}/*/overlay")}
+    problems = []
+    if built != listed:
+        wanted = json.dumps(brand.extensions)
+        problems.append(f"brand.toml and BUILD list different extensions: set extensions={wanted}")
+    for name in sorted(listed - present):
+        problems.append(f"the extension {name} is listed, but has no {_EXTENSIONS}/{name}/overlay")
+    for name in sorted(present - listed):
+        problems.append(
+            f"{_EXTENSIONS}/{name} exists, but is not listed in extensions of brand.toml"
+        )
+    return problems
+
+
+def _check_containers(brand: Brand, arguments: Mapping[str, Any]) -> list[str]:
+    """Report a Containerfile or an image on which brand.toml, BUILD and the directory disagree."""
+    remedy = f"./strake brand lock {brand.directory.name}"
+    problems = []
+    exists = (brand.directory / CONTAINERFILE).exists()
+    if exists and not arguments.get("containerfile"):
+        problems.append(
+            f"{CONTAINERFILE} exists, but BUILD does not set containerfile=True: {remedy}"
+        )
+    if not exists and arguments.get("containerfile"):
+        problems.append(f"BUILD sets containerfile=True, but there is no {CONTAINERFILE}: {remedy}")
+    if not exists and (brand.directory / "Dockerfile").exists():
+        problems.append(f"Dockerfile is not built: rename it to {CONTAINERFILE}")
+    built, listed = _names(arguments, "images"), {each.name for each in brand.images}
+    if {each.rpartition(":")[2] for each in built} != listed:
+        problems.append(f"brand.toml and BUILD list different container images: {remedy}")
+    files = (brand.directory.glob(f"{_IMAGES}/*/{name}") for name in (CONTAINERFILE, "Dockerfile"))
+    present = {path.parent.name for found in files for path in found}
+    own_targets = {each.rpartition(":")[2] for each in built if ":" in each}
+    for name in sorted(listed - present - own_targets):
+        problems.append(f"the image {name} is listed, but has no {_IMAGES}/{name}/{CONTAINERFILE}")
+    for name in sorted(present - listed):
+        problems.append(
+            f"{_IMAGES}/{name} exists, but brand.toml has no [[container_image]] for it"
+        )
+    return problems
+
+
+def _check_variants(brand: Brand, arguments: Mapping[str, Any]) -> list[str]:
+    return [
+        f"brand.toml and BUILD list different {key}: ./strake brand lock {brand.directory.name}"
+        for key, listed in (("flavors", brand.flavors), ("architectures", brand.architectures))
+        if _names(arguments, key) != set(listed)
+    ]
+
+
+def _check_metal_only(brand: Brand, call: Mapping[str, Any] | None) -> list[str]:
+    if brand.metal_only == bool((call or {}).get("metal_only")):
+        return []
+    if call is None:
+        return ["metal_only needs a BUILD file with brand_image(): create a brand of your own"]
+    remedy = f"./strake brand lock {brand.directory.name}"
+    return [f"only one of brand.toml and BUILD sets metal_only: {remedy}"]
+
+
+def _check_architectures(brand: Brand) -> list[str]:
+    """Report what is built only for x86-64, and would be missing from another architecture."""
+    only_x86 = [CONTAINERFILE] if (brand.directory / CONTAINERFILE).exists() else []
+    only_x86 += [f"the container image {each.name}" for each in brand.images]
+    return [
+        f"{what} is built only for x86-64: remove it, or remove {name} from architectures"
+        for name in brand.architectures
+        for what in only_x86
+    ]
+
+
+def _check_default_config(brand: Brand) -> list[str]:
+    """Report the errors for which a machine would reject the default config."""
+    if brand.default_config is None:
+        return []
+
+    def no_download(remote: Remote) -> bytes:
+        return b'{"ignition": {"version": "3.0.0"}}'  # A config that it merges is not known yet.
+
+    context = Context(addresses=addresses.UNSUBSTITUTED)
+    findings = read(brand.default_config.read_bytes(), context, no_download).findings
+    name = brand.default_config.relative_to(brand.directory)
+    return [f"{name}: {finding}" for finding in findings if finding.level is Level.ERROR]
+
+
+def _check_symlinks(brand: Brand) -> list[str]:
+    """Report symlinks in overlays: the build copies their targets and drops dangling links."""
+    overlays = [brand.directory / name / "overlay" for name in brand.architectures]
+    ways = dict.fromkeys([*filter(None, [brand.overlay]), *overlays], "a preset")
+    ways[brand.directory / _EXTENSIONS] = "Upholds= in a drop-in file of multi-user.target"
+    return [
+        f"{path.relative_to(brand.directory)} is a symlink, which overlays do not support; "
+        f"mask a unit with an empty file, and enable a unit with {way}"
+        for directory, way in ways.items()
+        for path in sorted(directory.rglob("*"))
+        if path.is_symlink()
+    ]

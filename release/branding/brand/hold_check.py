@@ -1,0 +1,273 @@
+"""Check the package locks against a brand's holds.
+
+A *hold* is an entry of holds.toml (see `holds`). It keeps one Debian package at one version until a
+date. Every command that writes or releases a lock checks it here, by these rules:
+
+1. A hold that has expired has no effect.
+2. A held package must be locked at exactly the hold's version.
+3. The hold must name a locked package or source package, so that a typo holds nothing by mistake.
+4. A hotfix branch starts from an earlier release, which may be older than the hold. There, the
+   locked version may also be older, and a package that only the main branch has is a warning.
+5. A hotfix branch must have every hold of the main branch, unless a commit of its own removed it.
+   Otherwise a hotfix could ship the very version that the main branch avoids.
+6. A product must not move to a base that changes or removes a held package, unless that move brings
+   the package back to the held version.
+
+For example, the main branch holds podman at 5.4.2-2, and the mirror now has 5.4.3-1:
+
+    lock, on main                       keeps 5.4.2-2; `relocking` undoes a lock that has 5.4.3-1
+    cut, on a hotfix with 5.4.1-1       passes `require_met`, by rule 4
+    cut, on a hotfix with 5.4.3-1       fails: "the lock has podman 5.4.3-1, but podman is held…"
+    bump, on a hotfix without the hold  fails `require_current`, by rule 5
+    base update, to a base with 5.4.3-1 fails `require_base`, by rule 6
+
+Each check raises HoldError, and changes nothing.
+"""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from difflib import get_close_matches
+from pathlib import Path
+
+from release.branding.brand import holds
+from release.branding.brand.holds import HoldError, PackageHold
+from release.contents.artifacts import BRANDS
+from release.contents.drivers import lock as module_lock
+from release.source_tree.git import WorkTree
+from services.lib import files
+from services.lib.errors import StrakeError
+from services.lib.release.debian_version import Version
+from tools import install_lock
+from tools.debian import commands, lock, source_lock, sources
+
+_BASE_LOCK = commands.lock_path(Path())
+
+_Versions = dict[str, set[str]]
+"""The locked versions for each name that a hold can have."""
+
+
+@dataclass(frozen=True, slots=True)
+class HoldCheck:
+    """The check of a source tree.
+
+    Attributes:
+        product: the repository that the tree was merged from, if any.
+        brand: that product's brand, whose holds alone count. Otherwise those of all brands do.
+    """
+
+    root: Path
+    log: Callable[[str], None]
+    product: Path | None = None
+    brand: str = ""
+
+    def require_met(self, clone: Path | None = None) -> None:
+        """Raise HoldError if the locks of the tree, or of a clone of it, break a hold."""
+        root = clone or self.root
+        brands = self._brands(root)
+        for brand in brands:
+            if current := _in_force(brand):
+                versions = _versions(root, [brand, *brands])
+                for hold in current:
+                    self._require(hold, versions, "the lock")
+
+    def require_allowed_by(self, commit: str) -> None:
+        """Raise HoldError if the locks have a newer version than a later commit's holds allow."""
+        brands = self._brands(self.root)
+        for brand in brands:
+            for hold in _holds_at(self._own, commit, self._file(brand.name)):
+                versions = _versions(self.root, [brand, *brands])
+                if not hold.expired and hold.package in versions:
+                    _require_version(hold, versions, "this release", may_be_older=True)
+
+    def load(self) -> tuple[PackageHold, ...]:
+        """Return the holds that count, expired ones too. Raises HoldError."""
+        return holds.load(self._brands(self.root))
+
+    def require_current(self) -> None:
+        """Raise HoldError if this is a hotfix branch that never got a hold of the main branch."""
+        if not self.is_hotfix:
+            return
+        tree = self._own
+        if tree.origin() and not tree.try_fetch_origin():
+            self.log("warning: cannot reach origin, which may have newer holds")
+        for brand in self._brands(self.root):
+            if missed := _missed(tree, self._file(brand.name)):
+                raise HoldError(
+                    f"this branch lacks a hold of the main branch: {missed[0]}",
+                    "start the hotfix again from the current main branch; that keeps your commits",
+                )
+
+    @contextmanager
+    def relocking(self) -> Iterator[None]:
+        """Check the locks that a block writes, and restore the old ones if either fails."""
+        self.require_current()
+        paths = (
+            path.with_name(name)
+            for path in _lock_paths(self.root, self._brands(self.root))
+            for name in (path.name, sources.FILE, source_lock.NOTICES)
+        )
+        brands = self._brands(self.root)
+        others = (brand / name for brand in brands for name in (install_lock.FILE, "BUILD"))
+        saved = {path: path.read_bytes() if path.exists() else None for path in (*paths, *others)}
+        try:
+            yield
+            self.require_met()
+        except StrakeError:
+            for path, content in saved.items():
+                if content is None:
+                    path.unlink(missing_ok=True)
+                elif not path.exists() or path.read_bytes() != content:
+                    files.write(path, content)
+            raise
+
+    def require_base(self, bases: WorkTree, old: str, new: str) -> None:
+        """Raise HoldError if the product's move from one base commit to another breaks a hold."""
+        product = self._own.root
+        before, old_packages = _base_at(bases, old, product)
+        after, new_packages = _base_at(bases, new, product)
+        for hold in _in_force(product):
+            was, now = before.get(hold.package, set()), after.get(hold.package, set())
+            was_broken = max(was, key=Version, default="") != hold.version
+            is_repair = was_broken and hold.version in now
+            if was and not is_repair:
+                holds.refuse_moved([hold], old_packages, new_packages)
+                if was != now:
+                    raise HoldError(
+                        f"this would {'change' if now else 'remove'} {hold.package}, but {hold}",
+                        f"choose another version, or remove the hold from {holds.FILE}",
+                    )
+            self._require(hold, after, "that base")
+
+    @property
+    def is_hotfix(self) -> bool:
+        """Whether the user is on a hotfix branch."""
+        return self._own.branch().startswith("hotfix/")
+
+    @property
+    def _own(self) -> WorkTree:
+        return WorkTree(self.product or self.root)
+
+    def _require(self, hold: PackageHold, versions: _Versions, where: str) -> None:
+        if self.is_hotfix and hold.package not in versions and self._is_known_on_main(hold):
+            self.log(f"warning: the hold on {hold.package} matches no package of this branch")
+        else:
+            _require_version(hold, versions, where, may_be_older=self.is_hotfix)
+
+    def _is_known_on_main(self, hold: PackageHold) -> bool:
+        tree, path = self._own, self._file(hold.brand)
+        if not (main := _main_branch(tree, path.parent)):
+            return False
+        if self.product:  # Its repository does not have the base's locks.
+            return any(other.package == hold.package for other in _holds_at(tree, main, path))
+        brands = [BRANDS / brand.name for brand in self._brands(self.root)]
+        with _locks_at(tree, main, brands) as root:
+            return hold.package in _versions(root, [root / brand for brand in brands])
+
+    def _file(self, brand: str) -> Path:
+        """Return the path of a brand's holds in the user's repository."""
+        return Path(holds.FILE) if self.product else BRANDS / brand / holds.FILE
+
+    def _brands(self, root: Path) -> list[Path]:
+        if not self.product:
+            return sorted(path.parent for path in (root / BRANDS).glob("*/brand.toml"))
+        return [root / BRANDS / self.brand]
+
+
+def _in_force(brand: Path) -> list[PackageHold]:
+    return [hold for hold in holds.load([brand]) if not hold.expired]
+
+
+def _require_version(
+    hold: PackageHold, versions: _Versions, where: str, *, may_be_older: bool
+) -> None:
+    file = f"{hold.brand}/{holds.FILE}"
+    if hold.package not in versions:
+        close = " or ".join(get_close_matches(hold.package, versions, 3))
+        raise HoldError(
+            f"{file}: no locked package or source package is named {hold.package!r}",
+            f"did you mean {close}?" if close else "correct the name, or remove the hold",
+        )
+    newest = max(versions[hold.package], key=Version)
+    is_allowed_older = may_be_older and Version(newest) < Version(hold.version)
+    if newest != hold.version and not is_allowed_older:
+        raise HoldError(
+            f"{where} has {hold.package} {newest}, but {hold}",
+            f"git revert the update that brought it, or change the hold's version in {file}",
+        )
+
+
+def _lock_paths(root: Path, brands: Sequence[Path]) -> list[Path]:
+    native = [root / _BASE_LOCK]
+    native += (brand / name for brand in brands for name in (_BASE_LOCK.name, module_lock.FILE))
+    return [lock.for_architecture(path, name) for name in lock.ARCHITECTURES for path in native]
+
+
+def _versions(root: Path, brands: Sequence[Path]) -> _Versions:
+    """Read the locks. The first that has a name counts, and a binary goes before a source."""
+    binaries: _Versions = {}
+    origins: _Versions = {}
+    for path in filter(Path.exists, _lock_paths(root, brands)):
+        listed: _Versions = {}
+        for row in sources.load(path.with_name(sources.FILE)).sources:
+            listed.setdefault(row.source.name, set()).add(row.source.version)
+        by_pool: _Versions = {}  # The source lock leaves out the build tools.
+        for package in lock.load(path).packages:
+            binaries.setdefault(package.name, {package.version})
+            by_pool.setdefault(package.pool.split("/")[-2], set()).add(package.version)
+        origins = by_pool | listed | origins
+    if "linux" in origins:
+        origins["kernel"] = origins["linux"]
+    return origins | binaries
+
+
+def _base_at(
+    bases: WorkTree, commit: str, product: Path
+) -> tuple[_Versions, list[lock.LockedPackage]]:
+    """Return the versions of a product on a base, and the packages that this base ships."""
+    with _locks_at(bases, commit, ()) as root:
+        shipped = filter(sources.shipped_sets, lock.load(root / _BASE_LOCK).packages)
+        return _versions(root, [product]), list(shipped)
+
+
+@contextmanager
+def _locks_at(tree: WorkTree, commit: str, brands: Sequence[Path]) -> Iterator[Path]:
+    """Yield a temporary source tree that has only the locks of a commit."""
+    with tempfile.TemporaryDirectory(prefix="strake-holds-") as name:
+        root = Path(name)
+        for locked in _lock_paths(Path(), brands):
+            for path in (locked, locked.with_name(sources.FILE)):
+                if tree.has_path(commit, path):
+                    (root / path).parent.mkdir(parents=True, exist_ok=True)
+                    (root / path).write_text(tree.read(commit, path), "utf-8")
+        yield root
+
+
+def _holds_at(tree: WorkTree, commit: str, path: Path) -> tuple[PackageHold, ...]:
+    text = tree.read(commit, path) if tree.has_path(commit, path) else ""
+    return holds.parse(text.removeprefix("\ufeff"), (tree.root / path).parent.name)
+
+
+def _main_branch(tree: WorkTree, brand: Path) -> str:
+    """Return origin's main branch, or the local one if it is ahead, or "" if there is none."""
+
+    def first_with_brand(*branches: str) -> str:
+        return next((name for name in branches if tree.has_path(name, brand / "brand.toml")), "")
+
+    local = first_with_brand("main", "master")
+    main = first_with_brand("origin/HEAD", "origin/main", "origin/master") or local
+    return local if local and tree.is_ancestor(main, local) else main
+
+
+def _missed(tree: WorkTree, path: Path) -> list[PackageHold]:
+    """Return the main branch's holds that HEAD lacks, but for those that its own commits lifted."""
+    if not (main := _main_branch(tree, path.parent)):
+        return []
+    seen: set[PackageHold] = set()
+    for commit in ("HEAD", *(f"{edit.id}^" for edit in tree.log(f"{main}..HEAD", path))):
+        with suppress(HoldError):
+            seen.update(_holds_at(tree, commit, path))
+    return [hold for hold in _holds_at(tree, main, path) if not hold.expired and hold not in seen]

@@ -1,0 +1,157 @@
+"""Lock a brand's Debian packages: write its lock files, and make its BUILD file match.
+
+Each further architecture has a packages.lock in a subdirectory. install.lock is for all of them.
+
+A lock of an earlier base has no set `brand-tools`. As with that base, its packages are only
+unpacked, until the brand is locked again.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from release.branding.brand import holds, resolution, trial
+from release.branding.brand.resolution import Resolved
+from release.contents.drivers import targets as modules
+from release.source_tree import settings
+from services.lib import files
+from services.lib.release import architectures
+from services.lib.text import textfile
+from tools import install_lock, package_settings
+from tools.brand import Brand
+from tools.debian import commands, fetch
+from tools.debian import lock as locks
+from tools.debian.errors import LockError
+from tools.debian.lock import NATIVE, Lock
+from tools.install.step import BRAND, TOOLS
+
+FILE = "packages.lock"
+CONTAINERFILE = "Containerfile"
+
+_EMPTY_LOCK = Lock(0, (), (), {})
+_PLAIN_CALL = re.compile(
+    r"^brand_image\((?:\s*(?:"
+    r"(?:packages|dpkg|kernel|containerfile|modules|module_packages|metal_only)=\w+"
+    r"|(?:extensions|flavors|architectures|without)=\[[^\]]*\]|images=\[[^\]:]*\]),?)*\s*\)",
+    re.MULTILINE,
+)
+
+
+def lock_packages(
+    root: Path,
+    store: Path,
+    brand: Brand,
+    note: Callable[[str], None],
+    keep_versions: bool = False,
+    all_holds: Sequence[holds.PackageHold] = (),
+) -> Lock:
+    """Resolve the brand's packages, and write its locks and BUILD file. Return the x86-64 lock.
+
+    With `keep_versions`, packages are only added and removed. `note` receives what the vendor
+    should know, such as the services that no preset enables.
+
+    Raises:
+        BrandPackagesError: the packages cannot be resolved.
+        StrakeError: a download or the trial installation failed. Nothing is written then.
+    """
+    found: dict[str, Resolved] = {}
+    for name in debian_architectures(brand) if brand.packages else ():
+        base, before = locks.load(commands.lock_path(root, name)), load_brand_lock(brand, name)
+        catalogue = commands.open_catalogue(root, store, architecture=name)
+        from_archives = [package for package in before.packages if not package.local_path]
+        held = from_archives if keep_versions else holds.kept(all_holds, from_archives, catalogue)
+        resolved = resolution.resolve_packages(root, brand, base, catalogue, held)
+        fetch.ensure(resolved.lock.packages, store)  # The mirror may drop them before a build.
+        # Keep the old lock if only the mirror's date has changed.
+        is_same = replace(resolved.lock, suites=before.suites) == before
+        found[name] = replace(resolved, lock=before) if is_same else resolved
+    new = {name: resolved.lock for name, resolved in found.items()}
+    replaced = {package for resolved in found.values() for package in resolved.replaced}
+    for line in record_installation(root, store, brand, new, replaced):
+        note(line)
+    for name in locks.ARCHITECTURES:
+        path = lock_path(brand, name)
+        if name in new:
+            path.parent.mkdir(exist_ok=True)
+            files.write(path, locks.dump(new[name]).encode())
+        else:
+            path.unlink(missing_ok=True)
+    update_build_file(brand)
+    return new.get(NATIVE, _EMPTY_LOCK)
+
+
+def record_installation(
+    root: Path, store: Path, brand: Brand, new: Mapping[str, Lock], replaced: Iterable[str]
+) -> list[str]:
+    """Bring install.lock up to date with the locks `new`. Return notes. Raises StrakeError."""
+    if any(TOOLS in lock.sets for lock in new.values()):
+        return trial.record(root, store, brand, new, replaced)
+    path = brand.directory / install_lock.FILE
+    if path.exists():  # The IDs stay reserved.
+        ids = replace(install_lock.load(path), privileged=(), replaced=())
+        files.write(path, install_lock.dump(ids).encode())
+    return []
+
+
+def debian_architectures(brand: Brand) -> tuple[str, ...]:
+    """Return Debian's names of all architectures of a brand."""
+    return (NATIVE, *(architectures.named(name).debian for name in brand.architectures))
+
+
+def lock_path(brand: Brand, architecture: str = NATIVE) -> Path:
+    """Return the path of a brand's lock for an architecture. The file need not exist."""
+    return locks.for_architecture(brand.directory / FILE, architecture)
+
+
+def load_brand_lock(brand: Brand, architecture: str = NATIVE) -> Lock:
+    """Return a brand's lock, or an empty lock if the file is missing or invalid."""
+    try:
+        return locks.load(lock_path(brand, architecture))
+    except LockError:
+        return _EMPTY_LOCK
+
+
+def uses_dpkg(brand: Brand) -> bool:
+    """Return whether the brand's lock is one with which dpkg installs its packages."""
+    return bool(brand.packages) and TOOLS in load_brand_lock(brand).sets
+
+
+def update_build_file(brand: Brand) -> None:
+    """Make the `brand_image()` call in BUILD match brand.toml, unless the vendor customised it."""
+    path = brand.directory / "BUILD"
+    added = {"packages": brand.packages, "dpkg": uses_dpkg(brand), "kernel": brand.kernel_fragments}
+    own_file = (brand.directory / CONTAINERFILE).exists()
+    arguments = [f"{name}=True" for name in added if added[name]]
+    arguments += [f"extensions={json.dumps(brand.extensions)}"] if brand.extensions else []
+    arguments += ["containerfile=True"] if own_file else []
+    arguments += [f"images={json.dumps([e.name for e in brand.images])}"] if brand.images else []
+    arguments += [f"flavors={json.dumps(brand.flavors)}"] if brand.flavors else []
+    arguments += [f"architectures={json.dumps(brand.architectures)}"] if brand.architectures else []
+    arguments += ["metal_only=True"] if brand.metal_only else []
+    arguments += [f"without={json.dumps(brand.removed.parts)}"] if brand.removed.parts else []
+    arguments += modules.arguments(brand)
+    modules.update_extensions(brand)
+    call = f"brand_image({', '.join(arguments)})"
+    before = textfile.read(path)
+    if (after := _PLAIN_CALL.sub(call, before)) != before:
+        settings.rewrite(path, after)
+
+
+def lock_is_stale(root: Path, brand: Brand) -> bool:
+    """Return whether the brand's lock is missing or was generated for a different package list.
+
+    Raises:
+        LockError: the lock or packages.toml cannot be read.
+    """
+    paths = [lock_path(brand, name) for name in debian_architectures(brand)]
+    if not all(map(Path.is_file, paths)) or not brand.packages:
+        return True
+    current = [wanted := resolution.digests(root, brand)]
+    has_own_packages = brand.archives or any(map(package_settings.is_file, brand.packages))
+    if not has_own_packages and not brand.removed.packages:
+        current.append({BRAND: wanted[BRAND]})  # The lock of an earlier base.
+    return any(locks.load(path).wanted not in current for path in paths)

@@ -1,0 +1,158 @@
+"""Tests of `lock` against fake archives, with the real apt and gpgv."""
+
+import shutil
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+
+from release.branding.brand import create, find_inconsistencies, lock_packages
+from release.branding.brand.resolution import BrandPackagesError, resolve_packages
+from tests.harness.programs import programs
+from tools.debian import commands, fetch, local_files, testkit
+from tools.debian import lock as locks
+from tools.debian.errors import PackageError
+from tools.package_settings import AptArchive, Removed
+
+BASE = """
+[[suite]]
+name = "stable"
+archive = "debian"
+[sets.image.packages]
+systemd = ""
+git = ""
+systemd-timesyncd = ""
+[sets.image.omit]
+perl = ""
+perl-base = ""
+"""
+
+
+class Vendor:
+    def __init__(self, folder, key):
+        self.root, self.store, self.key = folder / "root", folder / "store", key
+        self.debian = testkit.Archive(folder / "mirror", date=datetime.now(UTC))
+        self.own = testkit.Archive(folder / "own", date=datetime.now(UTC))
+        for name, fields in {
+            "systemd": {},
+            "git": {"depends": "perl"},
+            "systemd-timesyncd": {"provides": "time-daemon", "conflicts": "time-daemon"},
+            "chrony": {"provides": "time-daemon", "conflicts": "time-daemon"},
+            "other-init": {"conflicts": "systemd"},
+            "modern": {"depends": "systemd (>= 2)"},
+            "perl": {},
+            "perl-base": {"essential": "yes"},
+            "postgresql": {"depends": "perl"},
+            "htop": {},
+        }.items():
+            self.debian.add(name, **fields)
+        self.debian.publish(key)
+        (self.root / "os/packages/keys").mkdir(parents=True)
+        shutil.copy(key.public, self.root / "os/packages/keys/test.asc")
+        commands.package_list_path(self.root).write_text(BASE)
+        self.brand = create(self.root, "acme")
+        (self.brand.directory / "packages").mkdir()
+
+    def resolve(self, *packages, **changes):
+        brand = replace(self.brand, packages=packages, **changes)
+        base = locks.load(commands.lock_path(self.root))
+        return resolve_packages(
+            self.root, brand, base, commands.open_catalogue(self.root, self.store)
+        )
+
+    def names(self, *packages, **changes):
+        return [package.name for package in self.resolve(*packages, **changes).lock.packages]
+
+    def deb(self, name="agent", **fields):
+        control = {"Package": name, "Version": "1", "Architecture": "all", **fields}
+        (self.brand.directory / f"packages/{name}.deb").write_bytes(testkit.deb(control, []))
+        return f"packages/{name}.deb"
+
+    def archive(self, key):
+        self.own.publish(key)
+        shutil.copy(self.key.public, self.brand.directory / "packages/acme.asc")
+        return (
+            AptArchive(
+                "acme", f"file://{self.own.root}/debian", "stable", ("main",), "packages/acme.asc"
+            ),
+        )
+
+
+@pytest.fixture(scope="module")
+def key(tmp_path_factory):
+    with testkit.signing_key(tmp_path_factory.mktemp("key")) as made:
+        yield made
+
+
+@pytest.fixture
+def vendor(tmp_path, key, monkeypatch):
+    made = Vendor(tmp_path, key)
+    monkeypatch.setenv("PATH", str(programs("resolve")))
+    monkeypatch.setenv("STRAKE_DEBIAN_MIRROR", str(made.debian.root))
+    commands.lock(made.root, made.store)
+    return made
+
+
+def test_the_bases_omissions_do_not_apply_and_essential_packages_come_along(vendor):
+    assert vendor.names("htop") == ["htop", "perl-base"]
+    assert vendor.names("postgresql", "git") == ["perl", "perl-base", "postgresql"]
+
+
+def test_a_rival_replaces_an_optional_package(vendor):
+    assert vendor.resolve("chrony").replaced == ("systemd-timesyncd",)
+    assert vendor.resolve("chrony", removed=Removed(packages=("systemd-timesyncd",))).replaced == ()
+
+
+@pytest.mark.parametrize(
+    ("package", "problem"),
+    [
+        ("other-init", "conflict with systemd, which the system needs"),
+        ("modern", r"modern : Depends: systemd \(>= 2\)"),
+        ("htpo", "there is no package htpo"),
+    ],
+)
+def test_what_cannot_be_installed_is_named(vendor, package, problem):
+    vendor.debian.add("systemd", version="2")
+    vendor.debian.publish(vendor.key)
+    with pytest.raises(BrandPackagesError, match=problem) as caught:
+        vendor.resolve(package)
+    assert "brand.toml" in caught.value.hint
+
+
+def test_a_deb_file_is_locked_by_its_hash(vendor, tmp_path):
+    brand = replace(vendor.brand, packages=(vendor.deb(Depends="htop,\n perl"),))
+    lock = lock_packages(vendor.root, vendor.store, brand, print)
+    assert [package.name for package in lock.packages] == ["agent", "htop", "perl", "perl-base"]
+    assert find_inconsistencies(vendor.root, brand) == []
+    local_files.add_to_store(lock.packages, brand.directory, tmp_path / "empty")
+    assert fetch.ensure(lock.packages, tmp_path / "empty")["agent"].is_file()
+
+    vendor.deb(Depends="htop")
+    assert "packages.lock does not match" in find_inconsistencies(vendor.root, brand)[0]
+    with pytest.raises(PackageError, match="has changed since it was locked"):
+        local_files.add_to_store(lock.packages, brand.directory, vendor.store)
+
+
+def test_a_deb_file_must_fit_the_image(vendor):
+    with pytest.raises(BrandPackagesError, match="is for arm64"):
+        vendor.resolve(vendor.deb(Architecture="arm64"))
+    with pytest.raises(BrandPackagesError, match="the base has the package git"):
+        vendor.resolve(vendor.deb("git"))
+
+
+def test_an_archive_supplies_packages_but_cannot_change_the_base(vendor, key, tmp_path):
+    vendor.own.add("agent", version="2:1.0", depends="htop, systemd")
+    vendor.own.add("systemd", version="99")
+    agent, *others = vendor.resolve("agent", archives=vendor.archive(key)).lock.packages
+    assert [package.name for package in others] == ["htop", "perl-base"]
+    assert locks.packages_from([agent.as_dict()], "lock") == (agent,)
+    assert not agent.is_debian
+    assert fetch.ensure([agent], tmp_path / "empty")["agent"].is_file()
+
+
+def test_an_archive_with_another_key_is_refused(vendor, tmp_path):
+    vendor.own.add("agent")
+    with testkit.signing_key(tmp_path / "other", "Other") as other:
+        archives = vendor.archive(other)
+    with pytest.raises(BrandPackagesError, match=r"the apt archive acme: .* not by a key"):
+        vendor.resolve("agent", archives=archives)

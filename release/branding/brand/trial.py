@@ -1,0 +1,277 @@
+"""Install a brand's locked packages on trial, and record in install.lock what their scripts do.
+
+A build runs the scripts once, and trusts the result. So this runs them twice, and refuses a file
+that differs: it is a key or an identity that all machines would share, and no build could
+reproduce it. For example, dropbear makes /etc/dropbear/dropbear_rsa_host_key. `lock` names that
+file until a `[[first_boot]]` table of brand.toml lists it.
+
+The results are kept in the store, so locking the same packages again takes no time.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import shutil
+import tempfile
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+from release.branding.brand.resolution import BrandPackagesError
+from services.lib import files
+from services.lib.release import architectures
+from services.lib.text import textfile
+from services.lib.text.plural import counted
+from tools import install_lock
+from tools.brand import Brand
+from tools.debian import commands, local_files
+from tools.debian import lock as locks
+from tools.debian.lock import NATIVE, Lock
+from tools.image.rootfs import installed, overlays, presets, sysusers
+from tools.image.rootfs.installed import Installed
+from tools.image.rootfs.units import SYSTEM
+from tools.image.tree import layers
+from tools.image.tree.nodes import Node
+from tools.install import rules, step
+from tools.install_lock import InstallLock
+from tools.sandbox.step import StepSpec
+
+_CACHE = "install-trials"
+_KEPT_TRIALS = 12
+_MAX_LISTED = 12
+_BASE_CONFIG = ("tree.toml", "overlay/etc", "overlay/usr/lib/sysusers.d")
+_METAL_ACCOUNTS = Path("os/metal/overlay/usr/lib/sysusers.d")
+_HELPERS = {
+    "etc/logrotate.d": ("logrotate", "the logs of {} grow without limit"),
+    "etc/cron.d": ("cron", "the periodic jobs of {} do not run"),
+}
+"""The directories whose files need a package that Debian installs by default."""
+
+
+def record(
+    root: Path,
+    store: Path,
+    brand: Brand,
+    resolved: Mapping[str, Lock],
+    replaced: Iterable[str],
+) -> list[str]:
+    """Try the locks of each architecture, and write install.lock. Return notes for the vendor.
+
+    Raises:
+        StrakeError: the installation fails, or gives another result each time.
+    """
+    path = brand.directory / install_lock.FILE
+    before = install_lock.load(path)
+    ids = replace(before, replaced=tuple(sorted(replaced)))
+    ids = ids.with_fixed(*_defined_by_hand(brand))
+    privileged: set[str] = set()
+    notes: list[str] = []
+    for architecture in resolved:
+        trial = _Trial(root, store, brand, resolved, architecture)
+        layer, ids = trial.run(ids)
+        privileged.update(layer.privileged)
+        notes += _notes(root, brand, layer)
+    ids = replace(ids, privileged=tuple(sorted(privileged)))
+    if ids != before:
+        files.write(path, install_lock.dump(ids).encode())
+    return [*_changes(before, ids), *dict.fromkeys(notes)]
+
+
+@dataclass(frozen=True, slots=True)
+class _Trial:
+    """The installation for one architecture."""
+
+    root: Path
+    store: Path
+    brand: Brand
+    resolved: Mapping[str, Lock]
+    architecture: str
+
+    def run(self, ids: InstallLock) -> tuple[Installed, InstallLock]:
+        """Return the layer, and `ids` with its accounts. Raises StrakeError."""
+        first = self._install(ids, vary=False)
+        users, groups = [user.name for user, _ in first.report.users], first.report.groups
+        uids, gids = _metal_ids(self.root)
+        with_new = ids.with_fixed(
+            {name: uids[name] for name in users if name in uids},
+            {name: gids[name] for name in groups if name in gids},
+        ).with_new(users, groups)
+        second = self._install(with_new, vary=True)
+        different = self._differences(first, second)
+        if (
+            with_new != ids
+            and different
+            and any(_holds_new_id(second, path, ids, with_new) for path in different)
+        ):
+            first = self._install(with_new, vary=False)
+        if different := self._differences(first, second):
+            raise _unrepeatable(different)
+        return second, with_new
+
+    def _differences(self, first: Installed, second: Installed) -> list[str]:
+        architecture = architectures.DEFAULT if self.architecture == NATIVE else architectures.ARM64
+        own = overlays.read(self.brand.directory, self.brand.overlay, architecture, "brand")
+        paths = (first.nodes.keys() | second.nodes.keys()) - {
+            node.path for node in own if node.blob
+        }
+        return sorted(
+            path
+            for path in paths
+            if _signature(first.nodes.get(path)) != _signature(second.nodes.get(path))
+        )
+
+    def _install(self, ids: InstallLock, *, vary: bool) -> Installed:
+        cache = self.store / _CACHE
+        cache.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=cache, prefix=".") as name:
+            spec = self._spec(Path(name), ids, vary=vary)
+            result = cache / _key(spec, Path(name))
+            if not result.exists():
+                packages = self.resolved[self.architecture].packages
+                for package in packages:
+                    if package.local_path:
+                        copy = spec.inputs[local_files.INPUT] / package.local_path
+                        copy.parent.mkdir(exist_ok=True)
+                        files.link_or_copy(self.brand.directory / package.local_path, copy)
+                step.build(spec, self.store, lambda _: None)
+                spec.out.replace(result)
+        result.touch()
+        for old in sorted(cache.glob("[!.]*"), key=lambda path: -path.stat().st_mtime)[
+            _KEPT_TRIALS:
+        ]:
+            shutil.rmtree(old, ignore_errors=True)
+        return installed.load(result).without(self.brand.first_boot)
+
+    def _spec(self, work: Path, ids: InstallLock, *, vary: bool) -> StepSpec:
+        """Write the inputs that Pants would give the step, but for the .deb files."""
+        base = locks.load(commands.lock_path(self.root, self.architecture))
+        own = self.resolved[self.architecture]
+        sets = {step.TOOLS: own, step.IMAGE: base, step.BRAND: own}
+        if self.architecture != NATIVE:
+            sets[step.EMULATOR] = self.resolved[NATIVE]
+        for name, lock in sets.items():
+            (work / f"{name}.json").write_text(locks.dump_packages(lock.subset(name)))
+        inputs = {name: work / name for name in ("install", "base-config", local_files.INPUT)}
+        shutil.copytree(
+            self.root / rules.DIRECTORY, inputs["install"], copy_function=shutil.copyfile
+        )
+        for name in _BASE_CONFIG:
+            source, copy = self.root / "os/rootfs" / name, inputs["base-config"] / name
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            if source.is_dir():
+                shutil.copytree(source, copy)
+            else:
+                shutil.copy(source, copy)
+        inputs[local_files.INPUT].mkdir()
+        text = install_lock.dump(replace(ids, privileged=()))
+        (inputs[local_files.INPUT] / install_lock.FILE).write_text(text)
+        tools, *debs = (work / f"{name}.json" for name in sets)
+        return StepSpec(
+            name="trial",
+            program=step.__name__,
+            tools=tools,
+            debs=tuple(debs),
+            inputs=inputs,
+            params={"vary": vary},
+            epoch=max(lock.dates.get(name, lock.epoch) for name, lock in sets.items()),
+            out=work / "out",
+        )
+
+
+def _key(spec: StepSpec, work: Path) -> str:
+    """Return a hash of a trial's inputs, and of the code that installs."""
+    code = [*Path(step.__file__).parent.glob("*.py"), Path(installed.__file__)]
+    digest = hashlib.sha256(f"{spec.params} {spec.epoch}".encode())
+    for path in (*sorted(work.rglob("*")), *sorted(code)):
+        if path.is_file():
+            digest.update(f"{path.name} {files.sha256(path)}\n".encode())
+    return digest.hexdigest()[:32]
+
+
+def _holds_new_id(layer: Installed, path: str, old: InstallLock, new: InstallLock) -> bool:
+    """Return whether a file may differ only because the first installation had no ID for it."""
+    numbers = {*new.users.values(), *new.groups.values()} - {
+        *old.users.values(),
+        *old.groups.values(),
+    }
+    node = layer.nodes.get(path)
+    data = node.blob.read() if node and node.blob else b""
+    return any(b"%d" % number in data for number in numbers)
+
+
+def _signature(node: Node | None) -> tuple[object, ...]:
+    return (*layers.signature(node), node.owner) if node else ()
+
+
+def _unrepeatable(paths: list[str]) -> BrandPackagesError:
+    lines = [f"\n  /{path}" for path in paths[:_MAX_LISTED]]
+    if len(paths) > _MAX_LISTED:
+        lines.append(f"\n  and {len(paths) - _MAX_LISTED} more")
+    return BrandPackagesError(
+        f"the packages' scripts make {counted(len(paths), 'file')} again at each installation,"
+        f" as they do with keys and databases:{''.join(lines)}",
+        "all machines would share them; list them in a [[first_boot]] table of brand.toml, with a"
+        " command that makes them on each machine",
+    )
+
+
+def _defined_by_hand(brand: Brand) -> tuple[dict[str, int], dict[str, int]]:
+    """Return the UIDs and GIDs in the brand's own sysusers.d files and in its Containerfile."""
+    paths = [
+        path
+        for path in sorted(brand.directory.rglob("*.conf"))
+        if "sysusers" in str(path.relative_to(brand.directory))
+        and path.relative_to(brand.directory).parts[0] not in ("dist", "extensions", "images")
+    ]
+    paths += brand.directory.glob("Containerfile")
+    return sysusers.fixed_ids("\n".join(map(textfile.read, paths)))
+
+
+def _metal_ids(root: Path) -> tuple[dict[str, int], dict[str, int]]:
+    return sysusers.fixed_ids(
+        "\n".join(map(textfile.read, (root / _METAL_ACCOUNTS).glob("*.conf")))
+    )
+
+
+def _changes(before: InstallLock, after: InstallLock) -> Iterator[str]:
+    for name in sorted(set(after.replaced) - set(before.replaced)):
+        yield f"{name} is left out of the image, because one of your packages replaces it"
+    if users := [
+        f"{name} ({uid})" for name, uid in after.users.items() if name not in before.users
+    ]:
+        yield f"new users in {install_lock.FILE}: {', '.join(users)}"
+    if privileged := sorted(set(after.privileged) - set(before.privileged)):
+        yield f"these programs run with privileges, as on Debian: {', '.join(privileged)}"
+
+
+def _notes(root: Path, brand: Brand, layer: Installed) -> Iterator[str]:
+    if idle := _not_enabled(root, brand, layer.report.enabled):
+        path = f"overlay/{SYSTEM.presets}/05-{brand.id}.preset"
+        lines = "".join(f"\n  enable {unit}" for unit in idle)
+        yield f"Debian would enable these units, but no preset does; choose in {path}:{lines}"
+    for folder, (helper, effect) in _HELPERS.items():
+        users = {node.origin for path, node in layer.nodes.items() if path.startswith(f"{folder}/")}
+        users &= set(layer.report.packages)
+        if users and helper not in layer.report.packages:
+            yield f"without the package {helper}, {effect.format(', '.join(sorted(users)))}"
+
+
+def _not_enabled(root: Path, brand: Brand, units: Iterable[str]) -> list[str]:
+    """Return those of the units for which neither the brand nor the base has made a choice."""
+    folders = [root / "os/rootfs/overlay", *filter(None, [brand.overlay])]
+    paths = [path for folder in folders for path in (folder / SYSTEM.presets).glob("*.preset")]
+    rules_of_presets = presets.parse_presets({path.name: textfile.read(path) for path in paths})
+    choices = [rule for rule in rules_of_presets if (rule.action, rule.pattern) != ("disable", "*")]
+    script = "".join(map(textfile.read, brand.directory.glob("Containerfile")))
+    return [
+        unit
+        for unit in units
+        if not any(
+            fnmatchcase(name, rule.pattern)
+            for rule in choices
+            for name in (unit, presets.template(unit))
+        )
+        and not re.search(rf"systemctl .*\b{re.escape(unit.removesuffix('.service'))}\b", script)
+    ]

@@ -1,0 +1,304 @@
+"""Sync a product into its merged tree before a command runs there, and sync changes back after.
+
+The state of the last sync is stored in a JSON file next to the merged tree, because commands may
+run concurrently or be killed.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+
+from release.branding.product import settings
+from release.branding.product.bases import BaseCache
+from release.branding.product.errors import ProductError
+from release.branding.product.history import VERSION, History
+from release.branding.product.settings import Settings
+from release.contents.artifacts import BRANDS
+from release.source_tree import versions
+from release.source_tree.git import GitError, WorkTree
+from services.lib import files
+from services.lib.runtime import locks
+
+_PRIVATE = Path("trust/private")
+"""The directory of private keys. It is symlinked, so that the keys are never copied."""
+
+_REPOSITORY = Path("dist/repository")
+"""The release repository, which is stored in the product's directory.
+
+Everything else in `dist` can be rebuilt. It stays in the merged tree, and the product has symlinks.
+"""
+
+FileStat = list[int]
+"""The mtime, size and mode of a file, used to detect changes."""
+
+
+@dataclass(slots=True)
+class SyncRecord:
+    """The persisted state of the last sync. The field names are JSON keys.
+
+    Attributes:
+        head: the product's commit.
+        whole: the corresponding merged commit.
+        commits: the merged commit for each product commit.
+        files: for each file, its stat in the product and its stat in the merged tree.
+    """
+
+    head: str = ""
+    whole: str = ""
+    commits: dict[str, str] = field(default_factory=dict)
+    files: dict[str, tuple[FileStat, FileStat]] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class MergedTree:
+    """A product's repository together with its merged tree in the cache."""
+
+    settings: Settings
+    product: WorkTree
+    merged: WorkTree
+
+    @classmethod
+    def of(cls, root: Path, cache: Path) -> MergedTree:
+        """Open the product in `root`. Raises ProductError if strake.toml is invalid."""
+        found = settings.load(root)
+        key = hashlib.sha256(os.fsencode(root.resolve() / found.name)).hexdigest()[:16]
+        return cls(found, WorkTree(root), WorkTree(cache / "products" / key))
+
+    def sync(self, local_source: Path) -> None:
+        """Update the merged tree to match the product, including uncommitted changes.
+
+        `local_source` is a clone or unpacked package. If it has the base, nothing is downloaded.
+
+        Raises:
+            ProductError: a change of the base in strake.toml is not committed, or syncing back the
+                changes of an earlier command failed.
+            GitError: the base cannot be fetched.
+        """
+        with self._locked_record() as record:
+            self._sync_back(record)
+            self.merged.init()
+            record.head = self.merged.fetch(self.product.root, self.product.head())
+            history = self._history(record)
+            for base in sorted(history.bases(record.head) | {self.settings.base.commit}):
+                self._ensure_base(base, local_source)
+            if history.base(record.head) != self.settings.base.commit:
+                raise ProductError(
+                    f"{settings.FILE} has an uncommitted change of the base",
+                    "commit it",
+                    command=f"git commit -m 'Change the base' {settings.FILE}",
+                )
+            record.whole = history.to_merged(record.head)
+            if _head(self.merged) != record.whole or not self._is_populated():
+                self.merged.check_out(record.whole)
+                self._protect_base()
+            (self.product.root / "dist").mkdir(exist_ok=True)
+            link = self.merged.root / "dist" / f"repository-{self.settings.name}"
+            _link(link, self.product.root.resolve() / _REPOSITORY)
+            record.files = dict(self._copy_product_files())
+
+    def sync_back(self) -> None:
+        """Copy a command's commits and file changes from the merged tree to the product.
+
+        Raises:
+            ProductError: the command changed the base, or conflicts with a concurrent change to the
+                product.
+            GitError: the commits cannot be copied.
+        """
+        with self._locked_record() as record:
+            self._sync_back(record)
+
+    def product_commit(self, merged: str) -> str:
+        """Return the product's commit for a merged one, or "" if no branch or tag has it.
+
+        Raises:
+            ProductError, GitError: see `sync_back`.
+        """
+        with self._locked_record() as record:
+            self._sync_back(record)
+
+            def known() -> str:
+                found = (own for own, each in record.commits.items() if each == merged)
+                return next(filter(self.product.has_commit, found), "")
+
+            for tip in () if self.merged.has_commit(merged) and known() else self.product.tips():
+                if tip not in record.commits and self.product.has_path(tip, Path(settings.FILE)):
+                    with suppress(ProductError, GitError):  # Another branch's base may be gone.
+                        self._translate(record, tip)
+                    if known():
+                        break
+            return known()
+
+    def merged_commit(self, own: str) -> str:
+        """Return the merged commit for one of the product. Raises ProductError, GitError."""
+        with self._locked_record() as record:
+            return self._translate(record, own)
+
+    def _translate(self, record: SyncRecord, commit: str) -> str:
+        history = self._history(record)
+        self.merged.fetch(self.product.root, commit)
+        for base in sorted(history.bases(commit)):
+            self._ensure_base(base, self.merged.root)
+        return history.to_merged(commit)
+
+    def _sync_back(self, record: SyncRecord) -> None:
+        if not record.whole or not self._is_populated():
+            return
+        self._sync_commits_back(record)
+        for built in (self.merged.root / "dist").glob("[!.]*"):
+            if not built.is_symlink():
+                _link(self.product.root / "dist" / built.name, built)
+        merged_files = dict(self._merged_files())
+        for name in sorted(record.files.keys() | merged_files.keys()):
+            self._sync_file_back(record, name, merged_files.get(name))
+
+    def _sync_commits_back(self, record: SyncRecord) -> None:
+        end, history = self.merged.head(), self._history(record)
+        known = set(record.commits.values())
+        new = [each for each in self.merged.ancestry(f"{record.whole}..{end}") if each not in known]
+        translated = [history.to_product(each) for each in new]
+        if not translated:
+            return
+        if self.product.head() == record.head:
+            self.product.fast_forward(self.product.fetch(self.merged.root, translated[-1]))
+        elif translated[-1] not in self.product.ancestry("HEAD"):
+            raise ProductError(
+                f"HEAD of {self.product.root} moved while the command was running",
+                "merge the command's commits",
+                command=f"git pull --no-rebase {self.merged.root} {translated[-1]}",
+            )
+        record.head, record.whole = translated[-1], end
+
+    def _sync_file_back(self, record: SyncRecord, name: str, in_merged: Path | None) -> None:
+        in_product = self.product.root / name
+        product_stat, merged_stat = record.files.get(name, (None, None))
+        if _stat(in_merged) == merged_stat:
+            return
+        if _stat(in_product) != product_stat and (
+            in_merged is None or not _same(in_product, in_merged)
+        ):
+            raise ProductError(
+                f"{name} was changed both in the product and by a running command",
+                f"compare with the command's version: {in_merged or 'it removed the file'}",
+            )
+        if in_merged is None:
+            in_product.unlink(missing_ok=True)
+            record.files.pop(name)
+        else:
+            record.files[name] = _copy(in_merged, in_product)[::-1]
+
+    def _copy_product_files(self) -> Iterator[tuple[str, tuple[FileStat, FileStat]]]:
+        """Copy the product's files into the merged tree, and remove files that were deleted."""
+        private = self._merged_path(str(_PRIVATE))
+        (self.product.root / _PRIVATE).mkdir(mode=0o700, parents=True, exist_ok=True)
+        _link(private, (self.product.root / _PRIVATE).resolve())
+        names = [each for each in self.product.files() if not (self.product.root / each).is_dir()]
+        for each, path in self._merged_files():
+            if each not in names and each != VERSION:
+                path.unlink()
+                with suppress(OSError):  # The first directory that is not empty ends this.
+                    os.removedirs(path.parent)
+        for each in names:
+            in_product, in_merged = self.product.root / each, self._merged_path(each)
+            before, after = _stat(in_product), _stat(in_merged)
+            stats = (before, after) if before and before == after else _copy(in_product, in_merged)
+            yield each, stats
+
+    def _merged_files(self) -> Iterator[tuple[str, Path]]:
+        """Yield the product-relative name and the path of each product file in the merged tree."""
+        top = self._merged_path("")
+        for folder, folders, names in os.walk(top):
+            links = [each for each in folders if (Path(folder) / each).is_symlink()]
+            for each in (*names, *links):
+                path = Path(folder) / each
+                if path != top / _PRIVATE:
+                    yield str(path.relative_to(top)), path
+        yield VERSION, self._merged_path(VERSION)
+
+    def _merged_path(self, file: str) -> Path:
+        own = BRANDS / self.settings.name / file
+        return self.merged.root / (versions.FILE if file == VERSION else own)
+
+    def _history(self, record: SyncRecord) -> History:
+        return History(self.merged, self.settings.name, record.commits)
+
+    def _is_populated(self) -> bool:
+        """Return False if the cache was cleared, so that missing files do not count as deleted."""
+        return self._merged_path(settings.FILE).exists()
+
+    def _protect_base(self) -> None:
+        """Make the files of the base read-only, because edits to them would be lost."""
+        brand_dir, version_file = self._merged_path(""), self._merged_path(VERSION)
+        for path in (self.merged.root / name for name in self.merged.files()):
+            if not path.is_relative_to(brand_dir) and path != version_file:
+                path.chmod(path.stat().st_mode & ~0o222)
+
+    def _ensure_base(self, base: str, local_source: Path) -> None:
+        if self.merged.has_commit(base):
+            return
+        for clone in (self.product, WorkTree(local_source)):
+            if (clone.root / ".git").exists() and clone.has_commit(base):
+                self.merged.fetch(clone.root, base)
+                return
+        bases = BaseCache(self.merged)
+        if self.settings.sources:
+            bases.from_git(self.settings.sources, base)
+        elif bases.from_package(local_source).commit != base:
+            raise ProductError(
+                f"base {base[:12]} is not in this clone, and differs from the installed package",
+                "run git push --tags in the clone that added it, then git fetch --tags here",
+            )
+
+    @contextmanager
+    def _locked_record(self) -> Iterator[SyncRecord]:
+        """Lock the merged tree and yield its sync record, which is saved if the block succeeds."""
+        self.merged.root.mkdir(parents=True, exist_ok=True)
+        path = self.merged.root.with_suffix(".json")
+        with locks.held(self.merged.root.with_suffix(".lock"), create=0o666):
+            exists = path.exists() and (self.merged.root / ".git").exists()
+            record = SyncRecord(**json.loads(path.read_text())) if exists else SyncRecord()
+            yield record
+            files.write(path, json.dumps(asdict(record)).encode())
+
+
+def _link(path: Path, target: Path) -> None:
+    if path.is_symlink() and path.readlink() != target:
+        path.unlink()
+    if not os.path.lexists(path):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.symlink_to(target)
+
+
+def _stat(path: Path | None) -> FileStat | None:
+    try:
+        found = path.lstat() if path else None
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    return [found.st_mtime_ns, found.st_size, found.st_mode] if found else None
+
+
+def _same(one: Path, other: Path) -> bool:
+    return one.is_file() and other.is_file() and files.sha256(one) == files.sha256(other)
+
+
+def _copy(source: Path, target: Path) -> tuple[FileStat, FileStat]:
+    """Atomically copy a file or symlink, and return the stats of the source and the target."""
+    target.parent.mkdir(parents=True, exist_ok=True)
+    temporary = target.with_name(f".{target.name}.{os.getpid()}")
+    shutil.copy2(source, temporary, follow_symlinks=False)
+    temporary.replace(target)
+    stats = _stat(source), _stat(target)
+    assert stats[0] and stats[1]
+    return stats[0], stats[1]
+
+
+def _head(tree: WorkTree) -> str:
+    with suppress(GitError):
+        return tree.head()
+    return ""
