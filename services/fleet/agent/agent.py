@@ -20,6 +20,7 @@ from services.fleet.agent.continuity import PersistentStorage, RegistryLossGuard
 from services.fleet.agent.last_address import LastAddress
 from services.fleet.agent.reconcile import (
     LINGER_S,
+    RUNNING,
     STOP_FRACTION,
     Linger,
     Load,
@@ -54,6 +55,8 @@ _LEASE_FRACTION = 0.9
 """The lease TTL as a fraction of `agent_ttl`, because etcd extends leases when its leader fails."""
 _DELAY_PER_UNIT_S, _MAX_DELAY_S = 0.00025, 0.2
 """The delay between reconciliations: per assigned unit, and at most."""
+_SHUTDOWN_REPORT_S = 2.0
+"""A registry that does not respond delays a shutdown by this much."""
 _SYSTEMD_RETRY_S = 5.0
 """The delay before retrying an action that systemd rejected."""
 
@@ -162,6 +165,28 @@ class Agent:
             await until_first_error(*(self._run_steps(name, steps) for name in names))
             if not names:
                 await asyncio.sleep(RETRY_DELAY_S)
+
+    async def report_shutdown(self) -> None:
+        """After `run` has ended, report that systemd is stopping all units.
+
+        Otherwise they would count as healthy, and keep their DNS records, until the lease expires.
+        """
+        states = (self._reported.get(name, unit.state) for name, unit in self._units.local.items())
+        stopping = [
+            replace(state, active="deactivating", sub="stop")
+            for state in states
+            if state.active in RUNNING
+        ]
+        if not (stopping and self._lease):
+            return
+        kept = self._continuity.kept
+        try:
+            async with asyncio.timeout(_SHUTDOWN_REPORT_S):
+                await self._store.commit(
+                    [changes.report(state, self._lease, state.name in kept) for state in stopping]
+                )
+        except (StoreError, TimeoutError):
+            log.info("cannot report the shutdown: the units' DNS records stay until the lease ends")
 
     async def keep_lease(self) -> None:
         """After `run` has ended, renew the lease until cancelled, so that units can stop."""

@@ -342,3 +342,21 @@ def test_the_lease_is_renewed_during_a_shutdown_until_it_is_lost():
         assert record.lease == deadline
 
     run(test)
+
+
+def test_a_shutdown_reports_the_units_as_stopping():
+    async def test(store, local_units):
+        registry = Registry(store)
+        agent = Agent(registry, lambda: ME, local_units, LeaseRecord(), 60)
+        await assign(store, unit())
+        running = asyncio.create_task(agent.run())
+        await wait_for_keys(
+            store, "states/", lambda items: b"running" in items[0].value if items else False
+        )
+        await cancel(running)
+
+        await agent.report_shutdown()
+        (state,) = await registry.states()
+        assert state.active == "deactivating"
+
+    run(test)

@@ -35,7 +35,7 @@ from services.fleet.registry.members import Members
 from services.fleet.scoped_tasks import TaskScope
 from services.lib.errors import StrakeError
 from services.lib.machine import identity
-from services.lib.runtime.tasks import running
+from services.lib.runtime.tasks import running, until_first_error
 from services.lib.systemd import machine_id
 from services.lib.systemd.manager import Systemd, connected
 from services.lib.systemd.notify import sd_notify
@@ -47,6 +47,8 @@ SERVICE = "fleet.service"
 SOCKET = "unix:///run/fleet.sock"
 """The API's socket if the daemon is not socket-activated."""
 _STOP_EXTENSION_S = 30
+_LAST_TARGET = "sysinit.target"
+"""Only a shutdown stops this target, and does so after fleetd has ended."""
 
 
 async def _extend_stop_timeout() -> None:
@@ -135,8 +137,11 @@ class Daemon:
                 for task in tasks:
                     task.cancel()
                 if await systemd.is_stopping(SERVICE):
+                    last_steps = [units.stop_cut_off_units()]
+                    if await systemd.is_stopping(_LAST_TARGET):
+                        last_steps.append(agent.report_shutdown())
                     async with running(agent.keep_lease(), _extend_stop_timeout()):
-                        await units.stop_cut_off_units()
+                        await until_first_error(*last_steps)
                 monitor.cancel()
         hosted.etcd.close()
 
