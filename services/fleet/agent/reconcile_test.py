@@ -15,6 +15,7 @@ from services.fleet.agent.reconcile import (
     reconcile,
 )
 from services.fleet.model import Assignment, CutOff, JobState, Requirements, Unit, UnitState
+from services.fleet.registry import changes
 
 UNIT = Unit("u", "[Service]\n")
 ACTIVE = UnitState("u", "m", UNIT.hash, "loaded", "active", "running", since=100.0)
@@ -123,3 +124,19 @@ def test_stop_request_stops_a_unit_that_something_else_started():
     assert steps(assigned, STARTED_EXTERNALLY) == [Stop(), Load(UNIT, 7.0)]
     obeyed = {"u": LocalUnit(STARTED_EXTERNALLY, KEEP, 7.0)}
     assert not reconcile(assigned, obeyed, {}, set(), Session(30.0, 30.0, True), 0.0).steps
+
+
+@pytest.mark.parametrize(
+    ("reason", "waits"),
+    [("shop.service is no longer on this machine", True), ("it is inactive or destroyed", False)],
+)
+def test_an_older_leader_that_finishes_a_move_does_not_cut_a_run_short(reason, waits):
+    stored = {"reason": reason, "desired": "inactive", "hash": "", "restarted": 0.0}
+    release = AssignedUnit(UNIT, changes.decode_assignment(changes.dump(stored)))
+    local = {
+        "u": LocalUnit(STARTED_EXTERNALLY, KEEP),
+        "u.timer": LocalUnit(ACTIVE, KEEP, job="u", is_triggered=True),
+    }
+    found = reconcile(dict.fromkeys(local, release), local, {}, set(), Session(30, 30, True), 0.0)
+    assert Stop() in found.steps["u.timer"]
+    assert ("u" not in found.steps) == waits

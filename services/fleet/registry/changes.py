@@ -70,6 +70,8 @@ _MIN_CPU, _MAX_AMOUNT, _MAX_TIME = 1e-6, 1 << 63, 1e11
 _ADDRESS = re.compile(r"[\w:\[][\w.:%\[\]/-]*", re.ASCII)
 """`fleetctl` passes a machine's address to ssh."""
 _HEALTHS = {health.value: health for health in Health}
+_ENDS_A_MOVE = re.compile(r"it runs on \S+|\S+ is no longer on this machine")
+"""The reasons with which an older leader, which writes no `graceful`, finishes a move."""
 
 
 def dump(value: Any) -> bytes:
@@ -246,6 +248,8 @@ def decode_assignment(value: bytes) -> Assignment:
     fields = load(value)
     desired, exclusive = JobState(fields["desired"]), fields.get("alone", False)
     graceful = fields.get("graceful", False)
+    if desired is JobState.INACTIVE and _ENDS_A_MOVE.fullmatch(fields.get("reason", "")):
+        graceful = True
     return Assignment(desired, fields["hash"], fields["restarted"], exclusive, graceful)
 
 
