@@ -22,7 +22,16 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import asdict
 
-from services.fleet.goals import DrainReport, Goal, Progress, Rebalance, UnitUpdate, Update, Version
+from services.fleet.goals import (
+    DrainReport,
+    Goal,
+    Phase,
+    Progress,
+    Rebalance,
+    UnitUpdate,
+    Update,
+    Version,
+)
 from services.fleet.model import Drain, FleetMachine, JobState
 from services.fleet.registry import Change, changes, goal_keys
 from services.fleet.sim.engine import Engine
@@ -49,7 +58,7 @@ SERVICES = {
 """For each template, the number of its instances and its `[X-Fleet]` settings."""
 EFFECTS = {
     *("reboot", "cancelled drain", "move that goes back", "rebalancing"),
-    *("deployment", "bad deployment", "leader change", "agent restart"),
+    *("deployment", "bad deployment", "repeated deployment", "leader change", "agent restart"),
 }
 """The keys of `History.effects`. A search in which one does not occur has not tested it."""
 _DEPLOYED = ("web", "api", "shop")
@@ -69,7 +78,8 @@ class History:
         self._goals = 0
         self._programs = dict.fromkeys(SERVICES, "/bin/v0")
         """The last good version of each service."""
-        self._updates: list[str] = []
+        self._updates: dict[str, str] = {}
+        """The IDs of the updates that are not known to have ended, each with its effect."""
         world.run(1.0)
         self._submit_all()
         world.run(30.0)
@@ -117,7 +127,7 @@ class History:
         self._set_overrides(machine, Drain(self._next_id()))
         self.world.run(self.world.random.uniform(0, 8))
         self._set_overrides(machine)
-        self.effects["cancelled drain"] += 1
+        self.effects["cancelled drain"] += bool(machine.local)
 
     def _drain_among_broken_machines(self) -> None:
         """The single replica cannot start on one other machine, or on any."""
@@ -142,14 +152,16 @@ class History:
     def _deploy(self) -> None:
         service = self.world.random.choice(_DEPLOYED)
         self._programs[service] = f"/bin/v{self._goals + 1}"
-        self._update(service, self._programs[service])
-        self.effects["deployment"] += 1
+        self._update(service, self._programs[service], "deployment")
+        if self.world.random.random() < 0.3:  # A pipeline was cancelled, and runs again.
+            self.world.run(self.world.random.uniform(0, 15))
+            self._update(service, self._programs[service], "repeated deployment")
 
     def _deploy_bad_version(self) -> None:
         self._await_updates()  # It would end a good version's update, as it is meant to.
         random = self.world.random
-        self._update(random.choice(_DEPLOYED), random.choice((NEVER_HEALTHY, CRASHES)))
-        self.effects["bad deployment"] += 1
+        program = random.choice((NEVER_HEALTHY, CRASHES))
+        self._update(random.choice(_DEPLOYED), program, "bad deployment")
 
     def _rebalance(self) -> None:
         self._await_updates()
@@ -183,11 +195,11 @@ class History:
             text = f"[Timer]\nOnCalendar=minutely\n[X-Fleet]\nMachineOf={job}.service\n"
             self.world.submit(unit(f"{job}.timer", text, JobState.LAUNCHED))
 
-    def _update(self, service: str, program: str) -> None:
+    def _update(self, service: str, program: str, effect: str) -> None:
         new = Version(unit("any@1.service", _text(service, program)).contents, JobState.LAUNCHED)
         goal = Update(self._next_id(), tuple(UnitUpdate(name, new) for name in _instances(service)))
         self.world.commit(goal_keys.store(goal))
-        self._updates.append(goal.id)
+        self._updates[goal.id] = effect
 
     def _drain(self, machine: WorkloadMachine) -> DrainReport:
         drain = Drain(self._next_id())
@@ -232,9 +244,15 @@ class History:
             self.world.run(0.5)
 
     def _await_updates(self) -> None:
-        while self._updates:
-            self._wait("an update", lambda: self._goal(self._updates[0]).done)
-            del self._updates[0]
+        for goal_id in list(self._updates):
+            self._await_update(goal_id, self._updates.pop(goal_id))
+
+    def _await_update(self, goal_id: str, effect: str) -> None:
+        self._wait("an update", lambda: self._goal(goal_id).done)
+        result = self._goal(goal_id)
+        assert isinstance(result, Update)
+        expected = Phase.RESTORED if effect == "bad deployment" else Phase.UPDATED
+        self.effects[effect] += any(unit.phase is expected for unit in result.units)
 
     def _check_spread(self, when: str) -> None:
         for service, (count, _) in SERVICES.items():
