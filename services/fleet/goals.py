@@ -171,7 +171,15 @@ class DrainRequest:
     drain: Drain
 
 
-Intent = Goal | DrainRequest
+@dataclass(frozen=True, slots=True)
+class MetadataRequest:
+    """All the metadata that a machine is to have, with the machine's ID."""
+
+    machine: str
+    metadata: Mapping[str, str]
+
+
+Intent = Goal | DrainRequest | MetadataRequest
 """What a command is about to ask for."""
 
 

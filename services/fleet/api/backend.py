@@ -147,6 +147,9 @@ class Backend(Protocol):
     async def find_update(self, update_id: str) -> Update | None:
         """Return an update with its progress, or None if it is unknown."""
 
+    async def unfinished_updates(self) -> Sequence[Update]:
+        """Return the updates that are waiting or under way, the earliest first."""
+
     async def interruptions(self, intent: Intent) -> Mapping[str, str]:
         """Return why a goal would take units down for a moment, by name. Nothing is changed."""
 

@@ -154,13 +154,20 @@ class GoalBackend:
         item = (await self._registry.get(GOALS + goal_id)).get(GOALS + goal_id)
         return goal_keys.decode(goal_id, item.value or b"", item.revision) if item else None
 
+    async def updates(self) -> list[Update]:
+        """Return the stored updates, the earliest first."""
+        found = []
+        for item in (await self._registry.store.read(GOALS))[0]:
+            with suppress(*DECODE_ERRORS):
+                goal_id = item.key.removeprefix(GOALS)
+                found.append(goal_keys.decode(goal_id, item.value or b"", item.revision))
+        return [goal for goal in found if isinstance(goal, Update)]
+
     async def explain(self, name: str) -> list[str]:
         """Return what the latest update of a unit is doing, or how it has failed."""
-        for item in reversed((await self._registry.store.read(GOALS))[0]):
-            with suppress(*DECODE_ERRORS):
-                goal = goal_keys.decode(item.key, item.value or b"", item.revision)
-                if isinstance(goal, Update) and any(unit.name == name for unit in goal.units):
-                    return _explain(goal)
+        for update in reversed(await self.updates()):
+            if any(unit.name == name for unit in update.units):
+                return _explain(update)
         return []
 
     # The leader

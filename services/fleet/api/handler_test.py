@@ -157,6 +157,9 @@ REJECTED = {
         400, "too many values",
     ),
     "restart of a stopped unit": ("POST", "units/known.service/restart", {}, 409, "not started"),
+    "metadata that is no object": (
+        "POST", f"machines/{ONE}/preview-metadata", {"metadata": ["a"]}, 400, "metadata is not"
+    ),
     "unknown machine": ("POST", "machines/3/drain", {}, 404, "machine does not exist"),
 }  # fmt: skip
 

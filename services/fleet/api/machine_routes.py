@@ -13,7 +13,7 @@ from services.fleet.api.backend import (
 from services.fleet.api.pagination import page
 from services.fleet.api.routes import JSON_HEADERS, Request, RequestError, Route, no_content, reply
 from services.fleet.api.schema import BodyError
-from services.fleet.goals import DrainRequest, Rebalance
+from services.fleet.goals import DrainRequest, MetadataRequest, Rebalance
 from services.fleet.model import Drain
 from services.lib.transport.http import HttpResponse
 
@@ -35,6 +35,7 @@ class MachineRoutes:
             Route("POST", "machines/*/drain", Role.ADMIN, self._drain, machines=True),
             Route("GET", "machines/*/drain", Role.VIEWER, self._show_drain, machines=True),
             Route("POST", "machines/*/preview-drain", Role.ADMIN, self._preview_drain),
+            Route("POST", "machines/*/preview-metadata", Role.ADMIN, self._preview_metadata),
             Route("POST", "rebalance", Role.ADMIN, self._rebalance),
             Route("POST", "preview-rebalance", Role.ADMIN, self._preview_rebalance),
         )
@@ -83,6 +84,12 @@ class MachineRoutes:
         force = schema.read_switch(request.body, "force")
         drain = Drain("", force, schema.read_switch(request.body, "keepSingleWriters"))
         intent = DrainRequest(await self._require_machine(request), drain)
+        return reply({"interruptions": await self._cluster.interruptions(intent)})
+
+    async def _preview_metadata(self, request: Request) -> HttpResponse:
+        request.require_json()
+        metadata = schema.read_metadata(request.body)
+        intent = MetadataRequest(await self._require_machine(request), metadata)
         return reply({"interruptions": await self._cluster.interruptions(intent)})
 
     async def _show_drain(self, request: Request) -> HttpResponse:

@@ -144,6 +144,9 @@ class MemoryBackend:
     async def find_update(self, update_id: str) -> Update | None:
         return None
 
+    async def unfinished_updates(self) -> Sequence[Update]:
+        return ()
+
     async def interruptions(self, intent: Intent) -> dict[str, str]:
         return {}
 

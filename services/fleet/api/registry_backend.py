@@ -248,6 +248,10 @@ class RegistryBackend:
             goal = await self._goals.goal(update_id)
         return goal if isinstance(goal, Update) else None
 
+    async def unfinished_updates(self) -> Sequence[Update]:
+        with _translate_errors():
+            return [update for update in await self._goals.updates() if not update.done]
+
     async def interruptions(self, intent: Intent) -> dict[str, str]:
         with _translate_errors():
             return await self._goals.interruptions(intent)

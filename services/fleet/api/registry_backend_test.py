@@ -306,6 +306,8 @@ def test_fleetctl_replaces(tmp_path, monkeypatch, capfd):
             ! hint: fleetctl journal all.service
             [1]
             $ fleetctl rolling-restart hello.service all.service
+            ! WARNING: hello.service is down while it restarts: no other instance is healthy
+            ! WARNING: all.service is down while it restarts: it is global
             Unit hello.service launched on d16f9669.../10.0.33.214
             Unit all.service launched
             $ fleetctl list-units --fields=unit,active,machine --no-legend

@@ -167,6 +167,14 @@ def read_switch(body: bytes, name: str) -> bool:
     return value
 
 
+def read_metadata(body: bytes) -> dict[str, str]:
+    """Decode the `metadata` of a request body. Raises BodyError."""
+    found = _object(read_json(body), "the body").get("metadata")
+    if not (isinstance(found, dict) and all(isinstance(value, str) for value in found.values())):
+        raise BodyError("unable to decode body: metadata is not an object of strings")
+    return found
+
+
 def read_recovery(body: bytes) -> tuple[list[str], bool]:
     """Decode the unit names of a recovery, and whether to discard them. Raises BodyError."""
     found = _object(read_json(body), "the body")

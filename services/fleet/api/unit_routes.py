@@ -47,6 +47,7 @@ class UnitRoutes:
             Route("POST", "units/*/restart", Role.OPERATOR, self._restart_unit),
             Route("POST", "units/*/start", Role.OPERATOR, self._revive_unit),
             Route("POST", "units/*/stop", Role.OPERATOR, self._stop_unit),
+            Route("GET", "updates", Role.VIEWER, self._list_updates),
             Route("POST", "updates", Role.OPERATOR, self._begin_update),
             Route("POST", "preview-update", Role.OPERATOR, self._preview_update),
             Route("GET", "updates/*", Role.VIEWER, self._get_update),
@@ -107,6 +108,10 @@ class UnitRoutes:
         units = (unit(name, dump(options), desired) for name, options, desired in rows)
         versions = tuple(UnitUpdate(new.name, Version(new.contents, new.desired)) for new in units)
         return reply({"interruptions": await self._cluster.interruptions(Update("", versions))})
+
+    async def _list_updates(self, request: Request) -> HttpResponse:
+        updates = await self._cluster.unfinished_updates()
+        return reply({"updates": [schema.update_json(update) for update in updates]})
 
     async def _get_update(self, request: Request) -> HttpResponse:
         found = await self._cluster.find_update(request.name)

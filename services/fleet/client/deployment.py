@@ -10,7 +10,7 @@ from typing import NamedTuple
 from urllib.parse import quote
 
 from services.fleet import unit as unit_files
-from services.fleet.client import lifecycle, options, units, verdicts, waiting
+from services.fleet.client import lifecycle, options, units, updates, verdicts, waiting
 from services.fleet.client.api import Client
 from services.fleet.client.endpoint import connect
 from services.fleet.client.errors import FleetError
@@ -71,9 +71,10 @@ class Cluster:
         """Create or replace a unit, and wait until it is up and healthy."""
         contents, wait = normalized(name, text), _wait(timeout)
         with _connected() as client:
+            is_settled = name not in updates.unsettled_units(client)
             old = client.cache.units([name])[name]
             is_same = old is not None and units.unit_contents(old) == contents
-            changes = [] if is_same else [Submission(name, contents, old)]
+            changes = [] if is_same and is_settled else [Submission(name, contents, old)]
             outcomes = submit(client, changes, "start", wait, alone=True)
             found = units.find(client, [name])
             lifecycle.activate(client, found, outcomes, "start", wait)

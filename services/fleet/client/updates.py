@@ -19,6 +19,21 @@ _POLL_S = 0.1
 _GOES_ON = "The update goes on without this command, and is rolled back if it fails"
 
 
+def unsettled_units(client: Client) -> Collection[str]:
+    """Return the units that an unfinished update may still replace or roll back.
+
+    What the registry holds for such a unit is not final. To end with a certain version, a command
+    has to state an update even if the unit has that version now. Call this before reading the unit.
+    """
+    try:
+        updates = client.call("GET", "updates").get("updates", ())
+    except ApiError as error:
+        if error.code in _NOT_OFFERED:
+            return ()
+        raise
+    return {unit["name"] for update in updates for unit in update["units"]}
+
+
 def announce(client: Client, units: Sequence[Json]) -> Collection[str]:
     """Warn of the services that an update of units would interrupt, and return their names."""
     interruptions = client.preview("preview-update", {"units": units})

@@ -22,6 +22,7 @@ python_sources(
                 "./metadata.py",
                 "./recovery.py",
                 "./remote.py",
+                "./rolling_restart.py",
                 "./rotation.py",
                 "./secure.py",
                 "./tokens.py",

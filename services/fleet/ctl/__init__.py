@@ -5,7 +5,7 @@ The parts, from top to bottom:
     members, recovery, backups  the commands that change and repair a secure cluster
     eviction, users, tokens, grants, rotation, join, secure
                                 the commands for access to a secure cluster
-    lifecycle, containers, draining, maintenance, metadata
+    lifecycle, containers, draining, metadata, maintenance, rolling_restart
                                 the commands that change units and machines
     lists, inspection, health, discovery
                                 the commands that show units, machines, problems and DNS records

@@ -222,7 +222,7 @@ COMMANDS = (
         "rolling-restart",
         "UNIT...",
         "Restart units one at a time; NAME@ selects all instances of a template",
-        "maintenance:rolling_restart",
+        "rolling_restart:rolling_restart",
         (ATTEMPTS,),
     ),
     Command(

@@ -405,7 +405,7 @@ def test_drain_names_what_stays_and_what_leaves_its_data(transcript, tmp_path):
         ! Unit ssd.service stays on 113f16a7.../172.17.8.103: no other machine fits ssd.service
         ! WARNING: db.service is a single writer, and its data stays on 113f16a7.../172.17.8.103
         ! Machine 113f16a7.../172.17.8.103 is cordoned, but not drained
-        ! hint: make room on other machines, or pass --force to stop the remaining units
+        ! hint: remove the causes above and try again, or pass --force to stop these units
         Unit db.service moved to d16f9669.../10.0.33.214
         [1]
         $ fleetctl list-machines

@@ -68,7 +68,7 @@ class _Display:
             self._follow(goal)
         staying = goal.staying
         if any(not unit["reason"].endswith(_BY_CHOICE) for unit in staying):
-            hint = "make room on other machines, or pass --force to stop the remaining units"
+            hint = "remove the causes above and try again, or pass --force to stop these units"
             self._warn(f"Machine {self._label} is cordoned, but not drained\nhint: {hint}")
             return False
         if not flags.no_block:

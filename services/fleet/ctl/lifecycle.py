@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from services.fleet.client import lifecycle, verdicts, waiting
@@ -135,15 +134,11 @@ def _names(argument: str, name: str) -> bool:
 def _activate(client: Client, flags: Arguments, command: str) -> int:
     if not _warn_if_empty(flags.args):
         is_update = flags.replace and not flags.no_block
-        before = _spread(client) if is_update else 0
         outcomes = unit_sources.submit(client, flags, command)
         units = find(client, flags.args)
         if is_update and len(units) > 1:  # An instance without a machine must not hold it up.
             outcomes |= _left_waiting(client, units, outcomes, STATES[command])
         lifecycle.activate(client, units, outcomes, command, wait_of(flags))
-        if is_update and Outcome.REPLACED in outcomes.values() and _spread(client) > max(before, 1):
-            note = "The update has left the units unevenly spread over the machines"
-            print(f"{note}\nhint: to even them out, run `fleetctl rebalance`", file=sys.stderr)
     return 0
 
 
@@ -158,10 +153,3 @@ def _left_waiting(
             print(f"Unit {unit['name']} goes on waiting for a machine", file=sys.stderr)
             found[unit["name"]] = Outcome.REPLACED
     return found
-
-
-def _spread(client: Client) -> int:
-    """Return the difference between the most and the fewest units on a schedulable machine."""
-    counts = Counter(unit.get("machineID") for unit in client.units())
-    found = [counts[key] for key, each in client.machines_by_id.items() if not each.get("cordoned")]
-    return max(found, default=0) - min(found, default=0)

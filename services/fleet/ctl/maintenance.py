@@ -1,4 +1,4 @@
-"""The maintenance commands: cordon, uncordon, rebalance, rolling-restart and recover."""
+"""The maintenance commands: cordon, uncordon, rebalance and recover."""
 
 from __future__ import annotations
 
@@ -10,12 +10,10 @@ from services.fleet.client import waiting
 from services.fleet.client.api import GOAL_TIMEOUT_S, Client
 from services.fleet.client.errors import FleetError
 from services.fleet.client.labels import machine_label
-from services.fleet.client.lifecycle import restart_one
-from services.fleet.client.units import find, machine_label_for, matches
+from services.fleet.client.units import machine_label_for, matches
 from services.fleet.client.waiting import Wait
-from services.fleet.ctl.flags import Arguments, UsageError, wait_of
+from services.fleet.ctl.flags import Arguments, UsageError
 from services.fleet.ctl.remote import find_machine
-from services.fleet.unit import from_argument
 from services.lib.cli.table import table_lines
 
 _RECOVER_ATTEMPTS = 15
@@ -61,30 +59,6 @@ def rebalance(client: Client, flags: Arguments) -> int:
         print(f"Unit {move['name']} is moving off {where}: {move.get('reason', '')}")
     if not moves:
         print("Nothing to move")
-    return 0
-
-
-def rolling_restart(client: Client, flags: Arguments) -> int:
-    """Restart units one at a time, and wait for each to be healthy before the next."""
-    if not flags.args:
-        raise FleetError("No units given")
-    patterns = [from_argument(argument).replace("@.", "@*.") for argument in flags.args]
-    units = [u for u in find(client, patterns) if u.get("desiredState") == "launched"]
-    if not units:
-        raise FleetError("None of these units is launched", command="fleetctl list-units")
-    for unit in [unit for unit in units if waiting.runs_nowhere(client, unit)]:
-        print(f"Unit {unit['name']} runs on no machine, and is passed over", file=sys.stderr)
-        waiting.explain(client, unit["name"])
-        units.remove(unit)
-    if not units:
-        raise FleetError("None of these units runs on a machine", command="fleetctl list-units")
-    for done, unit in enumerate(units):
-        try:
-            restart_one(client, wait_of(flags), unit, rolling=True)
-        except FleetError:
-            left = len(units) - done - 1
-            print(f"{done} units were restarted, {left} were skipped", file=sys.stderr)
-            raise
     return 0
 
 

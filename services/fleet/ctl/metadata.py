@@ -11,6 +11,7 @@ from services.fleet.client.labels import machine_label
 from services.fleet.client.units import is_global, requirements_of
 from services.fleet.ctl.command_table import Command
 from services.fleet.ctl.flags import Arguments, UsageError
+from services.fleet.ctl.maintenance import interruption_warning
 from services.fleet.ctl.remote import find_machine
 from services.fleet.unit import metadata
 
@@ -97,6 +98,9 @@ def _warn_of_moves(client: Client, machine_id: str, new: Mapping[str, str]) -> N
             if any(new.get(key) not in needed[key] for key in needed):
                 warning = f"{unit['name']} leaves this machine, because of its MachineMetadata="
                 print(f"WARNING: {warning}", file=sys.stderr)
+    request = {"metadata": {key: value for key, value in new.items() if value}}
+    for name, reason in client.preview(f"machines/{machine_id}/preview-metadata", request).items():
+        print(interruption_warning(name, reason), file=sys.stderr)
 
 
 def _label(machine: Json) -> str:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from services.fleet import unit as units
-from services.fleet.client import submission
+from services.fleet.client import submission, updates
 from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import FleetError
 from services.fleet.client.submission import Outcome, Submission
@@ -41,15 +41,16 @@ class _LocalFile(NamedTuple):
 def submit(client: Client, flags: Arguments, command: str) -> dict[str, Outcome]:
     """Submit the new and changed units among the arguments, and return the outcome for each."""
     replacing = getattr(flags, "replace", False)
+    unsettled = updates.unsettled_units(client) if replacing else ()
     arguments, templates = _expand(client, flags.args, replacing)
-    planned = _plan_submissions(client, arguments, command, replacing)
+    planned = _plan_submissions(client, arguments, command, replacing, unsettled)
     # A template comes last, so that it keeps its text if an instance has to be rolled back.
-    planned += _plan_submissions(client, templates, "submit", replacing)
+    planned += _plan_submissions(client, templates, "submit", replacing, unsettled)
     return submission.submit(client, planned, command, wait_of(flags), len(arguments) == 1)
 
 
 def _plan_submissions(
-    client: Client, arguments: list[str], command: str, replace: bool
+    client: Client, arguments: list[str], command: str, replace: bool, unsettled: Collection[str]
 ) -> list[Submission]:
     """Return the units that a command must create or replace first. Nothing is written.
 
@@ -61,7 +62,8 @@ def _plan_submissions(
     templates = {named[name] or name for name, unit in known.items() if unit is None}
     known.update(client.cache.units(templates - known.keys()))
     found = [
-        _plan_submission(known, argument, command, replace) for argument in dict.fromkeys(arguments)
+        _plan_submission(known, argument, command, replace, unsettled)
+        for argument in dict.fromkeys(arguments)
     ]
     return [unit for unit in found if unit is not None]
 
@@ -75,7 +77,7 @@ def _template(name: str) -> str | None:
 
 
 def _plan_submission(
-    known: _Known, argument: str, command: str, replace: bool
+    known: _Known, argument: str, command: str, replace: bool, unsettled: Collection[str]
 ) -> Submission | None:
     name = units.from_argument(argument)
     parts = _checked(name)
@@ -97,7 +99,7 @@ def _plan_submission(
             _warn_differs(name, local)
         return None
     state = existing.get("desiredState", "inactive")
-    if same:
+    if same and name not in unsettled:
         print(f"Found same Unit({name}) in Registry, nothing to do")
     elif state in _REPLACEABLE[command]:
         return Submission(name, local.contents, existing)

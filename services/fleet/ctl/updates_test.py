@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+import threading
 import time
 from contextlib import suppress
 
@@ -9,7 +10,7 @@ import pytest
 
 from services.fleet.api import goal_backend, testkit
 from services.fleet.api.inprocess import serving
-from services.fleet.client import Cluster, FleetError, waiting
+from services.fleet.client import Cluster, FleetError, lifecycle, waiting
 from services.fleet.ctl.__main__ import main
 from services.fleet.engine import leader
 from services.fleet.model import FleetMachine
@@ -80,12 +81,13 @@ def test_an_instance_that_had_failed_does_not_keep_the_update_from_the_others(
         assert "/bin/new" in fleetctl(f"cat {name}.service")
 
 
-def test_an_update_that_unbalances_the_machines_says_so(fleetctl, tmp_path):
+def test_an_ordinary_update_only_says_where_the_unit_runs(fleetctl, tmp_path):
     for name in "xyz":
         (tmp_path / f"{name}.service").write_text(OLD)
     fleetctl("start x y z")
     (tmp_path / "x.service").write_text(NEW)
-    assert "fleetctl rebalance" in fleetctl("start --replace x")
+    (line,) = fleetctl("start --replace x").splitlines()
+    assert line.startswith("Unit x.service launched on")
 
 
 def test_metadata_is_set_and_removed(fleetctl, tmp_path):
@@ -97,10 +99,23 @@ def test_metadata_is_set_and_removed(fleetctl, tmp_path):
     assert "has no metadata key rack" in fleetctl("metadata remove 10.0.0.1 role rack", 1)
     output = fleetctl("metadata remove 1111 role zone")
     assert "has the metadata disk=ssd\n" in output and "db.service leaves this machine" in output
+    assert "db.service stops before it starts elsewhere: no other machine fits" in output
     for wrong in ("m1", "m1 role", "m1 role=", "m1 a/b=c", "m1 a=b;c=d", "m1 a=b a=c"):
         fleetctl(f"metadata set {wrong}", 2)
     fleetctl("metadata remove m1 disk=ssd", 2)
     assert "does not exist" in fleetctl("metadata set m9 a=b", 1)
+
+
+def test_a_change_of_metadata_names_the_units_that_it_interrupts(fleetctl, tmp_path):
+    section = "[X-Fleet]\nMachineMetadata=role=web\n"
+    for name, line in {"a": "Ports=80", "b@": "", "c": "CutOff=stop"}.items():
+        (tmp_path / f"{name}.service").write_text(f"{OLD}{section}{line}\n")
+    fleetctl("metadata set m1 role=web")
+    fleetctl("start a b@1 b@2 c")
+    fleetctl("metadata set m2 role=web")
+    output = fleetctl("metadata set m1 role=db")
+    assert output.count("leaves this machine") == 4 and output.count("stops before") == 1
+    assert "c.service stops before it starts elsewhere: it must not run twice" in output
 
 
 def test_a_program_is_told_that_its_replaced_unit_still_waits(fleetctl, tmp_path):
@@ -149,6 +164,102 @@ def test_an_update_is_rolled_back_without_its_client(fleetctl, tmp_path):
     while "was rolled back" not in fleetctl("explain a"):
         time.sleep(0.05)
     assert "/bin/old" in fleetctl("cat a")
+
+
+@pytest.fixture
+def hold(monkeypatch):
+    """Keep the agents from acting until a second update is stated, or the client's `activate`."""
+    acknowledge, state_update = testkit._acknowledge, goal_backend.GoalBackend.update
+    activate, stated, gate = lifecycle.activate, [], threading.Event()
+    gate.set()
+
+    async def wait(*args):
+        while not gate.is_set():
+            await asyncio.sleep(0.01)
+        await acknowledge(*args)
+
+    async def count(*args):
+        stated.append(await state_update(*args))
+        if len(stated) == 2:
+            gate.set()
+        return stated[-1]
+
+    def open_and_activate(client, units, outcomes, command, wait):
+        if wait.block:
+            gate.set()
+        activate(client, units, outcomes, command, wait)
+
+    monkeypatch.setattr(testkit, "_acknowledge", wait)
+    monkeypatch.setattr(goal_backend.GoalBackend, "update", count)
+    monkeypatch.setattr(lifecycle, "activate", open_and_activate)
+    return gate.clear
+
+
+def begin_update(fleetctl, arguments):
+    fleetctl(f"start --replace --no-block {arguments}")
+    while "now of" not in fleetctl(f"explain {arguments.split()[0]}"):
+        time.sleep(0.01)
+
+
+@pytest.mark.parametrize("is_good", [True, False])
+def test_a_repeated_update_reports_how_it_has_ended(fleetctl, tmp_path, hold, is_good):
+    (tmp_path / "a@.service").write_text(OLD)
+    fleetctl("start a@1 a@2")
+    new = NEW if is_good else f"{NEW}ExecStartPre={testkit.FAILURE_MARKER}\n"
+    (tmp_path / "a@.service").write_text(new)
+    hold()
+    begin_update(fleetctl, "a@1 a@2")
+    output = fleetctl("start --replace a@*", 0 if is_good else 1)
+    assert "nothing to do" not in output and "WARNING" not in output
+    assert is_good or "rolled back to the previous version of a@1.service" in output
+    for name in ("a@1", "a@2"):
+        assert ("/bin/new" in fleetctl(f"cat {name}")) == is_good
+
+
+def test_a_program_that_repeats_an_update_learns_of_its_rollback(fleetctl, tmp_path, hold):
+    bad = f"{NEW}ExecStartPre={testkit.FAILURE_MARKER}\n"
+    Cluster().start("a.service", OLD, 600)
+    (tmp_path / "a.service").write_text(bad)
+    hold()
+    begin_update(fleetctl, "a")
+    with pytest.raises(FleetError, match="rolled back"):
+        Cluster().start("a.service", bad, 600)
+
+
+def test_going_back_to_the_old_file_overrules_an_update_that_has_not_reached_it(
+    fleetctl, tmp_path, hold
+):
+    for text in (OLD, NEW):
+        for name in "ab":
+            (tmp_path / f"{name}.service").write_text(text)
+        if text is OLD:
+            fleetctl("start a b")
+    hold()
+    begin_update(fleetctl, "a b")
+    (tmp_path / "b.service").write_text(OLD)
+    fleetctl("start --replace b")
+    while "in progress" in fleetctl("explain a"):
+        time.sleep(0.01)
+    assert "/bin/old" in fleetctl("cat b")
+
+
+@pytest.mark.parametrize("recovers", [True, False])
+def test_a_rolling_restart_begins_with_what_is_down(fleetctl, tmp_path, monkeypatch, recovers):
+    broken = ["a@2"]
+    break_on(monkeypatch, lambda key, text: any(name in key for name in broken))
+    (tmp_path / "a@.service").write_text(OLD)
+    fleetctl("start a@1")
+    fleetctl("start a@2", 1)
+    if recovers:
+        broken.clear()
+        lines = fleetctl("rolling-restart a@").splitlines()
+        assert [line.split()[1] for line in lines] == ["a@2.service", "a@1.service"]
+        return
+    output = fleetctl("rolling-restart a@", 1)
+    assert "a@1.service is the last healthy instance, and is not restarted" in output
+    assert "WARNING: a@1.service is down while it restarts" in fleetctl("rolling-restart a@1")
+    fleetctl("start a@3")
+    assert "2 units were restarted, 0 were skipped" in fleetctl("rolling-restart a@", 1)
 
 
 def test_updated_instances_end_on_different_machines(fleetctl, tmp_path):

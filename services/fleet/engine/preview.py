@@ -8,16 +8,18 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from services.fleet.engine import drains, rebalancing, updates
+from services.fleet.engine import drains, moves, rebalancing, updates
 from services.fleet.engine.scheduler import Scheduler
 from services.fleet.engine.state import ClusterState
-from services.fleet.goals import DrainRequest, Intent, Progress, Update
+from services.fleet.goals import DrainRequest, Intent, MetadataRequest, Progress, Update
 
 
 def preview(view: ClusterState, intent: Intent) -> dict[str, str]:
     """Return the units that a goal would move, each with its interruption."""
     if isinstance(intent, DrainRequest):
         return _of_drain(view, intent)
+    if isinstance(intent, MetadataRequest):
+        return _of_metadata(view, intent)
     if isinstance(intent, Update):
         return updates.preview(Scheduler(view), intent)
     return rebalancing.preview(view)
@@ -31,3 +33,23 @@ def _of_drain(view: ClusterState, intent: DrainRequest) -> dict[str, str]:
     report = drains.advance(Scheduler(view), host, intent.drain)
     leaving = (unit.name for unit in report.units if unit.progress is not Progress.STAYING)
     return {name: report.interruptions.get(name, "") for name in leaving}
+
+
+def _of_metadata(view: ClusterState, intent: MetadataRequest) -> dict[str, str]:
+    host, found = view.host(intent.machine), dict[str, str]()
+    if not host.alive:
+        return {}
+    view.set_machine(replace(host.machine, metadata=intent.metadata))
+    held = [view.jobs[name] for name in sorted(host.jobs) if view.jobs[name].holder is host]
+    with view.reservations() as reservations:
+        for job in held:
+            if job.unit.name in found or not Scheduler(view).eviction_reason(job, host):
+                continue
+            move = moves.plan(view, job, host)
+            for member in moves.group_of(view, job):
+                if isinstance(move, str):
+                    found[member.unit.name] = move if member.is_serving(host) else ""
+                else:
+                    found[member.unit.name] = moves.interruption(move, member)
+                    reservations.add(move.target, member)
+    return found

@@ -10,7 +10,7 @@ The rules:
    the remaining units are skipped. An instance that was down before, or a machine on which a global
    unit was down before, does not count once the new version works elsewhere.
 4. Updates of one template take turns. A later one ends an earlier one that is still trying another
-   version of one of its units.
+   version of one of its units. A unit that has the new version by its turn is only checked.
 
 For example, `api@1` and `api@2` are updated, and the new `api@2` never gets healthy. Its old copy
 has kept running, so restoring it only stops the new one. `api@1` is then replaced with its old
@@ -126,7 +126,7 @@ class _Updating:
             down_on=tuple(host.machine.id for host in down if job.unit.requirements.is_global),
             interruption=self.interruption(job, _with(job.unit, unit.new)),
         )
-        change = self._change(begun, job, unit.new)
+        change = self._change(begun, job, begun.old if _has(job, unit.new) else unit.new)
         if isinstance(change.goal, Update) and change.goal.is_too_large:
             failure = Failure("is too large to be updated together with the other units")
             return self._change(replace(unit, phase=Phase.SKIPPED, failure=failure))
@@ -139,7 +139,8 @@ class _Updating:
         is_service = new.name.endswith((".service", ".socket"))
         if not (is_service and serving and new.desired is JobState.LAUNCHED):
             return ""
-        if not self._cluster.is_last_healthy_copy(job, serving[0]):
+        is_unchanged = new.contents == job.unit.contents
+        if is_unchanged or not self._cluster.is_last_healthy_copy(job, serving[0]):
             return ""
         wanted = decode_unit(new.name, changes.encode_unit(new)).requirements
         if job.exclusive or wanted.cut_off is not CutOff.KEEP:
