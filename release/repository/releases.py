@@ -23,9 +23,7 @@ from release.repository.documents import (
     release_targets,
 )
 from release.repository.edit import Edit
-from release.repository.errors import (
-    RefusedError,
-)
+from release.repository.errors import RefusedError
 from release.repository.release_files import (
     add_deltas,
     content_of,
@@ -86,9 +84,9 @@ def add(
         progress: receives the number of additional bytes read.
         delta_generator: generates deltas from the channel's latest releases. If None, no deltas are
             published.
-        describe: supplies the channel's notes about the release.
         examine: supplies the test results. It is required if the keyring has a policy for the
-        channel.
+            channel.
+        describe: supplies the channel's notes about the release.
 
     Raises:
         ManifestError: the release directory does not match its manifest.
@@ -110,11 +108,8 @@ def add(
     with repository.store.transaction() as transaction:
         edit = repository.edit(transaction, now)
         edit.refuse_test_keys(channel)
-        facts = _facts(repository, edit.state, channel, examine)
-        request = AddRelease(channel, offer_of(manifest, now), policy, "", facts, overrides)
-        before = replace(edit.state, roles=dict(edit.state.roles))
-        approved = repository.change(edit, request, now)
-        notes = describe(before, approved) if describe else None
+        request = AddRelease(channel, offer_of(manifest, now), policy, overrides=overrides)
+        approved, notes = _admit(repository, edit, request, now, examine, describe)
         offer = approved.state.channel(channel).require(manifest.version)
         blobs = [Blob(name, sha256, size) for name, (_, sha256, size) in sources.items()]
         files = release_targets(channel, offer.version, blobs)
@@ -202,11 +197,9 @@ def promote(
     with repository.store.transaction() as transaction:
         edit = repository.edit(transaction, now)
         offer = _promotable(edit, version, source, destination)
-        facts = _facts(repository, edit.state, destination, examine)
-        request = AddRelease(destination, offer, Policy(barrier, rollout), source, facts, overrides)
-        before = replace(edit.state, roles=dict(edit.state.roles))
-        approved = repository.change(edit, request, now)
-        notes = describe(before, approved) if describe else None
+        policy = Policy(barrier, rollout)
+        request = AddRelease(destination, offer, policy, source, overrides=overrides)
+        approved, notes = _admit(repository, edit, request, now, examine, describe)
         promoted = approved.state.channel(destination).require(version)
         listed = edit.state.roles[release_role(source, version)].signed.targets
         ready = {
@@ -244,15 +237,24 @@ def promote(
     return approved
 
 
-def _facts(
-    repository: Repository, state: State, channel: str, examine: Examine | None
-) -> ReleaseFacts:
-    if examine is None and repository.keys.keyring.gates(channel):
+def _admit(
+    repository: Repository,
+    edit: Edit,
+    request: AddRelease,
+    now: datetime.datetime,
+    examine: Examine | None,
+    describe: Describe | None,
+) -> tuple[ApprovedChange, ChannelNotes | None]:
+    """Examine a release, ask the channel's rules, and write the channel's notes."""
+    if examine is None and repository.keys.keyring.gates(request.channel):
         raise RefusedError(
-            f"{channel} takes only qualified releases",
+            f"{request.channel} takes only qualified releases",
             "publish it through the channel's gate",
         )
-    return examine(state) if examine else ReleaseFacts()
+    facts = examine(edit.state) if examine else ReleaseFacts()
+    before = replace(edit.state, roles=dict(edit.state.roles))
+    approved = repository.change(edit, replace(request, facts=facts), now)
+    return approved, describe(before, approved) if describe else None
 
 
 def _add_release_role(
