@@ -196,6 +196,11 @@ def expires_in(now: datetime.datetime, days: int) -> datetime.datetime:
     return now.replace(microsecond=0) + datetime.timedelta(days=days)
 
 
+def is_aging(expires: datetime.datetime, now: datetime.datetime, days: int) -> bool:
+    """Return whether more than a third of a document's lifetime has passed."""
+    return expires - now < datetime.timedelta(days=days) * 2 / 3
+
+
 def needs_renewal(expires: datetime.datetime, now: datetime.datetime, days: int) -> bool:
     """Return whether more than two thirds of a document's lifetime have passed."""
     return expires - now < datetime.timedelta(days=days) / 3

@@ -14,6 +14,7 @@ from release.repository.current_keys import with_published_keys
 from release.repository.documents import (
     ChannelKeys,
     expires_in,
+    is_aging,
     location,
     merge_archive,
     needs_renewal,
@@ -257,6 +258,7 @@ class Edit:
         Raises:
             ThresholdError: too few keys are available.
         """
+        self._renew_aging_roles()
         self.state.snapshot.signed.unrecognized_fields |= self._snapshot_fields
         for role in sorted(self._changed - {"targets"}):
             self._finish(role, self.state.roles[role], role.partition("-")[0])
@@ -271,6 +273,21 @@ class Edit:
         }
         self.transaction.publish(encode(self.state.timestamp), roots)
         return (*signed, *(name.removesuffix(".json") for name in roots), "timestamp")
+
+    def _renew_aging_roles(self) -> None:
+        """Renew the older roles of each changed channel, while its keys are at hand.
+
+        A channel expires with its oldest role, and the host of the daily refresh may lack its keys.
+        """
+        for channel in self.state.channel_names():
+            roles = self.state.channel_roles(channel)
+            if self._changed.isdisjoint(roles):
+                continue
+            days = self.keys.keyring.lifetime_days(channel)
+            for name in roles:
+                content = self.state.roles[name].signed
+                if is_aging(content.expires, self._now, days):
+                    self.set(name, content)
 
     def _finish(self, role: str, document: Metadata[Targets], channel: str) -> None:
         meta = self.state.snapshot.signed.meta
