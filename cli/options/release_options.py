@@ -19,6 +19,7 @@ from cli.options.channel_name import ChannelName
 from cli.options.checkout import open_checkout
 from cli.options.completers import brand_names, complete_brands
 from cli.paths import CallerPath, assembled_product, resolve_from_caller
+from cli.progress.builds import log
 from cli.publication import CommandRepository
 from release.contents.artifacts import BRANDS, DEFAULT_BRAND, FORMATS_FILE
 from release.errors import FIRST_CUT
@@ -211,6 +212,7 @@ def _with_keys(directory: Path, keys: Path | None, brand: str) -> CommandReposit
         facts,
     )
     opened = CommandRepository(directory, key_directory, on_publish, publisher)
+    opened.store.on_wait = log
     if context := click.get_current_context(silent=True):
         # The collector would walk the metadata of hundreds of releases again and again.
         context.call_on_close(partial(_resume_collector, gc.get_threshold()))

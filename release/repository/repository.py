@@ -231,6 +231,7 @@ def retried(operation: Callable[_Arguments, _Result]) -> Callable[_Arguments, _R
     """Repeat an operation, with a later `now`, if another publisher has changed the bucket.
 
     That publisher's time can also be ahead of `now`, because it signed later or on another host.
+    A directory has no conflicts, but `now` may be from before a wait for its lock.
     """
     signature = inspect.signature(operation)
 
@@ -238,13 +239,13 @@ def retried(operation: Callable[_Arguments, _Result]) -> Callable[_Arguments, _R
     def wrapper(*args: _Arguments.args, **options: _Arguments.kwargs) -> _Result:
         call, started = signature.bind(*args, **options), time.monotonic()
         now = call.arguments["now"]
+        is_bucket = call.arguments["repository"].store.is_bucket
         for delay in _BACKOFF.delays(_ATTEMPTS - 1):
             try:
                 return operation(*call.args, **call.kwargs)
             except (ConflictError, ClockError):
-                if not call.arguments["repository"].store.is_bucket:
-                    raise
-            time.sleep(delay * random.uniform(0.5, 1.5))
+                if is_bucket:
+                    time.sleep(delay * random.uniform(0.5, 1.5))
             call.arguments["now"] = now + datetime.timedelta(seconds=time.monotonic() - started)
         return operation(*call.args, **call.kwargs)
 

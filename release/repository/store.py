@@ -23,6 +23,7 @@ import os
 import shlex
 import stat
 import threading
+import time
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
@@ -54,6 +55,9 @@ MOVED_HERE = ".moved"
 MOVED_TO = ".moved-to"
 """Names the place to which this repository has moved."""
 
+_LOCK_TIMEOUT_S = 1800
+"""A promotion holds the lock while it generates its deltas."""
+_LOCK_POLL_S = 0.2
 _LOCK = ".lock"
 _PART = ".part-"
 _CHUNK = 1 << 20
@@ -66,12 +70,17 @@ _READ_BY_PAGES = ("targets", "releases", "changes", "qualifications")
 
 
 class Store:
-    """A repository in a directory, or at a `BucketPath`. It is created on the first write."""
+    """A repository in a directory, or at a `BucketPath`. It is created on the first write.
+
+    Attributes:
+        on_wait: if it is set, a transaction waits for another one, and tells this function why.
+    """
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.metadata = directory / "metadata"
         self.targets = directory / "targets"
+        self.on_wait: Callable[[str], None] | None = None
         self._loaded: dict[str, bytes] = {}
         self.verified: dict[object, tuple[bytes | None, Metadata[Targets]]] = {}
         """The files and roles that `load_state` has verified, by their name and their keys."""
@@ -264,7 +273,7 @@ class Store:
 
         Raises:
             BucketError: the bucket is unreachable, or ignores conditional writes.
-            BusyError: another transaction is in progress.
+            BusyError: another transaction is in progress, or still is after the wait.
             DiskFullError: the disk is full.
             RepositoryError: the user has no write permission.
         """
@@ -276,7 +285,7 @@ class Store:
             self.make_directory(self.metadata)
             self.make_directory(self.targets)
             with self._lock() as lock:
-                _acquire_lock(lock.fileno(), self.directory)
+                self._wait_for_lock(lock.fileno())
                 try:
                     yield transaction
                 except BaseException:
@@ -294,6 +303,21 @@ class Store:
                     f"its owner can share it with the group: chmod -R g+rwX {self.directory}",
                 ) from error
             raise
+
+    def _wait_for_lock(self, lock: int) -> None:
+        deadline = time.monotonic() + _LOCK_TIMEOUT_S
+        is_waiting = False
+        while True:
+            try:
+                _acquire_lock(lock, self.directory)
+                return
+            except BusyError as error:
+                if self.on_wait is None or time.monotonic() >= deadline:
+                    raise
+                if not is_waiting:
+                    self.on_wait(f"waiting, because {error.message}")
+                is_waiting = True
+            time.sleep(_LOCK_POLL_S)
 
     def _lock(self) -> IO[bytes]:
         path = self.directory / _LOCK
