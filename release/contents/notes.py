@@ -18,7 +18,7 @@ from pathlib import Path
 from release.contents import written_notes
 from release.contents.artifacts import BRANDS
 from release.markdown import escape, sections_as_markdown
-from release.source_tree.git import Change, WorkTree
+from release.source_tree.git import Change, WorkTree, reverts
 from release.source_tree.versions import FILE
 from services.lib.release.debian_version import compare
 from services.lib.release.version import Version, VersionError, parse_version_file
@@ -103,9 +103,12 @@ def source_changes(tree: WorkTree, brand: Brand, start: str, end: str) -> Source
     commits = tree.changes(f"{start}..{end}")
     # A hotfix has brought these already, as cherry-picks.
     picked = {(commit.authored, commit.subject) for commit in tree.changes(f"{end}..{start}")}
+    # The revert itself stays, for the machines that have run a release in between.
+    reverted = set[str]().union(*reverts(commits).values())
     subjects = tuple(
         _without_base_brand(commit.subject, brand)
         for commit in commits
+        if commit.id not in reverted
         if (commit.authored, commit.subject) not in picked and _concerns_users(commit, brand)
     )
     packages = list(_package_changes(tree, brand, start, end))

@@ -25,6 +25,7 @@ from services.lib.proc import Completed, Output, ProgramFailed, run
 from services.lib.text.redaction import shown_location
 
 _FETCH_TIMEOUT_S = 60
+_REVERTS = re.compile(r"This reverts commit ([0-9a-f]{40,64})")
 _REPOSITORY_VARIABLES = re.compile(
     "GIT_(DIR|WORK_TREE|INDEX_FILE|COMMON_DIR|OBJECT_DIRECTORY|ALTERNATE_OBJECT_DIRECTORIES"
     "|NAMESPACE|PREFIX|SHALLOW_FILE|GRAFT_FILE|CONFIG|ATTR_SOURCE|[A-Z]+_PATHSPECS)"
@@ -70,6 +71,20 @@ class Change:
     def subject(self) -> str:
         """The first line of the message."""
         return self.message.partition("\n")[0]
+
+
+def reverts(newest_first: Sequence[Change]) -> dict[str, set[str]]:
+    """Map each revert in a list to the commits of the list that it undoes.
+
+    A revert that was reverted itself undoes nothing.
+    """
+    listed = {commit.id for commit in newest_first}
+    found: dict[str, set[str]] = {}
+    for commit in newest_first:
+        undone = listed.intersection(_REVERTS.findall(commit.message))
+        if undone and not any(commit.id in others for others in found.values()):
+            found[commit.id] = undone
+    return found
 
 
 @dataclass(frozen=True, slots=True)

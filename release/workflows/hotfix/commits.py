@@ -19,10 +19,9 @@ import re
 from collections.abc import Iterable, Sequence
 
 from release.contents.notes import CARRY_SUBJECT
-from release.source_tree.git import Change, WorkTree
+from release.source_tree.git import Change, WorkTree, reverts
 
 _PICKED = re.compile(r"cherry picked from commit ([0-9a-f]{7,64})")
-_REVERTS = re.compile(r"This reverts commit ([0-9a-f]{40,64})")
 _BOOKKEEPING = re.compile(
     r"release/version\.toml|os/rootfs/maintainer-scripts\.toml|os/inventory/[^/]+\.json"
     r"|os/(packages|brands/[^/]+)/([a-z0-9]+/)?(packages\.lock|sources\.lock|notices\.json)"
@@ -66,11 +65,8 @@ def _names(change: Change) -> list[str]:
 
 def _in_effect(newest_first: Sequence[Change]) -> list[Change]:
     """Leave out each commit that another one in the list reverts, together with that one."""
-    listed = {each.id for each in newest_first}
-    void: set[str] = set()
-    for each in newest_first:
-        if each.id not in void and (undone := listed.intersection(_REVERTS.findall(each.message))):
-            void |= {each.id, *undone}
+    undone = reverts(newest_first)
+    void = set(undone).union(*undone.values())
     return [each for each in newest_first if each.id not in void]
 
 
