@@ -356,7 +356,11 @@ class _Draft:
     def _first_rollout(self, request: AddRelease) -> int:
         name, version = request.channel, request.offer.version
         previous = upgraded_from(self.state.channels[name].listing, version)
-        if previous and previous.rollout < 100:
+        if (
+            previous
+            and previous.rollout < 100
+            and not admission.is_hotfix_of(version, previous.version)
+        ):
             self.notes.append(
                 f"note: {name} offers {previous.version} to {previous.rollout} %, so many of its "
                 "machines run another release"

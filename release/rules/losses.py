@@ -98,7 +98,7 @@ def with_losses_accepted(
         for pattern in waiver.names
         if not pattern.endswith(ANY) and not any(_names(pattern, loss) for loss in losses)
     ]
-    return channel, [*_warnings(new, channel.name), *unused]
+    return channel, [*_notes(new, channel.name), *unused]
 
 
 def _names(pattern: str, loss: Loss) -> bool:
@@ -128,13 +128,14 @@ def _known_reason(state: PublishedState, version: Version, loss: Loss) -> str:
     return max(decisions, key=lambda decision: decision.version).reason if decisions else ""
 
 
-def _warnings(decisions: Sequence[AcceptedLoss], channel: str) -> Iterator[str]:
+def _notes(decisions: Sequence[AcceptedLoss], channel: str) -> Iterator[str]:
     for reason in dict.fromkeys(decision.reason for decision in decisions):
         names = list(dict.fromkeys(d.name for d in decisions if d.reason == reason))
         if len(names) > _MAX_NAMES:
             names[_MAX_NAMES:] = [f"{len(names) - _MAX_NAMES} more"]
         version = decisions[0].version
-        yield f"warning: {version} takes away {', '.join(names)} from {channel}: {reason}"
+        level = "warning" if reason == NO_REASON else "note"
+        yield f"{level}: {version} takes away {', '.join(names)} from {channel}: {reason}"
 
 
 def _refusal(version: Version, losses: Sequence[Loss]) -> RefusedError:

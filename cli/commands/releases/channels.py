@@ -116,11 +116,7 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     _print_releases(state, entries, passed)
     for violation in violations:
         click.echo(f"{violation.channel} breaks a rule: {violation}")
-    for each in lacking:
-        click.echo(
-            f"{each.channel} {each.version} lacks what {each.of_channel} has in "
-            f"{each.of_version}:{listing(each.regressions)}"
-        )
+    _print_lacking(lacking)
     for name in own.lines:
         if name not in state.channel_names():
             click.echo(f"{name} is defined in brand.toml, but not published yet")
@@ -135,6 +131,17 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     click.echo(
         ", ".join(f"{role} expires {time_left(time, now())}" for role, time in expiry.items())
     )
+
+
+def _print_lacking(lacking: Sequence[Lack]) -> None:
+    for lack in lacking:
+        if lack.known:
+            click.echo(
+                f"{lack.channel} {lack.version} lacks what {lack.of_channel} has in "
+                f"{lack.of_version}:{listing(lack.known)}"
+            )
+    for obstacle in dict.fromkeys(text for lack in lacking for text in lack.obstacles):
+        click.echo(f"note: some releases cannot be compared, because {obstacle}")
 
 
 def _print_releases(
@@ -458,13 +465,15 @@ def refresh(
         say(f"warning: {warning}")
     collected = repositories.collect_garbage(repo, now(), datetime.timedelta(days=keep_days))
     if collected.removed:
-        say(f"removed {len(collected.removed)} unreferenced files, {mebibytes(collected.freed)}")
+        files = counted(len(collected.removed), "unreferenced file")
+        say(f"removed {files}, {mebibytes(collected.freed)}")
     if collected.pending:
         files = counted(collected.pending, "unreferenced file")
         say(f"{files} will be removed after {keep_days} days")
     repo.deliver(click.get_current_context().params)
     role, expires = _earliest_expiry(repo, state, brand)
-    say(f"signed {', '.join(signed)}; {role} expires {time_left(expires, now())}")
+    signers = dict.fromkeys(name.partition("-")[0] for name in signed)
+    say(f"signed {', '.join(signers)}; {role} expires {time_left(expires, now())}")
     for name in [channel] if channel else _expired_in_support(brand, state):
         try:
             repo.keys.require_threshold(name)
@@ -492,15 +501,22 @@ def _upkeep_warnings(repo: Repository, state: State) -> Iterator[str]:
         if offline.expires - now() < datetime.timedelta(days=30):
             renew = with_caller_options(command="./strake keys rotate --renew", options=options)
             yield f"{offline.type} expires {time_left(offline.expires, now())}: {renew}"
-    for name in state.channel_names():
-        found = state.channel(name)
-        if found and found.expires - now() < datetime.timedelta(days=14):
-            yield f"{name} expires {time_left(found.expires, now())}; renewing it needs its key"
-        if (as_of := advisories.as_of(state, name)) and now() - as_of > STALE_AFTER:
-            publish = with_caller_options(
-                command=f"./strake publish-advisories {name}", options=options
-            )
-            yield f"the advisories of {name} are {(now() - as_of).days} days old: {publish}"
+    expiring = [
+        f"{channel.name} expires {time_left(channel.expires, now())}"
+        for channel in filter(None, map(state.channel, state.channel_names()))
+        if channel.expires - now() < datetime.timedelta(days=14)
+    ]
+    if expiring:
+        renew = with_caller_options(command="./strake refresh", options=options)
+        yield f"{', '.join(expiring)}; on a host with the channel's key, run: {renew}"
+    dates = {name: advisories.as_of(state, name) for name in state.channel_names()}
+    stale = {name: date for name, date in dates.items() if date and now() - date > STALE_AFTER}
+    if stale:
+        days = (now() - max(stale.values())).days
+        publish = with_caller_options(
+            command=f"./strake publish-advisories {' '.join(stale)}", options=options
+        )
+        yield f"the advisories of {', '.join(stale)} are {days} days old: {publish}"
     for name in sorted({due.channel for due in repo.to_prune(state, now())}):
         yield f"{name} has old releases to prune; that needs its key"
 

@@ -3,6 +3,8 @@
 import datetime
 import random
 import shutil
+import threading
+import time
 from collections import Counter
 from itertools import pairwise
 
@@ -17,6 +19,7 @@ from services.lib.trust import ExpiredError
 NOTES = "os/brands/strake/release-notes.md"
 LOCK = "os/packages/packages.lock"
 PORT = "Open port 9100 first."
+SECOND = datetime.timedelta(seconds=1)
 
 
 @pytest.fixture(scope="module")
@@ -204,6 +207,72 @@ def test_refresh_reports_the_earliest_expiry(vendor, web, tmp_path, days, age, f
         machines_see(vendor, web, days=left + 0.01)
 
 
+def test_a_channel_with_releases_outlasts_a_timer_without_its_key(vendor, web, tmp_path):
+    timer = shutil.copytree(tmp_path / "keys", tmp_path / "timer")
+    for channel in ("alpha", "beta", "stable"):
+        (timer / f"private/{channel}-1.pem").unlink()
+    vendor.now += datetime.timedelta(days=50)
+    vendor.run(f"promote {cut(vendor)} alpha stable")
+    vendor.now += datetime.timedelta(days=30)
+    (warning,) = vendor.json(f"refresh --keys {timer}")["warnings"]
+    assert warning.startswith("beta expires in 9 days; on a host with the channel's key, run: ")
+    assert "signed beta, snapshot, timestamp;" in vendor.run("refresh --channel beta")
+
+
+def test_a_pause_waits_for_another_publisher(vendor, web, monkeypatch):
+    repository = vendor.tree.request().repository
+    holding, waiting = threading.Event(), threading.Event()
+    monkeypatch.setattr("cli.options.release_options.log", lambda _: waiting.set())
+
+    def timer():
+        with repository.store.transaction() as transaction:
+            holding.set()
+            waiting.wait(60)
+            repository.publish(repository.edit(transaction, vendor.now + SECOND))
+            time.sleep(1)
+
+    thread = threading.Thread(target=timer)
+    thread.start()
+    assert holding.wait(60)
+    vendor.run("rollout 324.0.0 stable 0")
+    thread.join()
+    assert waiting.is_set()
+    assert machines_see(vendor, web, days=1) == {"324.0.0": 0}
+
+
+def test_a_reverted_fix_is_not_announced(vendor):
+    vendor.commit("Fix the login", "login")
+    cut(vendor)
+    vendor.tree.git("revert", "--no-edit", "HEAD~2")
+    vendor.run(f"promote {cut(vendor)} alpha stable")
+    assert "## Fixes" not in notes(vendor) and '- Revert "Fix the login"' in notes(vendor)
+
+
+def test_a_clone_that_has_not_fetched_claims_no_loss(vendor):
+    git = vendor.tree.git
+    before = git("rev-parse", "HEAD")
+    vendor.run("promote 324.0.0 alpha beta")
+    git("tag", "-d", f"v{cut(vendor)}")
+    git("reset", "-q", "--hard", before)
+    git("reflog", "expire", "--expire=now", "--all")
+    git("prune")
+    listed = vendor.run("channels")
+    assert "lacks what" not in listed and listed.count("cannot be compared") == 1
+
+
+def test_the_hotfix_of_a_staged_release_has_a_short_output(vendor, web, tmp_path):
+    vendor.run(f"promote {cut(vendor)} alpha stable")
+    vendor.run(f"promote {cut(vendor)} alpha stable --rollout 50")
+    vendor.run("keys gate --checks short")
+    vendor.run("keys sign --all")
+    vendor.run("refresh")
+    vendor.tree.git("clone", "-q", "--bare", ".", str(tmp_path / "origin"))
+    vendor.tree.git("remote", "add", "origin", str(tmp_path / "origin"))
+    vendor.run("hotfix stable")
+    output = vendor.run("cut stable")
+    assert "takes over" in output and len(output.splitlines()) <= 20, output
+
+
 def test_a_side_branch_is_named(vendor, monkeypatch):
     assert "warning: this cuts" not in vendor.run("cut alpha --dry-run")
     vendor.tree.git("switch", "-q", "--detach")
@@ -245,7 +314,7 @@ def test_a_hold_is_the_reason_for_its_own_package(vendor):
     assert "needs a reason" in vendor.refused("cut alpha --waive package:curl")
     assert "KIND:NAME" in vendor.refused("cut alpha --waive pkg:curl --why crashes")
     cut(vendor, "--waive package:curl --why crashes")
-    assert "takes away package:curl from stable: crashes" in vendor.run(
+    assert "note: 327.0.0 takes away package:curl from stable: crashes" in vendor.run(
         f"promote {cut(vendor)} alpha stable"
     )
     assert "- bash 5.3 -> 5.2: 5.3 hangs\n- curl 2 -> 1: crashes" in notes(vendor)

@@ -24,6 +24,7 @@ from services.lib.trust.layout import CHANNELS, Channel, Offer
 from tools.debian.lock import LockedPackage
 
 _MAX_EARLIER = 5
+_NOT_COMPARED = "cannot be compared: "
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +36,17 @@ class Lack:
     of_channel: str
     of_version: Version
     regressions: tuple[Regression, ...]
+
+    @property
+    def known(self) -> list[Regression]:
+        """What the release is known to lack."""
+        return [lost for lost in self.regressions if lost.kind is not Kind.UNKNOWN]
+
+    @property
+    def obstacles(self) -> list[str]:
+        """Why the releases could not be compared in full."""
+        unknown = (lost for lost in self.regressions if lost.kind is Kind.UNKNOWN)
+        return [lost.detail.removeprefix(f"{lost.name} {_NOT_COMPARED}") for lost in unknown]
 
 
 @dataclass(slots=True)
@@ -302,7 +314,7 @@ def _age(name: str, offer: Offer) -> tuple[int, int]:
 
 
 def _unknown(version: Version, why: str) -> Regression:
-    return Regression(Kind.UNKNOWN, str(version), f"{version} cannot be compared: {why}")
+    return Regression(Kind.UNKNOWN, str(version), f"{version} {_NOT_COMPARED}{why}")
 
 
 def _affected_package(release: Contents, vulnerability: str) -> str:

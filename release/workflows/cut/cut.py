@@ -260,7 +260,7 @@ def _build_and_publish(
             effects.archive()
         hold_check(request).require_current()
         effects.push(commit)
-        effects.log(f"publish in {request.channel}")
+        effects.detail(f"publish in {request.channel}")
         release = Release(version, stage.files, stage.statements, True, manifest.digest)
         moment = effects.clock()
         effects.on_total(sum(artifact.size for artifact in manifest.artifacts))

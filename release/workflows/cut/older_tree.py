@@ -72,7 +72,7 @@ def cut_older_tree(request: Request, effects: SideEffects, options: Sequence[str
         verify_release(repository.keys, manifest, [PROVENANCE], stage.statements)
         hold_check(request).require_current()
         effects.push(staged.commit)
-        effects.log(f"publish in {request.channel}")
+        effects.detail(f"publish in {request.channel}")
         effects.on_total(sum(artifact.size for artifact in manifest.artifacts))
         change = add(
             repository,
