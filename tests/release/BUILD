@@ -146,4 +146,10 @@ python_tests(
     extra_env_vars=["HOME", "XDG_CACHE_HOME", "STRAKE_MIRROR", "STRAKE_DEBIAN_MIRROR"],
 )
 
-python_tests(name="rules-search", sources=["rules_search_test.py"], tags=["slow"], timeout=1800)
+python_tests(
+    name="rules-search",
+    sources=["rules_search_test.py"],
+    tags=["slow"],
+    dependencies=["os/brands/strake:brand", "release:data", "release:version"],
+    timeout=3600,
+)

@@ -8,6 +8,7 @@ python_tests(
             "qualify_test.py",
             "releases_test.py",
             "repository_test.py",
+            "routine_search_test.py",
             "routine_test.py",
             "rules_test.py",
             "sources_test.py",
@@ -53,7 +54,7 @@ python_tests(
         "rules_test.py": {
             "dependencies": ["//:docs", "os/brands/strake:brand", "release:data", "release:version"],
         },
-        ("keys_test.py", "routine_test.py"): {
+        ("keys_test.py", "routine_search_test.py", "routine_test.py"): {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },
         "repository_test.py": {
