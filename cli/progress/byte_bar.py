@@ -49,6 +49,14 @@ class DelayedProgressBar:
         with self._lock:
             self._total = total
 
+    def show_step(self, text: str) -> None:
+        """On a terminal, name a long step that counts no bytes."""
+        if self._console.is_terminal:
+            self.advance(0)
+        with self._lock:
+            if self._bar is not None:
+                self._bar.update(self._bar.task_ids[0], description=text)
+
     def advance(self, count: int) -> None:
         """Add `count` completed bytes."""
         with self._lock:

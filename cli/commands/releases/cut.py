@@ -7,6 +7,7 @@ import textwrap
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import click
@@ -53,7 +54,7 @@ from release.branding.brand.packages import debian_architectures
 from release.contents.delta.sandboxed import generate_delta
 from release.errors import RefusedError
 from release.manifest import Policy
-from release.repository import Repository
+from release.repository import Payload, Repository
 from release.repository.last_seen import LastSeen
 from release.signing.keys import has_own_keys, open_rsa
 from release.signing.sigstore import ArtifactSigner, KeySigner, find_token, keyless_signer
@@ -218,7 +219,7 @@ def cut(
             clock=now,
             progress=bar.advance,
             on_total=bar.set_total,
-            generate_delta=generate_delta,
+            generate_delta=partial(_generate_delta, say, bar),
             archive=lambda: _archive(root, selected, repo, detail),
             restore=lambda: _restore(checkout, selected, repo),
             qualify=staged_qualifier(repo, checks, request.overrides.waiver, verbose=verbose),
@@ -253,6 +254,14 @@ def cut(
     fields = _as_json(result, tally) | offer_fields(result.change, channel, result.version)
     fields["tag"] = tag
     report_change(repo, result.change, summary, as_json=as_json, fields=fields, err=True)
+
+
+def _generate_delta(
+    say: Callable[[str], None], bar: DelayedProgressBar, old: Payload, new: Payload, path: Path
+) -> str | None:
+    say(f"generate the deltas to {new.version}, which takes minutes")
+    bar.show_step(f"generating the delta from {old.version}")
+    return generate_delta(old, new, path)
 
 
 def _confirm_branch(checkout: Checkout, channel: str, *, may_ask: bool) -> None:

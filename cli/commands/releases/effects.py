@@ -68,8 +68,7 @@ def effect_as_json(change: ApprovedChange, *, dry_run: bool) -> dict[str, object
 def print_effect(change: ApprovedChange, *, dry_run: bool) -> None:
     """Print the routes of machines after a change. They are a dry run's only output."""
     for name in change.channels:
-        routes = [str(route) for route in _routes(change, name)]
-        text = "\n  ".join([f"machines on {name}:", *(routes or ["no release is offered"])])
+        text = "\n  ".join([f"machines on {name}:", *_describe_routes(change, name)])
         click.echo(text, err=not dry_run)
     if dry_run:
         click.echo("\n".join([*change.notes, "nothing was changed"]), err=True)
@@ -133,6 +132,15 @@ def time_left(time: datetime.datetime, now: datetime.datetime) -> str:
     if left < datetime.timedelta(days=2):
         return f"in {left // datetime.timedelta(hours=1)} h"
     return f"in {left.days} days"
+
+
+def _describe_routes(change: ApprovedChange, name: str) -> list[str]:
+    """Leave out that the newest release gets "no update", which would read like a pause."""
+    current = change.state.channels[name].listing.current
+    if current is None:
+        return [str(route) for route in _routes(change, name)] or ["no release is offered"]
+    older = [str(route) for route in _routes(change, name) if route.starts != (current.version,)]
+    return older or [f"{current.version}: up to date"]
 
 
 def _routes(change: ApprovedChange, name: str) -> list[UpdateRoute]:

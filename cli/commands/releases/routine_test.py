@@ -270,6 +270,7 @@ def test_the_hotfix_of_a_staged_release_has_a_short_output(vendor, web, tmp_path
     vendor.tree.git("remote", "add", "origin", str(tmp_path / "origin"))
     vendor.run("hotfix stable")
     output = vendor.run("cut stable")
+    assert output.count("generate the deltas") == 1 and "326.2.0: no update" not in output
     assert "takes over" in output and len(output.splitlines()) <= 20, output
 
 
@@ -346,6 +347,6 @@ def test_an_ordinary_month(vendor, web, tmp_path):
     vendor.run(f"verify {web}")
     vendor.run("hotfix stable")
     lines = vendor.run("cut stable").splitlines()
-    assert len(lines) <= 20 and lines[-3] == "machines on stable:", lines
+    assert len(lines) <= 20 and lines[-2] == "machines on stable:", lines
     verbose = vendor.run("cut stable --verbose")
     assert "checks passed" in verbose and "strake_325.2.1.md" in verbose
