@@ -30,6 +30,7 @@ The parts, from top to bottom:
     result                the result file
     project_results       the result files of Compose projects
     fleet_unit            the fleet units of a deployment
+    fleet_cluster         awaits a fleet unit without rolling it back
     source                reads a file from a path or a URL
     routes, verify_route  the hosts' side
     survey                asks hosts what they have

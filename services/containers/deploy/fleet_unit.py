@@ -19,7 +19,7 @@ from services.containers.deploy.record import Record
 from services.containers.model import documents, settings
 from services.containers.model.container import Container
 from services.containers.model.environment import Variables
-from services.containers.model.link import podman_arguments
+from services.containers.model.link import ANNOTATION, podman_arguments
 from services.containers.units import options, syntax
 from services.containers.units.options import UID_COUNT
 from services.fleet.client import dns_label
@@ -81,6 +81,11 @@ def text(
     return "\n".join(
         f"[{key}]\n" + "\n".join(lines) + "\n" for key, lines in sections.items() if lines
     )
+
+
+def can_write_data(unit: str) -> bool:
+    """Return whether a unit has a writable volume, or a link that may lead to a database."""
+    return SINGLE_WRITER in unit or f"--annotation={ANNOTATION}=" in unit
 
 
 def first_uid(unit: str) -> int:

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
-from services.containers.api.errors import ApiError, Conflict, Invalid
+from services.containers.api.errors import ApiError, Conflict, Invalid, Slow
 from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
 from services.containers.deploy import fleet_unit, placement, plan, wiring
 from services.containers.deploy import record as records
 from services.containers.deploy.description import Description
+from services.containers.deploy.fleet_cluster import FleetCluster
 from services.containers.deploy.plan import Action
 from services.containers.deploy.record import Record, Revision
 from services.containers.deploy.request import (
@@ -20,11 +22,12 @@ from services.containers.deploy.request import (
     DeployRequest,
     Report,
     explain_rollback,
+    explain_slow,
 )
 from services.containers.deploy.result import FLEET
 from services.containers.model import data_rules
 from services.containers.model.data_rules import Contents, Facts
-from services.fleet.client import Cluster, FleetError, Unit, normalized
+from services.fleet.client import FleetError, Unit, normalized
 from services.lib.errors import StrakeError
 
 _MAX_UNIT_BYTES = 1_400_000
@@ -44,12 +47,12 @@ class _Step(NamedTuple):
         return {"Action": self.action.value, "Id": self.id, "On": FLEET, "Changes": []}
 
 
-def deploy(order: DeployRequest, say: Progress, cluster: Cluster | None = None) -> Report:
-    """Carry out an order. On any error, the cluster gets back the units that it had."""
+def deploy(order: DeployRequest, say: Progress, cluster: FleetCluster | None = None) -> Report:
+    """Carry out an order. On any error but `Slow`, the cluster gets back the units that it had."""
     if order.description.one_host:
         raise Invalid("--fleet supports neither Compose files nor OneHost", "name a host instead")
     order = replace(order, timeout=order.timeout or DEFAULT_TIMEOUT_S)
-    cluster = cluster or Cluster()
+    cluster = cluster or FleetCluster()
     units = cluster.units()
     record = _find_record(order, units)
     wanted = _placed(order.target(record), record, units, cluster.machine_count())
@@ -183,7 +186,7 @@ def _action(old: Unit | None, text: str) -> Action:
 
 
 def _roll_out(
-    cluster: Cluster,
+    cluster: FleetCluster,
     order: DeployRequest,
     record: Record,
     wanted: Description,
@@ -226,6 +229,12 @@ def _roll_out(
             _apply(cluster, step, order.timeout)
         if after != record:
             save(after)
+    except Slow as error:
+        # The record has the version that runs, so that a rollback returns to the one before.
+        with uninterrupted():
+            save(after)
+        has_changed = any(step.action is not Action.START for step in begun)
+        raise explain_slow(error, order, after, has_changed=has_changed) from None
     except BaseException as error:
         with uninterrupted():
             if not (failures := _undo(cluster, begun, units, order.timeout, say)):
@@ -242,12 +251,18 @@ def _roll_out(
         save(replace(after, claims=frozenset()))
 
 
-def _apply(cluster: Cluster, step: _Step, timeout: float) -> None:
+def _apply(cluster: FleetCluster, step: _Step, timeout: float) -> None:
     if step.action is Action.DELETE:
         cluster.destroy([step.unit], timeout)
         return
     try:
-        cluster.start(step.unit, step.text, timeout)
+        _start(cluster, step, timeout)
+    except KeyboardInterrupt:
+        with uninterrupted(), suppress(FleetError):
+            if fleet_unit.can_write_data(step.text) and cluster.is_starting(step.unit, step.text):
+                fact = f"{step.unit} is not healthy yet, and keeps running"
+                raise Slow(f"{fact}: the command was interrupted") from None
+        raise
     except FleetError as error:
         # The rollback removes the unit, and with it fleetctl's way to its journal.
         lines = cluster.journal(step.unit) if step.action is Action.CREATE else ()
@@ -258,8 +273,25 @@ def _apply(cluster: Cluster, step: _Step, timeout: float) -> None:
         raise
 
 
+def _start(cluster: FleetCluster, step: _Step, timeout: float) -> None:
+    """Run a unit until it is healthy. Raises Slow if it is late, and must not be stopped."""
+    deadline = time.monotonic() + timeout
+    if not fleet_unit.can_write_data(step.text):
+        cluster.start(step.unit, step.text, timeout)
+    elif step.action is Action.UPDATE:
+        cluster.put(step.unit, step.text, "launched")
+        cluster.await_healthy(step.unit, step.text, deadline)
+    else:
+        try:
+            cluster.start(step.unit, step.text, timeout)
+        except FleetError:
+            if not cluster.is_starting(step.unit, step.text):
+                raise
+            cluster.await_healthy(step.unit, step.text, deadline)
+
+
 def _undo(
-    cluster: Cluster,
+    cluster: FleetCluster,
     begun: Sequence[_Step],
     units: Mapping[str, Unit],
     timeout: float,
@@ -274,9 +306,9 @@ def _undo(
             if not old:
                 cluster.destroy([step.unit], timeout)
             elif old.is_up:
-                cluster.start(step.unit, old.text, timeout)
+                _start(cluster, _Step(Action.UPDATE, step.id, old.text), timeout)
             else:
                 cluster.put(step.unit, old.text, old.desired_state)
-        except FleetError as error:
+        except (FleetError, Slow) as error:
             failures.append(error)
     return failures

@@ -1,31 +1,38 @@
 import random
 import shlex
+from dataclasses import replace
 
 import pytest
 
-from services.containers.api.errors import Conflict, Invalid
-from services.containers.deploy import file_format, on_fleet
+from services.containers.api.errors import Conflict, Invalid, Slow
+from services.containers.deploy import file_format, fleet_cluster, on_fleet
 from services.containers.deploy.request import DeployRequest
 from services.containers.deploy.testkit import component
 from services.fleet.api.__main__ import fake_machines
 from services.fleet.api.handler import Api
 from services.fleet.api.inprocess import serving
 from services.fleet.api.memory_backend import MemoryBackend
-from services.fleet.client import Cluster, FleetError, waiting
+from services.fleet.client import FleetError, waiting
+from services.fleet.model import Health
 
 WEB, DB = component("web", 8080, to="db"), component("db", 5432, Volumes=["/data"])
 
 
-class TwoMachines(Cluster):
-    """fleet's real API, on simulated machines that have no DNS and cannot run `bad:1`."""
+class Machines(MemoryBackend):
+    """The image `bad:1` exits, and `slow:1` runs but is unhealthy."""
+
+    def _state(self, unit, machine, restart):
+        state = super()._state(unit, machine, restart)
+        if "bad:1" in unit.contents:
+            return replace(state, active="failed", sub="failed")
+        return replace(state, health=Health.UNHEALTHY) if "slow:1" in unit.contents else state
+
+
+class TwoMachines(fleet_cluster.FleetCluster):
+    """fleet's real API, on simulated machines that have no DNS."""
 
     def domain(self):
         return "cluster.internal"
-
-    def start(self, name, text, timeout):
-        super().start(name, text, timeout)
-        if "bad:1" in text:
-            raise FleetError(f"{name} failed")
 
     def journal(self, name):
         return ["error: no such image"]
@@ -34,7 +41,7 @@ class TwoMachines(Cluster):
 @pytest.fixture
 def cluster(monkeypatch):
     monkeypatch.setattr(waiting, "MIN_HEALTHY_S", 0)
-    with serving(Api(MemoryBackend(fake_machines(2)))) as url:
+    with serving(Api(Machines(fake_machines(2)))) as url:
         monkeypatch.setenv("FLEETCTL_ENDPOINT", url)
         yield TwoMachines()
 
@@ -70,6 +77,37 @@ def test_a_failure_restores_all_units(cluster):
     assert raised.value.message.startswith("web-1 did not start: no such image; the deployment")
     assert cluster.units()["db-1.service"] == before
     assert "web-1.service" not in cluster.units()
+
+
+@pytest.mark.parametrize("is_first", [False, True])
+def test_a_slow_unit_that_can_write_data_keeps_running(cluster, is_first):
+    if not is_first:
+        deploy(cluster, DB)
+    with pytest.raises(Slow, match="keeps running") as raised:
+        deploy(cluster, DB | {"Image": "slow:1"}, timeout=1, rollback_command="gear --rollback")
+    assert raised.value.command == ("gear --remove" if is_first else "gear --rollback")
+    assert "slow:1" in cluster.units()["db-1.service"].text
+    steps = deploy(cluster, DB, remove=is_first, rollback=not is_first)
+    assert steps == {"db-1": "delete" if is_first else "update"}
+
+
+def test_ctrl_c_leaves_a_slow_unit_running(cluster, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    deploy(cluster, WEB, DB)
+    monkeypatch.setattr(cluster, "await_healthy", interrupt)
+    with pytest.raises(Slow, match="the command was interrupted"):
+        deploy(cluster, WEB | {"Image": "slow:1"}, DB)
+    assert "slow:1" in cluster.units()["web-1.service"].text
+
+
+def test_a_unit_is_undone_if_it_exits_or_cannot_write_data(cluster):
+    deploy(cluster, DB)
+    for containers in ([DB | {"Image": "bad:1"}], [DB, component("page", Image="slow:1")]):
+        with pytest.raises(FleetError, match="was rolled back"):
+            deploy(cluster, *containers)
+        assert deploy(cluster, DB) == {}
 
 
 def test_values_stay_text(cluster):

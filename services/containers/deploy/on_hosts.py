@@ -34,7 +34,7 @@ from services.containers.deploy.plan import Action, Step
 from services.containers.deploy.record import Contact, DataMount, Record, Revision
 from services.containers.deploy.record_store import RecordStore
 from services.containers.deploy.relocation import Relocations, mounts_of, updated_mounts
-from services.containers.deploy.request import DeployRequest, Report, explain_rollback
+from services.containers.deploy.request import DeployRequest, Report, explain_rollback, explain_slow
 from services.containers.deploy.rollout import Rollout
 from services.containers.deploy.scope import Scope, find_scope
 from services.containers.deploy.survey import SurveyedHost, contents_of, each, volumes_of
@@ -413,15 +413,8 @@ class _Deployment:
             with uninterrupted():
                 after = self._finished(steps, self._with_new_volumes(store.record, steps))
                 store.save(replace(after, due_jobs=rollout.due_jobs))
-            way_back = self._order.rollback_command
-            if not after.previous:
-                way_back = way_back.replace("--rollback", "--remove")
-            if all(step.action in (Action.KEEP, Action.START) for step in steps):
-                way_back = ""
-            hint = "when it is healthy, deploy again to finish, perhaps with --timeout"
-            raise Slow(
-                error.message, f"{hint}; or go back" if way_back else hint, command=way_back
-            ) from None
+            has_changed = any(step.action not in (Action.KEEP, Action.START) for step in steps)
+            raise explain_slow(error, self._order, after, has_changed=has_changed) from None
         except BaseException as error:
             with uninterrupted():
                 store.record = replace(

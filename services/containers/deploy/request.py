@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import Any, NamedTuple
 
-from services.containers.api.errors import ApiError
+from services.containers.api.errors import ApiError, Slow
 from services.containers.client import Host
 from services.containers.deploy import record as records
 from services.containers.deploy.description import Description
@@ -98,6 +98,15 @@ class Report(NamedTuple):
     """With a locator in each instance's `on`."""
     steps: Sequence[Mapping[str, Any]]
     warnings: Sequence[str] = ()
+
+
+def explain_slow(error: Slow, order: DeployRequest, after: Record, *, has_changed: bool) -> Slow:
+    """Return an error that says how to go on, and how to go back."""
+    hint = "when it is healthy, deploy again to finish, perhaps with --timeout"
+    way_back = order.rollback_command if has_changed else ""
+    if not after.previous:
+        way_back = way_back.replace("--rollback", "--remove")
+    return Slow(error.message, f"{hint}; or go back" if way_back else hint, command=way_back)
 
 
 def explain_rollback(error: BaseException, failures: Sequence[StrakeError]) -> None:

@@ -185,6 +185,8 @@ def _order(args: Namespace, client: Client) -> tuple[DeployRequest, source.Sourc
         # An earlier release did not normalize the name, so the project's volumes have this one.
         file = _read(args, file.written_name)
     words = ["gear", "deploy", "--rollback", shown_location(args.source), *args.hosts]
+    if args.fleet:
+        words.append("--fleet")
     if file.description.name:
         words += ["--name", file.description.name]
     order = DeployRequest(
