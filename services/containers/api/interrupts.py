@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import signal
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 
 _held_back: list[int] = []
 
 
 @contextmanager
-def uninterrupted() -> Iterator[None]:
-    """Let a block run to its end. A signal has no effect until `resume` is called."""
+def uninterrupted(on_signal: Callable[[], None] = lambda: None) -> Iterator[None]:
+    """Let a block run to its end. A signal only calls `on_signal`, until `resume` is called."""
 
     def hold_back(number: int, frame: object) -> None:
         _held_back[:] = [number]
+        with suppress(RuntimeError):  # A stream cannot be written while it is being written.
+            on_signal()
 
     numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP) if _is_main_thread() else ()
     # A handler, unlike SIG_IGN, is not inherited by the programs that the block runs.

@@ -5,7 +5,11 @@ import json
 import signal
 from types import SimpleNamespace
 
+import signal
+
 import pytest
+
+from services.lib import proc
 
 from services.containers.api import routes
 from services.containers.api.errors import Conflict
@@ -120,6 +124,19 @@ def test_a_release_step_runs_once_before_the_switch(host):
     host.gear("install web:2 a --release migrate")
     host.gear("rollback a")
     assert host.events[3:] == ["run false", "run migrate", "start a", "start a"]
+
+
+def test_ctrl_c_lets_a_release_step_end(host, monkeypatch):
+    def run(argv, **options):
+        if argv[-1] == "migrate":
+            signal.raise_signal(signal.SIGINT)
+        return host.run(argv, **options)
+
+    host.gear("install web:1 a --start")
+    monkeypatch.setattr(proc, "run", run)
+    host.gear("install web:2 a --release migrate", status=130)
+    assert "sudo podman stop gear-release-a" in host.stderr
+    assert (host.events[-1], host.image_of("a")) == ("run migrate", "web:1")
 
 
 def test_a_release_step_does_not_write_beside_the_old_version(host):

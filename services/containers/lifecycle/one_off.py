@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from services.containers.api.errors import ApiError
-from services.containers.api.interrupts import uninterrupted
+from services.containers.api.interrupts import resume, uninterrupted
 from services.containers.api.messages import Progress
 from services.containers.host import network_support, paths, systemd
 from services.containers.host.files import provide
@@ -33,6 +33,7 @@ def release(
 ) -> None:
     """Run a release step to its end, and report its output. The caller holds the lock.
 
+    Ctrl-C takes effect only afterwards, because half a migration is worse than a whole one.
     The container's name is always the same, so podman refuses to run the step beside one that a
     killed gear has left running.
     """
@@ -42,11 +43,17 @@ def release(
         last.extend(filter(None, [line.strip()]))
         progress(f"{container.name} | {line}")
 
+    def explain_wait() -> None:
+        progress(
+            f"warning: waiting for the release step of {container.name}, which may be changing"
+            f" data; to end it: sudo podman stop {name}"
+        )
+
     name = f"gear-release-{container.name}"
     if name in podman.run("ps", f"--filter=name={name}", "--format={{.Names}}").text.split():
         message = f"an earlier release step of {container.name} is still running"
         raise Failed(message, "wait for it", command=f"sudo podman wait {name}")
-    with prepared(container, variables, command, name) as argv:
+    with prepared(container, variables, command, name) as argv, uninterrupted(explain_wait):
         done = proc.run(
             argv,
             base=podman.system_environment(),
@@ -54,6 +61,7 @@ def release(
             on_line=report,
             check=False,
         )
+    resume()
     if done.returncode:
         words = "".join(f" after printing {line[:300]!r}" for line in last)
         raise Failed(f"its release step exited with status {done.returncode}{words}")
@@ -123,7 +131,7 @@ def _variable_file(name: str) -> Path:
 
 def _remove(name: str, secret_names: Sequence[str]) -> None:
     with uninterrupted():
-        podman.run("rm", "--force", "--ignore", name, check=False, timeout=None)
+        podman.run("rm", "--force", "--volumes", "--ignore", name, check=False, timeout=None)
         if secret_names:
             podman.run("secret", "rm", *secret_names, check=False)
         _variable_file(name).unlink(missing_ok=True)
