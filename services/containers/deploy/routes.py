@@ -280,6 +280,7 @@ def _pending(container: Container) -> Iterator[str]:
     is_unmounted = any(storage.loss(mount.source) for mount in storage.directories(container))
     if is_unmounted or storage.relinked(container) or storage.missing_directories(container):
         yield "volumes"
+    yield from (f"new {source}" for source in storage.replaced(container))
 
 
 def _leases_locked() -> AbstractContextManager[int]:

@@ -11,7 +11,7 @@ from itertools import islice
 from pathlib import Path, PurePosixPath
 
 from services.containers.api.errors import Conflict
-from services.containers.host import disks, paths
+from services.containers.host import disks, mounts, network, paths
 from services.containers.model.container import Container, Volume
 from services.containers.model.data_rules import Contents
 from services.lib.machine import podman
@@ -116,6 +116,24 @@ def has_files(source: str) -> bool:
 def missing_directories(container: Container) -> list[str]:
     sources = (mount.source for mount in directories(container))
     return [source for source in sources if not paths.real(PurePosixPath(source)).exists()]
+
+
+def replaced(container: Container) -> list[str]:
+    """Return the paths that have been replaced since a running container mounted them.
+
+    `git pull` and many editors write a new file and rename it. A mount keeps the old one.
+    """
+    process = paths.real(PurePosixPath(f"/proc/{network.process_of(container.name)}"))
+    found, points = [], set()
+    with suppress(OSError):  # It does not run.
+        points = {str(mount.point) for mount in mounts.of_process(process)}
+    for mount in directories(container):
+        with suppress(OSError):
+            ours = paths.real(PurePosixPath(mount.source))
+            # Any other path has a symbolic link, which must not be followed from outside.
+            if mount.path in points and not ours.samefile(f"{process}/root{mount.path}"):
+                found.append(mount.source)
+    return found
 
 
 def relinked(container: Container) -> dict[str, str]:

@@ -66,9 +66,9 @@ def admit(new: Container, flags: Collection[str], peers: Collection[str] = ()) -
 def prepare(container: Container) -> bool:
     """Make a container's deleted directories again, as Docker does, and remember their disks.
 
-    Returns whether a running container has other directories than these.
+    Returns whether a running container has other directories or files than these.
     """
-    has_changed = False
+    has_changed = bool(storage.replaced(container))
     for mount in storage.directories(container):
         has_changed |= disks.is_unmounted(mount.source)
         place = PurePosixPath(storage.real_path(mount.source))
@@ -109,12 +109,14 @@ def follow_links(
 
 
 def warnings(container: Container) -> Iterator[str]:
-    """Say what would keep a container from starting, also at boot."""
+    """Say what would keep a container from starting, also at boot, and which mounts are stale."""
     name = container.name
     for verdict, reason in map(data_rules.judge, _start_facts(container)):
         if verdict is not Verdict.FINE:
             flag = data_rules.OVERRIDES[verdict]
             yield f"{reason}; that also holds at boot, unless you use `gear start {name} {flag}`"
+    for source in storage.replaced(container):
+        yield f"{source} has been replaced, but {name} has the old one until it is restarted"
     for source, place in storage.relinked(container).items():
         yield f"{source} leads elsewhere now, but {name} uses {place} until it is deployed again"
 

@@ -127,3 +127,29 @@ def test_a_renamed_directory_leads_to_the_former_name(host, deploy):
     (host.root / "shop").rename(host.root / "store")
     deploy(directory="store", status=1)
     assert host.stderr.endswith("pass --name shop\n")
+
+
+@pytest.mark.usefixtures("deploy")
+def test_a_deployment_restarts_a_service_whose_mounted_file_was_replaced(host):
+    def mount(unit):
+        mounted.unlink(missing_ok=True)
+        mounted.hardlink_to(config)
+
+    config, mounted = host.root / "web.conf", host.root / "proc/shop-web-1/root/conf"
+    config.write_text("one")
+    mounted.parent.mkdir(parents=True)
+    (host.root / "proc/shop-web-1/mountinfo").write_text("1 0 8:1 /web.conf /conf ro")
+    host.before_start = mount
+    file = host.root / "compose.yaml"
+    file.write_text(
+        '{name: shop, services: {web: {image: "web:1", volumes: [/web.conf:/conf:ro]}}}'
+    )
+    host.gear(f"deploy {file}")
+    config.write_text("two")
+    assert "Nothing to change" in host.gear(f"deploy {file}")
+    config.unlink()
+    config.write_text("three")
+    host.gear("status shop")
+    assert "/web.conf has been replaced" in host.stderr
+    assert "(new /web.conf)" in host.gear(f"deploy {file}")
+    assert mounted.read_text() == "three"
