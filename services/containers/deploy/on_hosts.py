@@ -417,12 +417,16 @@ class _Deployment:
             raise explain_slow(error, self._order, after, has_changed=has_changed) from None
         except BaseException as error:
             with uninterrupted():
+                # A version that has never served does not make the old places outdated.
+                unserved = rollout.never_served
+                kept = _places(mount for mount in stored.mounts if mount.instance in unserved)
                 store.record = replace(
                     store.record,
                     current=stored.current,
                     previous=stored.previous,
                     claims=pending.claims,
                     mounts=pending.mounts,
+                    former_places=stored.former_places | (replaced - kept),
                     origin=stored.origin,
                     due_jobs=stored.due_jobs,
                     rejected_images=self._rejected_images(steps, is_undone=True),

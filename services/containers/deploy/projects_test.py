@@ -293,3 +293,13 @@ def test_a_write_at_the_stop_is_named(hosts, deploy):
     hosts.before_request = flush
     deploy({"db": {"volumes": ["/b:/data"]}})
     assert any(line.endswith("/b on one is older") for line in hosts.said)
+
+
+def test_a_version_that_has_never_served_leaves_the_old_place_current(hosts, deploy):
+    deploy({"db": {"volumes": ["/a:/data"]}})
+    hosts.one.directories |= {"/a": "1,", "/b": "1,junk"}
+    hosts.request(Host("one"), "PUT", "/container/shop-db-1/stopped")
+    with pytest.raises(ApiError, match="is unhealthy"):
+        deploy({"db": {"image": "bad:1", "volumes": ["/b:/data"]}})
+    deploy({"db": {"volumes": ["/a:/data"]}})
+    assert hosts.one.containers["shop-db-1"].running

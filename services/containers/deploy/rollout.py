@@ -74,6 +74,18 @@ class Rollout:
         return bool(self._changed or self._touched or self._released or self._arrived)
 
     @property
+    def never_served(self) -> set[str]:
+        """The containers that the plan changes, but that have failed or were not reached."""
+        served = [
+            step for step in self._changed if step not in self._starting or step in self._unattended
+        ]
+        return {
+            step.name
+            for step in self.steps
+            if step.action not in (Action.KEEP, Action.DELETE) and step not in served
+        }
+
+    @property
     def due_jobs(self) -> frozenset[str]:
         """The release steps that the plan runs, and that have not succeeded yet."""
         planned = frozenset(step.name for step in self.steps if step.action is Action.RUN)

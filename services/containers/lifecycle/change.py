@@ -97,9 +97,7 @@ class Change:
                         self._restore()
                     raise
         except (health.Unhealthy, one_off.Failed) as error:
-            outcome = "keeps its previous version" if replaces else "stays stopped"
-            if old and not self.check_health:
-                outcome = "is not running"
+            outcome = "keeps its previous version" if self.check_health else "is not running"
             error.message = f"{new.name} {outcome if old else 'was not installed'}: {error.message}"
             raise
         if cause := self._wait_ended_by:
@@ -246,7 +244,8 @@ class Change:
             try:
                 self._run_again(old)
             except StrakeError as error:
-                self.progress(f"warning: {old.name} also fails as it was: {error.message}")
+                if self.check_health:  # Otherwise it was only restarted, and the error says so.
+                    self.progress(f"warning: {old.name} also fails as it was: {error.message}")
 
     def _run_again(self, old: Container) -> None:
         if self._launched:
