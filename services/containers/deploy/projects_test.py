@@ -303,3 +303,11 @@ def test_a_version_that_has_never_served_leaves_the_old_place_current(hosts, dep
         deploy({"db": {"image": "bad:1", "volumes": ["/b:/data"]}})
     deploy({"db": {"volumes": ["/a:/data"]}})
     assert hosts.one.containers["shop-db-1"].running
+
+
+def test_a_job_with_a_health_check_does_not_run_for_ever(hosts, deploy):
+    check = {"healthcheck": {"test": "test -f /tmp/done"}}
+    deploy({"job": {"command": "migrate", **check}, "db": check})
+    policies = [installed.container.settings.restart for installed in hosts.one.containers.values()]
+    assert sorted(policies) == ["always", "on-failure"]
+    assert hosts.one.containers["shop-db-1"].container.settings.restart == "always"

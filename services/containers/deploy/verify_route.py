@@ -47,12 +47,11 @@ def verify(request: Request) -> Response:
         if container.has_finished or (container.socket_activated and not network.process_of(name)):
             return []
         try:
-            if name in unattended and container.may_finish and _has_succeeded(container, timeout):
+            if role != "Others" and _await(
+                container, timeout, role, is_unattended=name in unattended
+            ):
                 operations.mark_finished(name, request.progress)
                 return []
-            if role != "Others":
-                may_restart = name in unattended or role == "Affected"
-                _await(container, timeout, is_needed=role == "Needed", may_restart=may_restart)
         except health.Unhealthy as error:
             is_slow = isinstance(error, health.TimedOut) and role != "Affected"
             if is_slow and health.can_write_data(container):
@@ -100,22 +99,27 @@ def _problems(container: Container, role: str, *, is_unattended: bool) -> list[s
     return [*filter(None, [problem]), *(f"the link {link}" for link in down)]
 
 
-def _has_succeeded(container: Container, timeout: float) -> bool:
+def _has_succeeded(container: Container, deadline: float) -> bool:
     """Wait for what may be a job, and return whether it has exited with status 0."""
-    began, timeout = time.monotonic(), timeout or container.health.timeout
-    limit = timeout if container.settings.restart == "no" else health.SETTLE_S
+    limit = deadline
+    if container.settings.restart != "no":
+        limit = time.monotonic() + _time_to_settle(container)
     while (state := systemd.active_state(container.service)) not in ("inactive", "failed"):
         if state != "active":  # It may succeed when systemd has restarted it.
-            limit = timeout
-        if health.listens(container) or time.monotonic() - began >= limit:
+            limit = deadline
+        if health.listens(container) or time.monotonic() >= limit:
             break
         time.sleep(4 * _INTERVAL_S)
     return state == "inactive"
 
 
-def _await(container: Container, timeout: float, *, is_needed: bool, may_restart: bool) -> None:
+def _await(container: Container, timeout: float, role: str, *, is_unattended: bool) -> bool:
+    """Wait until a container is healthy or has finished, and return whether it has finished."""
     deadline = time.monotonic() + (timeout or container.health.timeout)
+    may_restart = is_unattended or role == "Affected"
     while True:
+        if is_unattended and container.may_finish and _has_succeeded(container, deadline):
+            return True
         try:
             health.wait(
                 container,
@@ -124,8 +128,8 @@ def _await(container: Container, timeout: float, *, is_needed: bool, may_restart
                 timeout=timeout,
             )
             if not container.has_health_check:
-                _await_ports(container, is_needed=is_needed)
-            return
+                _await_ports(container, is_needed=role == "Needed")
+            return False
         except health.Unhealthy as error:
             is_final = isinstance(error, health.TimedOut) or container.settings.restart == "no"
             if is_final or not may_restart or time.monotonic() >= deadline:

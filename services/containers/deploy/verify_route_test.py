@@ -6,8 +6,9 @@ import pytest
 from services.containers.api.messages import Request
 from services.containers.deploy import verify_route
 from services.containers.host import network, systemd
-from services.containers.lifecycle import health, store
+from services.containers.lifecycle import health, operations, store
 from services.containers.model.container import Container, Port
+from services.containers.model.settings import Settings
 
 
 @pytest.fixture
@@ -43,3 +44,18 @@ def test_only_an_affected_container_may_restart(verify):
 
 def test_another_container_is_only_reported(verify):
     assert verify("Others", 0) == ["it is not running"]
+
+
+def test_a_job_may_finish_while_it_is_awaited_as_a_server(monkeypatch):
+    job = Container("job", "job:1", settings=Settings(restart="on-failure"))
+    states, pids, finished = iter(["active"]), iter([7, 7]), []
+    monkeypatch.setattr(store, "get", lambda name: store.Record(job))
+    monkeypatch.setattr(systemd, "active_state", lambda unit: next(states, "inactive"))
+    monkeypatch.setattr(systemd, "last_error", lambda *_: "")
+    monkeypatch.setattr(network, "process_of", lambda name: next(pids, 0))
+    monkeypatch.setattr(network, "listening_ports", lambda pid: set())
+    monkeypatch.setattr(health, "SETTLE_S", 0)
+    monkeypatch.setattr(operations, "mark_finished", lambda name, _: finished.append(name))
+    body = json.dumps({"Started": ["job"], "Unattended": ["job"]}).encode()
+    assert verify_route.verify(Request("POST", "", body=body)).data == {"job": []}
+    assert finished == ["job"]

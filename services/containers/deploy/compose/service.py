@@ -207,9 +207,10 @@ def states_restart(fields: _Fields) -> bool:
 
 def may_be_job(fields: _Fields, *, is_needed: bool) -> bool:
     """Return whether a service without a restart policy shows no sign of being a server."""
-    if states_restart(fields) or fields.keys() & {"ports", "expose", "healthcheck"}:
+    if states_restart(fields) or fields.keys() & {"ports", "expose"}:
         return False
-    return not is_needed or "command" in fields or "entrypoint" in fields
+    has_command = "command" in fields or "entrypoint" in fields
+    return has_command or not (is_needed or "healthcheck" in fields)
 
 
 def image_of(name: str, value: Value, fields: _Fields, project: Project) -> str:
