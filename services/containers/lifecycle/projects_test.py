@@ -153,3 +153,11 @@ def test_a_deployment_restarts_a_service_whose_mounted_file_was_replaced(host):
     assert "/web.conf has been replaced" in host.stderr
     assert "(new /web.conf)" in host.gear(f"deploy {file}")
     assert mounted.read_text() == "three"
+
+
+def test_the_file_of_the_working_directory_is_the_default(host, deploy, monkeypatch):
+    deploy()
+    monkeypatch.chdir(host.root)
+    assert "has no compose.yaml" in host.gear("deploy", status=2)
+    monkeypatch.chdir(host.root / "shop")
+    assert "Nothing to change" in host.gear("deploy")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
@@ -10,7 +11,7 @@ from itertools import filterfalse
 from pathlib import PurePosixPath
 from typing import Any
 
-from services.containers.host import network, systemd
+from services.containers.host import network, paths, systemd
 from services.containers.host.systemd import UnitState
 from services.containers.lifecycle import data, health, store
 from services.containers.lifecycle.change import has_newer_variables, is_unfinished
@@ -128,7 +129,9 @@ def _unsaved_files(container: Container) -> list[str]:
     directories = {
         str(parent) for path in (*added, *mounted) for parent in PurePosixPath(path).parents
     }
-    return sorted(filterfalse(_DISPOSABLE.search, added.difference(directories, mounted)))
+    leaves = filterfalse(_DISPOSABLE.search, added.difference(directories, mounted))
+    root = paths.real(PurePosixPath(f"/proc/{network.process_of(container.name)}/root"))
+    return sorted(path for path in leaves if not os.path.isdir(f"{root}{path}"))
 
 
 def _unsaved_text(files: Sequence[str]) -> str:

@@ -8,6 +8,7 @@ from argparse import ArgumentParser, Namespace
 from collections.abc import Iterable, Sequence
 from contextlib import redirect_stdout, suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 from services.containers.api.errors import Invalid
@@ -32,10 +33,12 @@ from services.containers.model.names import check_name
 from services.lib.cli.table import format_table
 from services.lib.text.redaction import shown_location
 
+_DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+
 
 def deploy_arguments(parser: ArgumentParser) -> None:
     add = parser.add_argument
-    add("source", metavar="FILE|URL")
+    add("source", nargs="?", metavar="FILE|URL", help="default: the Compose file in this directory")
     add("hosts", nargs="*", metavar="HOST")
     add("--dry-run", action="store_true", help="check and show the changes, but make none")
     add("--isolate", action="store_true", help="give each container its own user namespace")
@@ -92,9 +95,19 @@ def deploy(args: Namespace, client: Client) -> int:
 
     A Compose project runs on one host. To move it, name both hosts, and pass --move PROJECT=HOST.
     """
+    if args.source is None:
+        args.source = _default_file()
     order, file = _order(args, client)
     _run(args, client, order, is_compose=file.is_compose)
     return 0
+
+
+def _default_file() -> str:
+    """Return the file that Compose would choose in the working directory."""
+    for name in _DEFAULT_FILES:
+        if Path(name).exists():
+            return name
+    raise UsageError("this directory has no compose.yaml", "name a file or a URL")
 
 
 def change_project(
