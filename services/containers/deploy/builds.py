@@ -11,6 +11,7 @@ from services.containers.api.errors import Invalid
 from services.containers.api.messages import Progress, Stream
 from services.containers.client import Client, Host
 from services.containers.deploy.description import Build
+from services.containers.host import queries
 from services.containers.transfer import checksum
 
 _CHUNK_BYTES = 256 * 1024
@@ -22,11 +23,9 @@ def run(client: Client, host: Host, image: str, build: Build, say: Progress) -> 
     query = {"tag": image, "file": build.containerfile, "target": build.target}
     query |= {f"arg.{name}": value for name, value in build.arguments}
     upload = archive(build.context)
-    return str(
-        client.request(host, "PUT", "/build-image/archive", query=query, upload=upload).data[
-            "Image"
-        ]
-    )
+    built = client.request(host, "PUT", "/build-image/archive", query=query, upload=upload)
+    queries.forget("image")
+    return str(built.data["Image"])
 
 
 def archive(directory: Path) -> Iterator[bytes]:

@@ -9,6 +9,7 @@ from services.containers.api.errors import Forbidden, NotFound
 from services.containers.api.messages import Progress
 from services.containers.client import LOCAL, Client, Host
 from services.containers.deploy.survey import SurveyedHost, each
+from services.containers.host import queries
 from services.containers.transfer.copy import copy_image
 from services.lib.errors import StrakeError
 
@@ -84,6 +85,7 @@ def deliver(
                 is_built = item.built or not item.source
                 if exact or is_built or item.name in item.machine.images:
                     raise
+            queries.forget("image")
         if exact and not item.id:
             raise NotFound(f"no host has the image {item.name[:12]} of the previous version")
         return item if exact else pull(item)

@@ -14,7 +14,6 @@ from services.containers.api.messages import Progress
 from services.containers.api.routes import MAX_DEPLOYMENT_BYTES, MAX_JSON_BYTES
 from services.containers.client import Client, Host
 from services.containers.deploy import (
-    builds,
     file_format,
     images,
     lease,
@@ -215,6 +214,8 @@ class _Deployment:
             )
             name = component.template.image
             if component.build and (name, target.architecture) not in built:
+                from services.containers.deploy import builds  # tarfile is slow to load.
+
                 old = self._machines.get(was_on.get(instance.id, ""), target)
                 machine = old if old.architecture == target.architecture else target
                 built[name, target.architecture] = (

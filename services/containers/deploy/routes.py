@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import socket
 import time
 from collections.abc import Collection, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import replace
+from datetime import datetime
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -16,7 +18,7 @@ from services.containers.api.errors import Conflict, Invalid
 from services.containers.api.messages import Request, Response, known_fields
 from services.containers.deploy import record as records
 from services.containers.deploy.lease import LEASE_S
-from services.containers.host import local_images, network, paths, queries, storage, systemd
+from services.containers.host import local_images, network, paths, storage, systemd
 from services.containers.lifecycle import (
     addressing,
     allocation,
@@ -31,7 +33,7 @@ from services.containers.lifecycle.change import has_newer_variables, is_unfinis
 from services.containers.links import runtime as links
 from services.containers.model import documents
 from services.containers.model.container import DNS_PORT, Container
-from services.containers.model.names import canary_name, check_image, check_name, podman_name
+from services.containers.model.names import canary_name, check_name, podman_name
 from services.containers.transfer.lookup import check_volume
 from services.containers.units import sockets
 from services.lib import files, proc
@@ -185,7 +187,6 @@ def pull(request: Request) -> Response:
     Those in `Fresh` are pulled even if the host has them.
     """
     lists = _lists(request, "Images", "Fresh")
-    queries.forget("image")  # A build or a copy may have moved a tag.
     return Response(
         {
             name: local_images.obtain_image(name, request.progress, pull=name in lists["Fresh"]).id
@@ -347,10 +348,14 @@ def _resolve(name: str) -> list[str]:
 
 
 def _image(name: str) -> dict[str, Any] | None:
-    template = "--format={{.Id}} {{.Created.UnixNano}} {{range .RepoTags}}{{.}} {{end}}"
-    words = podman.run("image", "inspect", template, check_image(name), check=False).text.split()
-    if not words:
+    if not (image := local_images.find_image(name)):
         return None
-    tagged = name if ":" in name.rpartition("/")[2] else f"{name}:latest"
-    is_built = f"localhost/{tagged.removeprefix('localhost/')}" in words[2:]
-    return {"Id": words[0], "Created": int(words[1]), "Built": is_built}
+    return {"Id": image.id, "Created": _unix_ns(image.created), "Built": image.is_built_as(name)}
+
+
+def _unix_ns(timestamp: str) -> int:
+    """Hosts compare these times, and `datetime` alone would cut them to microseconds."""
+    if not (match := re.fullmatch(r"(.{19})\.?([0-9]{0,9})(.+)", timestamp)):
+        return 0
+    seconds = int(datetime.fromisoformat(match[1] + match[3]).timestamp())
+    return seconds * 10**9 + int(match[2].ljust(9, "0"))

@@ -2,6 +2,8 @@ import json
 
 import pytest
 
+from services.containers.deploy import routes as deploy_routes
+from services.containers.host import local_images
 from services.containers.api.errors import Conflict, Invalid
 from services.containers.api.messages import Request
 from services.containers.api.routes import handle
@@ -43,3 +45,17 @@ def test_a_plan_from_an_older_record_gets_no_lease():
 def test_only_records_are_stored(path):
     with pytest.raises(Invalid):
         put(path, {"Format": 1})
+
+
+@pytest.mark.parametrize(
+    ("timestamp", "expected"),
+    [
+        ("1970-01-01T00:00:01.000000789Z", 1_000_000_789),
+        ("1970-01-01T01:00:02.5+01:00", 2_500_000_000),
+        ("1970-01-01T00:00:03Z", 3_000_000_000),
+    ],
+)
+def test_an_images_time_has_all_its_digits(monkeypatch, timestamp, expected):
+    image = local_images.Image("a" * 64, tags=("localhost/web:latest",), created=timestamp)
+    monkeypatch.setattr(local_images, "find_image", lambda name: image)
+    assert deploy_routes._image("web") == {"Id": image.id, "Created": expected, "Built": True}

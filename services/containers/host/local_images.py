@@ -31,9 +31,20 @@ class Image(NamedTuple):
     volumes: tuple[str, ...] = ()
     exposed_ports: tuple[int, ...] = ()
     has_check: bool = False
-    is_pinned: bool = False
+    tags: tuple[str, ...] = ()
     check_seconds: float = 0
     """How long its health check may fail before Docker would call a new container unhealthy."""
+    created: str = ""
+    """A time in the format of RFC 3339."""
+
+    @property
+    def is_pinned(self) -> bool:
+        return _pin_name(self.id) in self.tags
+
+    def is_built_as(self, name: str) -> bool:
+        """Return whether a name means it as an image from this host, and not from a registry."""
+        tagged = name if ":" in name.rpartition("/")[2] else f"{name}:latest"
+        return f"localhost/{tagged.removeprefix('localhost/')}" in self.tags
 
 
 def find_image(name: str) -> Image | None:
@@ -50,8 +61,9 @@ def find_image(name: str) -> Image | None:
         tuple(sorted(map(normal_path, config.get("Volumes") or ()))),
         tuple(sorted(int(port) for port, _, kind in ports if port.isdecimal() and kind != "udp")),
         (check.get("Test") or ["NONE"])[0] != "NONE",
-        _pin_name(document["Id"]) in (document.get("RepoTags") or ()),
+        tuple(document.get("RepoTags") or ()),
         _check_seconds(check) if check else 0,
+        document.get("Created") or "",
     )
 
 
@@ -84,10 +96,8 @@ def _exists_below(root: str, path: PurePosixPath) -> bool:
 
 def is_built(name: str) -> bool:
     """Return whether a name means an image from this host. A registry's would be another one."""
-    tagged = name if ":" in name.rpartition("/")[2] else f"{name}:latest"
-    template = "--format={{range .RepoTags}}{{.}} {{end}}"
-    tags = podman.run("image", "inspect", template, check_image(name), check=False).text.split()
-    return f"localhost/{tagged.removeprefix('localhost/')}" in tags
+    image = find_image(name)
+    return bool(image and image.is_built_as(name))
 
 
 def obtain_image(name: str, progress: Progress, *, pull: bool = False) -> Image:
@@ -114,7 +124,7 @@ def obtain_image(name: str, progress: Progress, *, pull: bool = False) -> Image:
 
 
 def pin(image_id: str) -> None:
-    podman.run("tag", image_id, _pin_name(image_id))
+    queries.ask("tag", image_id, _pin_name(image_id), check=True)
 
 
 @contextmanager
@@ -140,7 +150,7 @@ def unpin(image_ids: Iterable[str]) -> None:
     """Remove gear's tag from images. The images themselves stay."""
     for image_id in image_ids:
         podman.run("untag", image_id, _pin_name(image_id), check=False)
-        queries.forget("image")
+        queries.forget("image", "tag")
 
 
 def pinned_images() -> set[str]:

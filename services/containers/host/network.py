@@ -30,6 +30,7 @@ class PodmanNetwork(NamedTuple):
     """It is empty for another driver, such as macvlan."""
     subnets: tuple[Subnet, ...]
     mtu: int = 0
+    is_internal: bool = False
 
     @property
     def has_ipv6(self) -> bool:
@@ -125,9 +126,8 @@ def address_of(container: str) -> str:
 
 def is_internal(name: str) -> bool | None:
     """Return whether a podman network has no route to others, or None if it does not exist."""
-    shown = queries.ask("network", "inspect", "--format={{.Name}} {{.Internal}}", name)
-    # podman also finds a network by the start of its ID.
-    return {f"{name} true": True, f"{name} false": False}.get(shown.text.strip())
+    found = podman_networks().get(name)
+    return found.is_internal if found else None
 
 
 def podman_networks() -> dict[str, PodmanNetwork]:
@@ -139,6 +139,7 @@ def podman_networks() -> dict[str, PodmanNetwork]:
                 for subnet in network.get("subnets") or ()
             ),
             int((network.get("options") or {}).get("mtu", 0)),
+            bool(network.get("internal")),
         )
         for network in json.loads(
             queries.ask("network", "ls", "--format=json", check=True).stdout or "[]"

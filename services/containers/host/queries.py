@@ -1,4 +1,4 @@
-"""Ask podman about images and networks only once during a deployment.
+"""Ask podman about images, networks and volumes only once during a deployment.
 
 Starting podman takes longer than all else that gear does for a container. Outside of `remembering`,
 as in the API's server, nothing is remembered.
@@ -25,7 +25,10 @@ def remembering() -> Iterator[None]:
 
 
 def ask(*words: str, check: bool = False) -> proc.Completed:
-    """Run a podman command that changes nothing. A failure is not remembered."""
+    """Run a podman command that changes nothing, or nothing the second time.
+
+    A failure is not remembered.
+    """
     cache = _caches[-1] if _caches else {}
     done = cache.get(words) or podman.run(*words, check=check)
     if not done.returncode:

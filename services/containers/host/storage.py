@@ -11,7 +11,7 @@ from itertools import islice
 from pathlib import Path, PurePosixPath
 
 from services.containers.api.errors import Conflict
-from services.containers.host import disks, mounts, network, paths
+from services.containers.host import disks, mounts, network, paths, queries
 from services.containers.model.container import Container, Volume
 from services.containers.model.data_rules import Contents
 from services.lib.machine import podman
@@ -39,11 +39,11 @@ def locate(source: str) -> Path | None:
     if is_system_path(source):
         return None
     if not source.startswith("/"):
-        shown = podman.run(
-            "volume", "inspect", "--format={{.Name}} {{.Mountpoint}}", source, check=False
-        )
+        shown = queries.ask("volume", "inspect", "--format={{.Name}} {{.Mountpoint}}", source)
         # podman also finds a volume by the start of its name.
         if not shown.text.startswith(f"{source} /"):
+            if shown.text:
+                queries.forget("volume")
             return None
         source = shown.text.strip().partition(" ")[2]
     path = Path(os.path.realpath(paths.real(PurePosixPath(source))))

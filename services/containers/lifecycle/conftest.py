@@ -152,8 +152,11 @@ class Host:
                 if self.held().intersection(names):
                     return None
                 self.volumes.difference_update(names)
-            case "network", "inspect", _, name:
-                return f"{name} {self.networks[name]}" if name in self.networks else None
+            case "network", "ls", _:
+                listed = self.networks.items()
+                return json.dumps(
+                    [{"name": name, "driver": "macvlan", "internal": flag} for name, flag in listed]
+                )
             case "container", "inspect", *_:
                 return "10.88.0.2"
             case "healthcheck", "run", name:

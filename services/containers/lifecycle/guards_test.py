@@ -186,10 +186,10 @@ def test_an_older_gear_can_read_every_record_that_it_would_obey(host):
 
 def test_an_open_network_is_not_taken_for_an_internal_one(host):
     body = {"Image": "web:1", "Networks": [{"Name": "back", "Internal": True}]}
-    host.networks["back"] = "false"
+    host.networks["back"] = False
     with pytest.raises(Conflict, match="cannot make it internal"):
         routes.handle(Request("PUT", "/container/db", body=json.dumps(body).encode()))
-    host.networks["back"] = "true"
+    host.networks["back"] = True
     host.gear(f"{DB} --network back -p 80:80")
     assert "back was created as internal" in host.stderr
     assert "published ports do not work" in host.stderr

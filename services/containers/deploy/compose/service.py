@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from services.containers.build.spec import full_tag
 from services.containers.deploy import file_format
 from services.containers.deploy.compose import networking, shell_words, variables
 from services.containers.deploy.compose.document import Value
@@ -218,9 +217,13 @@ def image_of(name: str, value: Value, fields: _Fields, project: Project) -> str:
     given = fields["image"].text() if "image" in fields else ""
     if "build" not in fields and not given:
         raise value.error("it needs an image or a build")
+    if "build" not in fields:
+        return given
+    from services.containers.build.spec import full_tag  # It is slow to load.
+
     with fields.get("image", value).located():
         own = re.sub(r"[^a-z0-9]+", "-", f"{project.name}-{name}".lower()).strip("-")
-        return full_tag(given or own) if "build" in fields else given
+        return full_tag(given or own)
 
 
 def component(
