@@ -73,6 +73,8 @@ def verify(request: Request) -> Response:
 def _require_stoppable(name: str, progress: Progress) -> None:
     with store.locked(progress):  # An interrupted client's change goes on, on a server.
         record = store.find(name)
+    if record:
+        systemd.await_job(record.container.service)
     if network.process_of(canary_name(name)) or (record and _may_be_migrating(record.container)):
         raise Slow(f"{name} is not healthy yet, and keeps running: the command was interrupted")
 
@@ -115,6 +117,8 @@ def _has_succeeded(container: Container, deadline: float) -> bool:
 
 def _await(container: Container, timeout: float, role: str, *, is_unattended: bool) -> bool:
     """Wait until a container is healthy or has finished, and return whether it has finished."""
+    if is_unattended:
+        systemd.await_job(container.service)
     deadline = time.monotonic() + (timeout or container.health.timeout)
     may_restart = is_unattended or role == "Affected"
     while True:

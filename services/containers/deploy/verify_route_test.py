@@ -50,6 +50,7 @@ def test_a_job_may_finish_while_it_is_awaited_as_a_server(monkeypatch):
     job = Container("job", "job:1", settings=Settings(restart="on-failure"))
     states, pids, finished = iter(["active"]), iter([7, 7]), []
     monkeypatch.setattr(store, "get", lambda name: store.Record(job))
+    monkeypatch.setattr(systemd, "await_job", lambda unit: None)
     monkeypatch.setattr(systemd, "active_state", lambda unit: next(states, "inactive"))
     monkeypatch.setattr(systemd, "last_error", lambda *_: "")
     monkeypatch.setattr(network, "process_of", lambda name: next(pids, 0))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
@@ -12,6 +13,7 @@ from services.lib.text.controls import drop_unprintable
 
 _TIMEOUT_S = 4200
 """Longer than any job of a container's unit may take."""
+_POLL_S = 0.1
 
 
 class UnitState(NamedTuple):
@@ -36,6 +38,20 @@ def start(*units: str) -> None:
 
 def restart(*units: str) -> None:
     systemctl.run("restart", *units, timeout=_TIMEOUT_S)
+
+
+def begin_restart(unit: str) -> None:
+    """Start or restart a unit, without waiting for it. See `await_job`."""
+    systemctl.run("restart", "--no-block", unit, timeout=_TIMEOUT_S)
+
+
+def await_job(unit: str) -> None:
+    """Wait until systemd has ended its attempt to start a unit, with any result."""
+    deadline = time.monotonic() + _TIMEOUT_S
+    while systemctl.run("show", "--value", "--property=Job", unit).text.strip():
+        if time.monotonic() >= deadline:
+            raise ApiError(f"systemd is still starting {unit}", command="systemctl list-jobs")
+        time.sleep(_POLL_S)
 
 
 def stop(units: Iterable[str], *, wait: bool = True) -> None:

@@ -57,6 +57,8 @@ class Change:
     """Whether the release step runs first."""
     no_wait: bool = False
     """Whether the caller checks the container later, so that it may exit at first."""
+    in_background: bool = False
+    """Whether a first start may still be under way at the end, so that others start beside it."""
     timeout: float = 0
 
     _files: Transaction = field(default_factory=Transaction, init=False)
@@ -141,7 +143,10 @@ class Change:
         # Without a check to run, a socket-activated container waits for its first connection.
         gated = self.check_health and (new.has_health_check or self.watch)
         starts = new.started and not self._was_up and (gated or not new.socket_activated)
-        if replaces or starts:
+        if starts and self.in_background:
+            self._launched = True
+            systemd.begin_restart(new.service)
+        elif replaces or starts:
             self._launched = True
             with guards.stopping(old or new, self.progress):
                 health.launch(new, may_exit=self.no_wait)

@@ -376,6 +376,8 @@ def _install(
             watch=watch,
             release=differs and bool(new.settings.release) and not request.skip_release,
             no_wait=request.no_wait,
+            # podman creates a volume at the start, and only then can it get its hold.
+            in_background=request.no_wait and new.named_volumes.issubset(existing),
             timeout=request.timeout,
         ).apply()
     inventory.remove_leftovers([canary_name(name)])

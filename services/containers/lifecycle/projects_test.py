@@ -4,6 +4,7 @@ from collections import Counter
 
 import pytest
 
+from services.containers.host import systemd
 from services.containers.lifecycle.testkit_histories import HostHistory
 
 SHOP = """
@@ -161,3 +162,15 @@ def test_the_file_of_the_working_directory_is_the_default(host, deploy, monkeypa
     assert "has no compose.yaml" in host.gear("deploy", status=2)
     monkeypatch.chdir(host.root / "shop")
     assert "Nothing to change" in host.gear("deploy")
+
+
+@pytest.mark.usefixtures("deploy")
+def test_independent_services_start_beside_each_other(host, monkeypatch):
+    calls = []
+    monkeypatch.setattr(systemd, "await_job", lambda unit: calls.append(set(host.running)))
+    monkeypatch.setattr(systemd, "restart", lambda unit: pytest.fail(f"{unit} is awaited alone"))
+    file = host.root / "compose.yaml"
+    service = '{image: "web:1", restart: always}'
+    file.write_text(f"name: shop\nservices: {{a: {service}, b: {service}}}")
+    host.gear(f"deploy {file}")
+    assert calls == [{"shop-a-1", "shop-b-1"}] * 2
