@@ -105,7 +105,7 @@ def test_ctrl_c_leaves_a_slow_unit_running(cluster, monkeypatch):
 def test_a_unit_is_undone_if_it_exits_or_cannot_write_data(cluster):
     deploy(cluster, DB)
     for containers in ([DB | {"Image": "bad:1"}], [DB, component("page", Image="slow:1")]):
-        with pytest.raises(FleetError, match="was rolled back"):
+        with pytest.raises(FleetError, check=lambda error: "was rolled back" in error.message):
             deploy(cluster, *containers)
         assert deploy(cluster, DB) == {}
 

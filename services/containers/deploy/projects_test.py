@@ -300,7 +300,7 @@ def test_a_version_that_has_never_served_leaves_the_old_place_current(hosts, dep
     hosts.one.directories |= {"/a": "1,", "/b": "1,junk"}
     hosts.request(Host("one"), "PUT", "/container/shop-db-1/stopped")
     with pytest.raises(ApiError, match="is unhealthy"):
-        deploy({"db": {"image": "bad:1", "volumes": ["/b:/data"]}})
+        deploy({"db": {"image": "bad:1", "restart": "always", "volumes": ["/b:/data"]}})
     deploy({"db": {"volumes": ["/a:/data"]}})
     assert hosts.one.containers["shop-db-1"].running
 

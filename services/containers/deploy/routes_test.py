@@ -2,13 +2,12 @@ import json
 
 import pytest
 
-from services.containers.deploy import routes as deploy_routes
-from services.containers.host import local_images
 from services.containers.api.errors import Conflict, Invalid
 from services.containers.api.messages import Request
 from services.containers.api.routes import handle
 from services.containers.deploy import record, routes
-from services.containers.host import paths
+from services.containers.deploy import routes as deploy_routes
+from services.containers.host import local_images, paths
 
 
 @pytest.fixture(autouse=True)

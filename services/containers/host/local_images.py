@@ -105,7 +105,8 @@ def obtain_image(name: str, progress: Progress, *, pull: bool = False) -> Image:
 
     The host's signature policy applies. Raises NotFound and Forbidden.
     """
-    admission.admit(check_image(name))
+    if admission.admit(check_image(name)):
+        queries.forget("image")
     if not pull and (image := find_image(name)):
         return image
     if re.fullmatch(r"(sha256:)?[0-9a-f]{64}", name):

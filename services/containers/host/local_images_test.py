@@ -5,7 +5,7 @@ import json
 import pytest
 
 from services.containers.api.errors import NotFound
-from services.containers.host import local_images
+from services.containers.host import local_images, queries
 from services.containers.trust import admission
 from services.lib import proc
 
@@ -32,8 +32,9 @@ def test_an_image_is_described_by_podman(monkeypatch, is_pinned):
         return proc.Completed(argv, 0 if argv[-1] == "nginx" else 125, output, b"", 0)
 
     monkeypatch.setattr(proc, "run", run)
-    expected = local_images.Image("a" * 64, ("/data",), (80,), True, is_pinned, 180)
+    expected = local_images.Image("a" * 64, ("/data",), (80,), True, tuple(tags), 180)
     assert local_images.find_image("nginx") == expected
+    assert expected.is_pinned == is_pinned
     assert local_images.find_image("other") is None
 
 
@@ -50,3 +51,20 @@ def test_a_short_name_means_docker_hub_if_the_host_names_no_registry(monkeypatch
         local_images.obtain_image("redis", print)
     with pytest.raises(NotFound, match="the image redis cannot be pulled"):
         local_images.obtain_image("redis", print, pull=True)
+
+
+def test_a_signed_image_replaces_the_one_that_is_remembered(monkeypatch):
+    ids = ["unsigned"]
+
+    def admit(name):
+        ids.append("signed")
+        return True
+
+    def run(argv, **options):
+        return proc.Completed(argv, 0, json.dumps([{"Id": ids[-1]}]).encode(), b"", 0)
+
+    monkeypatch.setattr(proc, "run", run)
+    monkeypatch.setattr(admission, "admit", admit)
+    with queries.remembering():
+        assert local_images.find_image("web").id == "unsigned"
+        assert local_images.obtain_image("web", print).id == "signed"

@@ -5,17 +5,14 @@ import json
 import signal
 from types import SimpleNamespace
 
-import signal
-
 import pytest
-
-from services.lib import proc
 
 from services.containers.api import routes
 from services.containers.api.errors import Conflict
 from services.containers.api.messages import Request
 from services.containers.host import systemd
 from services.containers.lifecycle import guards, store
+from services.lib import proc
 
 DB = "install web:1 db --start"
 

@@ -33,11 +33,11 @@ class ImageRefused(Forbidden):
     """The signature policy does not accept an image."""
 
 
-def admit(image: str, root: Path = _ROOT, *, pull_flags: tuple[str, ...] = ()) -> None:
+def admit(image: str, root: Path = _ROOT, *, pull_flags: tuple[str, ...] = ()) -> bool:
     """Make sure that the stored image of this name satisfies the policy, pulling it if necessary.
 
     This does nothing if the policy accepts the image unsigned. Images named `localhost/...` were
-    made on this machine and are accepted.
+    made on this machine and are accepted. Returns whether it has pulled, which may move the tag.
 
     Raises:
         ImageRefused: the policy does not accept the image.
@@ -45,21 +45,22 @@ def admit(image: str, root: Path = _ROOT, *, pull_flags: tuple[str, ...] = ()) -
     """
     rules = image_policy.read(root)
     if not image_policy.is_set(rules):
-        return
+        return False
     image = image.removeprefix("docker://")
     image_id, stored_names = _inspect(image)
     name = resolve(image, image_id, stored_names)
     requirements = policy.for_image(rules, name)
     if image_policy.accepts_anything(requirements) or (image_id and name.startswith("localhost/")):
-        return
+        return False
     if image_id and _record(root, image_id, name, requirements).exists():
-        return
+        return False
     pulled = pull(name, pull_flags)
     if is_by_id(image, image_id, stored_names) and pulled != image_id:
         raise ImageRefused(f"the image {image} is not the signed image {name}", "use that name")
     record = _record(root, pulled, name, requirements)
     record.parent.mkdir(parents=True, exist_ok=True)
     record.touch()
+    return True
 
 
 def resolve(image: str, image_id: str, stored_names: Sequence[str]) -> str:

@@ -41,7 +41,8 @@ def set_policy(root, key="one"):
 
 def test_without_a_policy_podman_is_not_asked(tmp_path, monkeypatch):
     monkeypatch.delattr(proc, "run")
-    assert admission.admit("nginx", tmp_path) is admission.admit_archive(tmp_path) is None
+    assert not admission.admit("nginx", tmp_path)
+    assert admission.admit_archive(tmp_path) is None
 
 
 def test_a_stored_image_is_verified_once_for_each_set_of_keys(tmp_path, podman):

@@ -226,7 +226,9 @@ def _list(
 def logs_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("name", metavar="[HOST/]NAME")
     parser.add_argument("-f", "--follow", action="store_true", help="wait for more lines")
-    parser.add_argument("-n", "--lines", "--tail", default="all", metavar="N", help="only the last N lines")
+    parser.add_argument(
+        "-n", "--lines", "--tail", default="all", metavar="N", help="only the last N lines"
+    )
 
 
 def logs(args: Namespace, client: Client) -> None:
