@@ -236,6 +236,30 @@ services:
     slow.run("gear delete slow")
 
 
+def test_ctrl_c_lets_a_migration_end_and_the_log_has_its_output(system):
+    services = """
+services:
+  migrate:
+    <<: *probe
+    entrypoint: [sh, -c, ": >/log/begun; sleep 3; echo all tables done"]
+    restart: "no"
+  app:
+    <<: *probe
+    command: app -
+    environment: [VERSION]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+"""
+    step = Project(system, "step", services)
+    step.run("gear deploy; rm log/begun")
+    interrupted = step.run(
+        "VERSION=2 gear deploy & timeout 120 sh -c 'until [ -e log/begun ]; do sleep 0.1; done'\n"
+        "kill $!; ! wait $!"
+    )
+    assert re.search("(?s)waiting for the release step.*all tables done", interrupted)
+    assert step.run("journalctl --sync; gear logs migrate").count("all tables done") == 2
+    step.run("gear delete step")
+
+
 def test_a_self_hosters_commands_meet_no_refusal_and_no_warning(system):
     services = """
 services:

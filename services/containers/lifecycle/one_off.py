@@ -18,6 +18,7 @@ from services.containers.links import runtime as links
 from services.containers.model.container import Container
 from services.containers.model.environment import Variables
 from services.containers.model.link import podman_arguments
+from services.containers.model.names import release_name
 from services.containers.units import networks, options, secrets, syntax
 from services.lib import proc
 from services.lib.machine import podman
@@ -49,11 +50,14 @@ def release(
             f" data; to end it: sudo podman stop {name}"
         )
 
-    name = f"gear-release-{container.name}"
+    name = release_name(container.name)
     if name in podman.run("ps", f"--filter=name={name}", "--format={{.Names}}").text.split():
         message = f"an earlier release step of {container.name} is still running"
         raise Failed(message, "wait for it", command=f"sudo podman wait {name}")
-    with prepared(container, variables, command, name) as argv, uninterrupted(explain_wait):
+    with (
+        prepared(container, variables, command, name, "--log-driver=journald") as argv,
+        uninterrupted(explain_wait),
+    ):
         done = proc.run(
             argv,
             base=podman.system_environment(),
@@ -99,8 +103,9 @@ def prepared(
             argv = ["podman", "secret", "create", secret.name, "-"]
             proc.run(argv, base=podman.system_environment(), stdin=secret.data)
         yield [
-            *("podman", "run", "--rm", "--replace", f"--name={name}", "--pull=never", *flags),
+            *("podman", "run", "--rm", "--replace", f"--name={name}", "--pull=never"),
             *("--no-healthcheck", "--log-driver=none", f"--cgroup-parent={copy.slice}.slice"),
+            *flags,
             f"--env-file={file}",
             *options.storage(copy),
             *podman_arguments(copy.links),

@@ -9,6 +9,7 @@ from services.containers.host import systemd
 from services.containers.lifecycle import clean as cleaning
 from services.containers.lifecycle import data, deployments, environments, status, store
 from services.containers.model import documents, environment
+from services.containers.model.names import release_name
 from services.containers.trust import admission
 
 _GEARD_LOG_S = 30
@@ -43,9 +44,11 @@ def log(request: Request) -> Response:
     name = request.params["id"]
     members = [] if store.find(name) else deployments.containers_named(name)
     matches = []
-    for record in list(filter(None, map(store.find, members))) or [store.get(name)]:
-        own = systemd.journal_matches(record.container.service, record.container.podman_name)
-        matches += ["+", *own]
+    for member in members or [store.get(name).container.name]:
+        matches += ["+", f"CONTAINER_NAME={release_name(member)}"]
+        if record := store.find(member):
+            own = systemd.journal_matches(record.container.service, record.container.podman_name)
+            matches += ["+", *own]
     lines = request.query.get("lines", "30")
     if lines != "all" and not (lines.isascii() and lines.isdecimal() and len(lines) < 10):
         raise Invalid(f"the number of lines must be a number or 'all', not {lines!r}")

@@ -63,6 +63,11 @@ def canary_name(name: str) -> str:
     return f"{name}{_CANARY}"
 
 
+def release_name(name: str) -> str:
+    """Return podman's name for the temporary container of a release step."""
+    return f"gear-release-{name}"
+
+
 def volume_name(name: str, path: str) -> str:
     """Return the name of the podman volume that holds a directory of a container."""
     readable = re.sub(r"[^A-Za-z0-9]+", "-", path).strip("-")[:40]
