@@ -282,9 +282,9 @@ def _must_restart(step: Step, restarts_with: Collection[str], earlier: Sequence[
     if step.action is not Action.KEEP or not (step.before and step.before.running):
         return False
     return any(
-        step.component in restarts_with
-        and step.action in (Action.UPDATE, Action.RESTART, Action.RUN)
-        for step in earlier
+        other.component in restarts_with
+        and other.action in (Action.UPDATE, Action.RESTART, Action.RUN)
+        for other in earlier
     )
 
 

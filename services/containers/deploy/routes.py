@@ -43,13 +43,12 @@ from services.lib.runtime import locks
 from services.lib.systemd import machine_id
 
 _LEASES = PurePosixPath("/run/gear-deployments")
-_LISTEN = "0A"
 
 
 def survey(request: Request) -> Response:
     """Report the host's identity, the names and ports that are taken, and its deployments."""
     # Resolvers have port 53 only at addresses of their own, so `check` decides about it.
-    ports = {port: "" for port in _listening_ports() if port != DNS_PORT}
+    ports = {port: "" for port in network.host_ports() if port != DNS_PORT}
     for container, *_ in store.records():
         numbers = (
             number for port in container.ports if not port.suffix for number in port[1:3] if number
@@ -312,15 +311,6 @@ def _document(path: Path) -> Any:
 def _lists(request: Request, *names: str) -> dict[str, list[str]]:
     fields = known_fields(request.json(), "the request", **dict.fromkeys(names, list))
     return {name: list(map(str, fields.get(name, ()))) for name in names}
-
-
-def _listening_ports() -> Iterator[int]:
-    for table in ("tcp", "tcp6"):
-        with suppress(FileNotFoundError):
-            for line in Path("/proc/net", table).read_text().splitlines()[1:]:
-                _, local, _, state, _ = line.split(None, 4)
-                if state == _LISTEN:
-                    yield int(local.partition(":")[2], 16)
 
 
 def _addresses() -> list[str]:

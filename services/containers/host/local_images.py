@@ -15,7 +15,7 @@ from services.containers.api.errors import ApiError, NotFound
 from services.containers.api.messages import Progress
 from services.containers.host import queries
 from services.containers.model.container import normal_path
-from services.containers.model.names import check_image
+from services.containers.model.names import check_image, with_tag
 from services.containers.trust import admission
 from services.lib import proc
 from services.lib.errors import StrakeError
@@ -43,8 +43,7 @@ class Image(NamedTuple):
 
     def is_built_as(self, name: str) -> bool:
         """Return whether a name means it as an image from this host, and not from a registry."""
-        tagged = name if ":" in name.rpartition("/")[2] else f"{name}:latest"
-        return f"localhost/{tagged.removeprefix('localhost/')}" in self.tags
+        return f"localhost/{with_tag(name).removeprefix('localhost/')}" in self.tags
 
 
 def find_image(name: str) -> Image | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import json
+import os
 import shutil
 import socket
 import time
@@ -98,6 +99,11 @@ def listening_ports(pid: int) -> set[int]:
     return {
         port for host, port, state in _sockets(pid) if state == _LISTEN and host not in loopback
     }
+
+
+def host_ports() -> set[int]:
+    """Return the TCP ports on which something listens on this host, at any address."""
+    return {port for _, port, state in _sockets(os.getpid()) if state == _LISTEN}
 
 
 def busy_ports(pid: int) -> set[int]:

@@ -40,20 +40,13 @@ def update(request: Request) -> Response:
 
 
 def start(request: Request) -> Response:
-    result = operations.start(
-        request.params["id"],
-        request.progress,
-        overrides=_overrides(request),
-    )
+    result = operations.start(request.params["id"], request.progress, overrides=_overrides(request))
     return _changed(result, _state(result))
 
 
 def restart(request: Request) -> Response:
     result = operations.start(
-        request.params["id"],
-        request.progress,
-        restart=True,
-        overrides=_overrides(request),
+        request.params["id"], request.progress, restart=True, overrides=_overrides(request)
     )
     return _changed(result, "is restarted")
 

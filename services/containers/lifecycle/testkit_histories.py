@@ -107,7 +107,7 @@ class HostHistory:
                 (network, "used_addresses", lambda _: {self.foreign_address: "other"}),
                 (writers, "find", self._writers),
                 (routes, "_image", self._image),
-                (routes, "_listening_ports", list),
+                (network, "host_ports", set),
                 (machine_id, "find", lambda: "machine"),
                 (verify_route, "time", clock),
                 (self.host, "before_start", self._before_start),

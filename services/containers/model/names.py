@@ -37,6 +37,11 @@ def repository_of(image: str) -> str:
     return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
+def with_tag(image: str) -> str:
+    """Return an image's name with the tag that podman assumes if it has none."""
+    return image if ":" in image.rpartition("/")[2] else f"{image}:latest"
+
+
 def podman_name(name: str) -> str:
     """Return podman's name for a container. The prefix keeps it apart from hand-made ones."""
     return f"{PREFIX}{name}"

@@ -16,6 +16,7 @@ from services.containers.api.errors import Forbidden, Invalid
 from services.containers.api.messages import Request, Response
 from services.containers.api.programs import output_of
 from services.containers.host.local_images import PINNED
+from services.containers.model.names import with_tag
 from services.containers.transfer import checksum
 from services.containers.transfer.lookup import inspect
 from services.containers.trust import admission
@@ -74,7 +75,7 @@ def describe(request: Request) -> Response:
 def full_name(given: str, image: dict[str, Any]) -> str:
     """Return the one of the image's names that a short name stands for, or else its ID."""
     registry, _, rest = given.partition("/")
-    tagged = given if ":" in given.rpartition("/")[2] else f"{given}:latest"
+    tagged = with_tag(given)
     exact = [tagged, f"localhost/{tagged}"]
     if registry == "docker.io" and "/" not in rest:
         exact.append(tagged.replace("/", "/library/", 1))

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from services.containers.api.errors import Forbidden
+from services.containers.model.names import with_tag
 from services.containers.trust import names, policy
 from services.lib.errors import StrakeError
 from services.lib.machine import image_policy, podman
@@ -74,8 +75,7 @@ def resolve(image: str, image_id: str, stored_names: Sequence[str]) -> str:
             )
         return min(stored_names, key=lambda name: name.startswith(PINNED))
     name = names.qualified(image)
-    tagged = image if ":" in image.rpartition("/")[2] else f"{image}:latest"
-    matches = [stored for stored in stored_names if stored.endswith(f"/{tagged}")]
+    matches = [stored for stored in stored_names if stored.endswith(f"/{with_tag(image)}")]
     return matches[0] if matches and name not in stored_names else name
 
 

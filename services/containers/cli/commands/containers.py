@@ -57,16 +57,8 @@ def start(args: Namespace, client: Client) -> int:
     A NAME can also be a Compose project or one of its services, here and for stop, restart, update,
     status and logs.
     """
-    return show(
-        _each(
-            args,
-            client,
-            "PUT",
-            "/started",
-            query=_flags(shared=args.allow_shared, empty=args.allow_empty),
-        ),
-        args,
-    )
+    query = _flags(shared=args.allow_shared, empty=args.allow_empty)
+    return show(_each(args, client, "PUT", "/started", query=query), args)
 
 
 def stop_arguments(parser: ArgumentParser) -> None:
@@ -81,16 +73,8 @@ def stop(args: Namespace, client: Client) -> int:
 
 def restart(args: Namespace, client: Client) -> int:
     """Restart containers with their current variables. Stopped ones are started."""
-    return show(
-        _each(
-            args,
-            client,
-            "POST",
-            "/restart",
-            query=_flags(shared=args.allow_shared, empty=args.allow_empty),
-        ),
-        args,
-    )
+    query = _flags(shared=args.allow_shared, empty=args.allow_empty)
+    return show(_each(args, client, "POST", "/restart", query=query), args)
 
 
 def rollback(args: Namespace, client: Client) -> int:
