@@ -4,15 +4,15 @@ The parts, from top to bottom:
 
     conntrack     deletes entries of the kernel's connection tracking, through its netlink interface
     files         what gear needs on a host besides its own code
+    storage       the directories and volumes that hold containers' data
     network       observes the host's ports, and the process and sockets of a running container
     network_support
                   the files that units need for their networks
-    storage       the directories and volumes that hold containers' data
     disks         remembers the mount point of each directory that a container uses
     writers       finds what can write to a directory
     paths         where gear keeps its files
     local_images  finds, pulls and keeps the images in this host's podman
-    queries       asks podman about images and networks only once during a deployment
+    queries       asks podman about images, networks and volumes only once during a deployment
     mounts        what the host's file systems can do, and where they are mounted
     systemd       starts, stops and observes units
 """
