@@ -48,29 +48,14 @@ class Accounts:
 
 def read(config: Record, top_level_keys: tuple[str, ...], report: Report) -> Accounts:
     """Parse the accounts. `top_level_keys` are for `core` and for the default user."""
-    own = [
-        _record(item, report) for node in config.nodes("user") for item in _user_entry(node, report)
-    ]
-    default = (own[-1].text("name").strip() if own else "") or DEFAULT_USER
-    default = DEFAULT_USER if default == _DEFAULT else default
-    listed = [
-        _record(item, report) for node in config.nodes("users") for item in _entries(node, report)
-    ]
+    default, records = _user_records(config, report)
     users: list[User] = []
     changes: list[Password] = []
-    for record in (*own, *listed):
-        name = record.text("name").strip()
-        is_default = name == _DEFAULT or any(record is other for other in own)
-        if (
-            is_default
-            and default == DEFAULT_USER
-            and record.lines.keys() <= {"name"}
-            and not record.doubts
-        ):
-            continue
-        if user := _user(default if is_default else name, record, report):
+    for name, record in records:
+        if user := _user(name, record, report):
             users.append(user)
-            changes += () if user.keys_only else passwords.of_user(user.name, record, report)
+            if not user.keys_only:
+                changes += passwords.of_user(user.name, record, report)
     changes += passwords.top_level(config, default, report)
     entries = [user for user in users if user.name == default]
     is_valid = bool(entries) and not any(user.keys_only for user in entries)
@@ -92,6 +77,32 @@ def read(config: Record, top_level_keys: tuple[str, ...], report: Report) -> Acc
         tuple(changes),
         default if is_valid and default != DEFAULT_USER else None,
     )
+
+
+def _user_records(config: Record, report: Report) -> tuple[str, list[tuple[str, Record]]]:
+    """Return the default user's name, and each entry of `user` and `users` with its user's name.
+
+    An entry that only names `core` as the default user asks for nothing, and is left out.
+    """
+    own = [
+        _record(item, report) for node in config.nodes("user") for item in _user_entry(node, report)
+    ]
+    listed = [
+        _record(item, report) for node in config.nodes("users") for item in _entries(node, report)
+    ]
+    default = own[-1].text("name").strip() if own else ""
+    if default in ("", _DEFAULT):
+        default = DEFAULT_USER
+    named = [(_DEFAULT, record) for record in own]
+    named += [(record.text("name").strip(), record) for record in listed]
+    records = []
+    for name, record in named:
+        has_only_name = record.lines.keys() <= {"name"} and not record.doubts
+        if name != _DEFAULT:
+            records.append((name, record))
+        elif default != DEFAULT_USER or not has_only_name:
+            records.append((default, record))
+    return default, records
 
 
 def _record(node: Mapping, report: Report) -> Record:

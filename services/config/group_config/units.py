@@ -168,28 +168,41 @@ def actions(
     result.stop = [n for n in dict.fromkeys(unwanted) if states[n]["ActiveState"] != "inactive"]
     verbs: dict[str, str] = {}
     for name in dict.fromkeys((*new.commands, *new.running, *changed, *released)):
-        state, command = states[name], new.commands.get(name, "")
+        state = states[name]
         if name in unwanted:
             continue
+        command = new.commands.get(name, "") if name in commanded else ""
         if is_running(state) and name in changed:
             if _ONLY_AT_BOOT.fullmatch(name) or state.get("RefuseManualStop") == "yes":
                 result.notes.append(f"{name} cannot be restarted: it changes at the next boot")
             else:
                 verbs[name] = "restart"
-        elif name in commanded and command not in ("", "start"):
+        elif command not in ("", "start"):
             verbs[name] = "start" if command == "reload" and not is_running(state) else command
-        elif not is_running(state) and (name in new.running or released.get(name)):
-            has_run = state.get("Type") == "oneshot" and state["ActiveState"] == "inactive"
-            if not (has_run and name in old.running and name not in changed):
+        elif name in new.running or released.get(name):
+            is_unchanged = name in old.running and name not in changed
+            if _needs_start(state, is_unchanged=is_unchanged):
                 verbs[name] = "start"
-    result.commands = [
-        (verbs.pop(name), *_with_service(name, states)) for name in new.commands if name in verbs
-    ]
-    for verb in ("restart", "start"):
-        if names := [name for name in verbs if verbs[name] == verb]:
-            together = (each for name in names for each in _with_service(name, states))
-            result.commands.append((verb, *dict.fromkeys(together)))
+    result.commands = _commands(verbs, new.commands, states)
     return result
+
+
+def _needs_start(state: UnitState, *, is_unchanged: bool) -> bool:
+    """Return whether to start a wanted unit. A finished oneshot runs again only after a change."""
+    has_finished = state.get("Type") == "oneshot" and state["ActiveState"] == "inactive"
+    return not is_running(state) and not (has_finished and is_unchanged)
+
+
+def _commands(
+    verbs: Mapping[str, str], ordered: Collection[str], states: Mapping[str, UnitState]
+) -> list[tuple[str, ...]]:
+    """Give each of the `ordered` units its own command. Then restart and start all others."""
+    commands = [(verbs[name], *_with_service(name, states)) for name in ordered if name in verbs]
+    for verb in ("restart", "start"):
+        if names := [name for name in verbs if verbs[name] == verb and name not in ordered]:
+            together = (unit for name in names for unit in _with_service(name, states))
+            commands.append((verb, *dict.fromkeys(together)))
+    return commands
 
 
 def _with_service(name: str, states: Mapping[str, UnitState]) -> list[str]:

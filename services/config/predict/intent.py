@@ -39,34 +39,7 @@ class Intent:
     @classmethod
     def of(cls, desired: DesiredState) -> Intent:
         """Collect the names in a desired state."""
-        users = [user for user in desired.users if user.exists and not user.keys_only]
-        defined = {group.name for group in desired.groups} | {user.name for user in users}
-        joined = (name for user in users for name in (user.primary_group, *user.groups))
-        services = [unit for unit in desired.units if not unit.name.endswith(units.NETWORK)]
-        active = [unit for unit in services if not unit.masked]
-        last_command = {unit.name: unit.command for unit in active if unit.command}
-        names = {
-            "users": [user.name for user in users],
-            "groups": [name for name in joined if name and name not in defined],
-            "paths": [
-                *(item.path for item in desired.files),
-                *(item.path for item in desired.links),
-                *(item.path for item in desired.env_files),
-                *(path for unit in desired.units for path in units.own_files(unit)),
-            ],
-            "imported_keys": [
-                *(user.name for user in users if user.key_urls),
-                *filter(None, [desired.default_user]),
-            ],
-            "directories": [directory.path for directory in desired.directories],
-            "enabled": [unit.name for unit in active if unit.enabled],
-            "started": [name for name, command in last_command.items() if command != "stop"],
-            "stopped": [
-                unit.name
-                for unit in services
-                if unit.masked or last_command.get(unit.name) == "stop" or unit.enabled is False
-            ],
-        }
+        names = _account_names(desired) | _path_names(desired) | _unit_names(desired)
         return _intent(desired.first_boot_only, names)
 
     def followed_by(self, later: Intent) -> Intent:
@@ -80,6 +53,47 @@ class Intent:
 
 
 _LISTS = tuple(field.name for field in fields(Intent) if field.default == ())
+
+
+def _account_names(desired: DesiredState) -> dict[str, list[str]]:
+    users = [user for user in desired.users if user.exists and not user.keys_only]
+    defined = {group.name for group in desired.groups} | {user.name for user in users}
+    joined = (name for user in users for name in (user.primary_group, *user.groups))
+    return {
+        "users": [user.name for user in users],
+        "groups": [name for name in joined if name and name not in defined],
+        "imported_keys": [
+            *(user.name for user in users if user.key_urls),
+            *filter(None, [desired.default_user]),
+        ],
+    }
+
+
+def _path_names(desired: DesiredState) -> dict[str, list[str]]:
+    return {
+        "paths": [
+            *(item.path for item in desired.files),
+            *(item.path for item in desired.links),
+            *(item.path for item in desired.env_files),
+            *(path for unit in desired.units for path in units.own_files(unit)),
+        ],
+        "directories": [directory.path for directory in desired.directories],
+    }
+
+
+def _unit_names(desired: DesiredState) -> dict[str, list[str]]:
+    services = [unit for unit in desired.units if not unit.name.endswith(units.NETWORK)]
+    active = [unit for unit in services if not unit.masked]
+    last_command = {unit.name: unit.command for unit in active if unit.command}
+    return {
+        "enabled": [unit.name for unit in active if unit.enabled],
+        "started": [name for name, command in last_command.items() if command != "stop"],
+        "stopped": [
+            unit.name
+            for unit in services
+            if unit.masked or last_command.get(unit.name) == "stop" or unit.enabled is False
+        ],
+    }
 
 
 def save(desired: DesiredState, root: Path = Path("/")) -> tuple[str, ...]:
