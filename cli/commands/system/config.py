@@ -14,8 +14,7 @@ from cli.groups import SubcommandGroup
 from cli.options.architectures import ARCHITECTURE
 from cli.options.image_variant import brand_option, flavor_of, flavor_option
 from cli.paths import CallerPath
-from services.config import addresses, butane, ctl, userdata
-from services.config.desired import Context
+from services.config import butane, ctl, userdata
 from services.config.errors import ConfigError
 from services.config.kernel import arguments as kernel_arguments
 from services.lib import files
@@ -66,9 +65,7 @@ def check(
     also lists the changes that the config would make. See docs/configure/config-check.md.
     """
     flavor = flavor_of(brand, flavor)
-    arguments = image_inventory.kernel_arguments(flavor, brand)
-    context = Context(addresses=addresses.UNSUBSTITUTED, cmdline=arguments)
-    result = ctl.check(ctl.read_file(file), image_inventory.load(brand, flavor), context, files_dir)
+    result = image_inventory.check(ctl.read_file(file), brand, flavor, files_dir)
     output = json.dumps(result.as_json(contents=show_contents)) if as_json else None
     click.echo(output or "\n".join(result.lines()))
     sys.exit(result.exit_status)

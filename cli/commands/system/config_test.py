@@ -110,6 +110,11 @@ def test_check_knows_the_overlay_of_a_brand(folder, monkeypatch):
     assert "acme.service does not exist" in run("check", folder / "a")[1]
     assert run("check", "--brand", "acme", folder / "a")[1] == "applied on every boot: 1 unit\n"
 
+    (folder / "os/brands/acme/packages.lock").touch()
+    assert run("check", "--brand", "acme", folder / "a")[2] == ""
+    (folder / "a").write_text("#cloud-config\ncoreos: {units: [{name: web.service, enable: true}]}")
+    assert "config inventory --brand acme" in run("check", "--brand", "acme", folder / "a")[2]
+
     (folder / "os/brands/acme/extensions/capture/overlay").mkdir(parents=True)
     enable = "#cloud-config\nwrite_files: [{path: /etc/strake/extensions.conf, content: NAME}]"
     (folder / "a").write_text(enable.replace("NAME", "capture"))

@@ -13,6 +13,8 @@ from pathlib import Path
 import click
 
 from cli.options.completers import brand_names
+from services.config import addresses, ctl
+from services.config.desired import Context
 from services.config.predict import scan
 from services.config.predict.inventory import Inventory
 from services.lib import files
@@ -29,6 +31,18 @@ _METAL = "os/inventory/metal.json"
 _DEFAULT_BRAND = "strake"
 
 
+def check(config: bytes, brand: str, flavor: str, files_dir: Path | None = None) -> ctl.CheckResult:
+    """Check a config against a brand's image. Raises BrandError or ConfigError."""
+    context = Context(addresses=addresses.UNSUBSTITUTED, cmdline=kernel_arguments(flavor, brand))
+    result = ctl.check(config, load(brand, flavor), context, files_dir)
+    directory = _directory(brand)
+    has_packages = (directory / "packages.lock").exists()
+    if result.findings and has_packages and not (directory / "inventory.json").exists():
+        command = f"./strake config inventory --brand {brand}"
+        click.echo(f"note: the packages of {brand} are unknown until you run `{command}`", err=True)
+    return result
+
+
 def load(brand: str, flavor: str = flavors.DEFAULT) -> Inventory:
     """Return the inventory of a brand's image. Raises BrandError or ConfigError."""
     directory = _directory(brand)
@@ -40,9 +54,6 @@ def load(brand: str, flavor: str = flavors.DEFAULT) -> Inventory:
         _leave_out(inventory, selected)
     if (directory / "inventory.json").exists():
         inventory.update(_read(directory / "inventory.json"))
-    elif (directory / "packages.lock").exists():
-        command = f"./strake config inventory --brand {brand}"
-        click.echo(f"note: the packages of {brand} are unknown until you run `{command}`", err=True)
     scan.add_overlay(inventory, directory / "overlay")
     extensions = sorted(path.parent.name for path in directory.glob("extensions/*/overlay"))
     if selected:

@@ -11,8 +11,7 @@ from cli.commands.system import image_inventory
 from cli.hints import shell_path
 from cli.options.image_variant import brand_option, flavor_of, flavor_option, is_given
 from cli.paths import CallerPath
-from services.config import addresses, ctl
-from services.config.desired import Context
+from services.config import ctl
 from services.config.errors import ConfigError
 from services.installer import settings
 from services.installer.settings import Settings, SettingsError
@@ -63,7 +62,7 @@ def installer(
 
     A machine that boots the copy installs the system and reboots into it. It does not install again
     when it boots the copy again. Nothing that is signed changes, so Secure Boot accepts the copy.
-    Whoever has the copy can read the config. See docs/install/bare-metal.md.
+    Anyone with the copy can read the config. See docs/install/bare-metal.md.
     """
     for disk in disks:
         if not _DEVICE.fullmatch(disk) or _PARTITION.fullmatch(disk):
@@ -94,16 +93,15 @@ def installer(
                 copy.write(wanted.encode(size))
     except SettingsError as error:
         raise SettingsError(f"{shell_path(iso)}: {error.message}", error.hint) from error
-    effect = "ERASES" if erase else "installs, if it is blank, on"
-    click.echo(f"wrote {shell_path(output)}: a machine that boots it {effect} {' or '.join(disks)}")
+    target = " or ".join(disks)
+    effect = f"ERASES {target} and installs on it" if erase else f"installs on a blank {target}"
+    click.echo(f"wrote {shell_path(output)}: a machine that boots it {effect}")
 
 
 def _checked(config: Path, brand: str, flavor: str) -> bytes:
     """Return a config's contents. Raises ConfigError if a machine would not apply it."""
     data = ctl.read_file(config)
-    arguments = image_inventory.kernel_arguments(flavor, brand)
-    context = Context(addresses=addresses.UNSUBSTITUTED, cmdline=arguments)
-    result = ctl.check(data, image_inventory.load(brand, flavor), context, None)
+    result = image_inventory.check(data, brand, flavor)
     for line in result.lines():
         click.echo(line, err=True)
     if result.exit_status:
