@@ -26,7 +26,7 @@ The parts, from top to bottom:
     store                        the content-addressed store
     package_list, lock           the package list (packages.toml) and its lock file (packages.lock)
     origins                      the source packages that a binary package was built from
-    deb, deb822                  readers for .deb files and Debian's control file format
+    deb, deb822, zstd            readers for .deb files, their control files and their compression
     errors                       the exception classes
 
 `testkit` has the helpers for tests.

@@ -1,7 +1,7 @@
 """A reader for .deb files: ar archives of `debian-binary`, `control.tar*` and `data.tar*`.
 
 See deb(5). Nothing in a package is executed. xz, gzip, bzip2 and uncompressed members are read with
-the standard library. zstd needs the `zstd` program, because Python supports it only from 3.14.
+the standard library, and zstd with libzstd.
 """
 
 from __future__ import annotations
@@ -16,8 +16,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Protocol
 
-from services.lib.proc import ProgramNotFound, run
-from tools.debian import deb822
+from tools.debian import deb822, zstd
 from tools.debian.errors import DebError
 
 _MAGIC = b"!<arch>\n"
@@ -98,6 +97,7 @@ def _as_deb_error(path: Path) -> Iterator[None]:
         tarfile.TarError,
         lzma.LZMAError,
         zlib.error,
+        zstd.ZstdError,
         EOFError,
         UnicodeDecodeError,
     ) as error:
@@ -177,15 +177,5 @@ def _decompressing_reader(source: _LimitedReader, suffix: str, path: Path) -> IO
     if suffix == ".bz2":
         return _DecompressingReader(source, bz2.BZ2Decompressor())  # type: ignore[return-value]
     if suffix == ".zst":
-        return io.BytesIO(_unzstd(source.read(), path))
+        return io.BytesIO(b"".join(zstd.decompress(source.read)))
     raise DebError(f"{path.name} has an unknown compression: {suffix}")
-
-
-def _unzstd(data: bytes, path: Path) -> bytes:
-    try:
-        return run(["zstd", "-dcq"], stdin=data).stdout
-    except ProgramNotFound as error:
-        raise DebError(
-            f"{path.name} is compressed with zstd, and zstd is not installed",
-            "install zstd",
-        ) from error
