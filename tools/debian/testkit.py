@@ -92,8 +92,10 @@ def deb(
 ) -> bytes:
     """Build a .deb. `suffix` selects the compression of the data tar."""
     compress: Callable[[bytes], bytes] = _COMPRESSORS[suffix]
-    texts = {"control": deb822.dump(control), **(scripts or {})}
-    control_tar = tar([Member(f"./{name}", text.encode()) for name, text in texts.items()])
+    executables = (
+        Member(f"./{name}", text.encode(), mode=0o755) for name, text in (scripts or {}).items()
+    )
+    control_tar = tar([Member("./control", deb822.dump(control).encode()), *executables])
     return ar(
         [
             ("debian-binary", b"2.0\n"),

@@ -60,6 +60,7 @@ def _usual_check(name: str) -> table.Check:
         try_machine.secure_boot_life,
         try_machine.metal,
         try_machine.arm64,
+        try_builds.appliance,
         try_builds.product_images,
         try_builds.modules,
         try_builds.hotfix,

@@ -22,6 +22,21 @@ from tools.remote.endpoint import Endpoint
 from tools.workspace import cache_dir, repo_root, store_dir
 
 
+@click.command()
+def appliance() -> None:
+    """Build an appliance with nginx, PostgreSQL and a .deb file, and install it from its ISO.
+
+    The product is based on the current commit, and is cut twice. A virtual machine with Secure Boot
+    installs the first release unattended, stores a row, updates, and rolls back. It must have the
+    row each time, and the second release must be reproducible. The exit status is 1 if any step
+    fails.
+    """
+    from tests.release.builds.appliance import run
+
+    with scenario() as context:
+        run(context)
+
+
 @click.command("product-images")
 def product_images() -> None:
     """Cut a product that has a Containerfile and carries a container image, and update it.
