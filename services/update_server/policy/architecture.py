@@ -9,17 +9,12 @@ from dataclasses import replace
 from functools import lru_cache
 
 from services.lib.release import architectures, flavors
-from services.update_server.model import MachineRecord, Package, Reason, Report, SlotFile
+from services.update_server.model import Package, Reason, SlotFile
 from services.update_server.policy.catalog import Catalog
 from services.update_server.policy.waits import Wait
 
 _DEFAULT = architectures.DEFAULT.name
 _NO_FILE = SlotFile("", 0, "")
-
-
-def of_machine(machine: MachineRecord, report: Report) -> str:
-    """Return a machine's architecture. One that names none is x86-64."""
-    return named(machine.board, report.architecture)
 
 
 @lru_cache(maxsize=256)

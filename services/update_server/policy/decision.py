@@ -34,20 +34,17 @@ from services.update_server.policy.waits import Wait, moment
 DEFAULT_INTERVAL = 45 * 60
 """The time between the checks of a machine that is told nothing else."""
 _QUEUED_INTERVAL = 5 * 60
-QUEUED = frozenset(
-    {
-        Reason.MAX_CONCURRENT,
-        Reason.MAX_PER_PERIOD,
-        Reason.MAX_PER_ZONE,
-        Reason.MAX_ZONES,
-        Reason.REBOOT_HELD,
-    }
-)
+QUEUED = limits.REASONS | {Reason.REBOOT_HELD}
 _PACED = QUEUED | {Reason.WINDOW}
 """The reasons of a machine that may have a version, but not yet."""
-_SLOTS = QUEUED - {Reason.MAX_PER_PERIOD, Reason.REBOOT_HELD}
 _SLOT_KEPT_FOR = 12 * 3600
 _STAGED = frozenset({State.INSTALLED, State.DEFERRED, State.HELD})
+_AT_REST = {
+    RolloutState.PENDING: (Reason.APPROVAL, "waits for approval"),
+    RolloutState.PAUSED: (Reason.PAUSED, "is paused"),
+    RolloutState.STOPPED: (Reason.STOPPED, "has stopped: {note}"),
+    RolloutState.CANCELLED: (Reason.CANCELLED, "was cancelled"),
+}
 
 
 @dataclass(slots=True)
@@ -191,53 +188,62 @@ def _decide_version(
     state: GroupState, machine: MachineRecord, report: Report, wanted: str, now: float
 ) -> Decision:
     source = report.channel or state.catalog.source(state.group.channel)
-    version = _unusable(state, source, wanted) or state.catalog.next_step(
-        source, machine.version, wanted
-    )
-    if isinstance(version, Wait):
-        return Decision(wait=version)
-
-    own = architecture.of_machine(machine, report)
-    if lacking := architecture.wait(state.catalog, source, version, own):
-        return Decision(wait=lacking)
-
-    package = architecture.package(state.catalog, source, version, own, machine.board)
+    package = _next_package(state, machine, report, source, wanted)
+    if isinstance(package, Wait):
+        return Decision(wait=package)
+    version = package.version
     staged = _is_staged(machine, report, version)
+    no_files = _files_wait(state, machine, source, version, staged=staged)
     rollout = state.rollout if state.rollout and state.rollout.version == wanted else None
     if machine.ordered_version:
-        since = machine.ordered_at or 0.0
-        halt = _halt(state.group, rollout, since) or halts.wait(state.group, wanted, version, since)
-        halt = halt or _files_wait(state, machine, source, version, staged=staged)
+        wait = _halt(state.group, rollout, wanted, version, machine.ordered_at or 0.0) or no_files
         order = f"order-{machine.ordered_at}"
-        return Decision(None if halt else package, halt, staged, order, wanted)
+        return Decision(None if wait else package, wait, staged, order, wanted)
 
     retry_before = rollout.retry_before if rollout else 0.0
-    record = state.participants.get((wanted, machine.id))
-    staging = rollout
-    if not rollout and not report.pin and above(wanted, machine.version):
-        staging = state.earlier.get(wanted)
-    refusal = (
-        _oem_wait(state.group, machine)
-        or (None if report.pin else _ordered_back(machine, wanted))
+    if refusal := (
+        _exclusion(state.group, machine, report, wanted)
         or _failure_wait(state.group, machine, report, version, retry_before, now)
-        or _earlier_rollback(machine, record, retry_before)
-        or _halt(state.group, rollout)
-        or halts.wait(state.group, wanted, version)
-        or (
-            None
-            if report.pin and not rollout
-            else _share_wait(state, staging, machine, source, wanted, version)
-        )
-        or (staging and _evidence_wait(state, staging, machine, version, now))
-        or _files_wait(state, machine, source, version, staged=staged)
-    )
-    if refusal:
+        or _earlier_rollback(machine, state.participants.get((wanted, machine.id)), retry_before)
+        or _halt(state.group, rollout, wanted, version)
+        or _turn_wait(state, rollout, machine, report, wanted, version, now)
+        or no_files
+    ):
         return Decision(wait=refusal, staged=staged)
-    go_on, wait = _pace(state, machine, version, now, staged=staged)
-    if staged and wait and yields_slot(state.group, machine, report, now):
-        wait = wait if wait.reason not in _SLOTS else None
+    go_on, wait = _pace(state, machine, report, version, now)
     order = f"retry-{retry_before}" if version in report.failed else ""
     return Decision(package if go_on else None, wait, staged, order, wanted)
+
+
+def _next_package(
+    state: GroupState, machine: MachineRecord, report: Report, source: str, wanted: str
+) -> Package | Wait:
+    """Return the package of a version or of its barrier, or why the machine can have neither."""
+    catalog, own = state.catalog, architecture.named(machine.board, report.architecture)
+    version = _unusable(state, source, wanted) or catalog.next_step(source, machine.version, wanted)
+    if isinstance(version, Wait):
+        return version
+    lacking = architecture.wait(catalog, source, version, own)
+    return lacking or architecture.package(catalog, source, version, own, machine.board)
+
+
+def _turn_wait(
+    state: GroupState,
+    rollout: Rollout | None,
+    machine: MachineRecord,
+    report: Report,
+    wanted: str,
+    step: str,
+    now: float,
+) -> Wait | None:
+    """Return why it is not a machine's turn yet. `rollout` is the current one, if of `wanted`."""
+    if rollout is None and report.pin:
+        return None
+    if rollout is None and above(wanted, machine.version):
+        rollout = state.earlier.get(wanted)
+    source = report.channel or state.catalog.source(state.group.channel)
+    wait = _share_wait(state, rollout, machine, source, wanted, step)
+    return wait if wait or not rollout else _evidence_wait(state, rollout, machine, step, now)
 
 
 def yields_slot(group: Group, machine: MachineRecord, report: Report, now: float) -> bool:
@@ -286,16 +292,12 @@ def futile_order(state: GroupState, machine: MachineRecord, report: Report) -> s
     if not wait and isinstance(step := catalog.next_step(source, machine.version, version), Wait):
         wait = step
     if not wait:
-        own = architecture.of_machine(machine, report)
+        own = architecture.named(machine.board, report.architecture)
         wait = architecture.wait(catalog, report.channel or source, version, own)
     if not wait and not (state.rollout and state.rollout.version == version):
-        wait = halts.wait(group, version, version, machine.ordered_at or 0.0)
-        replaced = state.earlier.get(version)
-        if (
-            replaced
-            and replaced.was_paused
-            and (replaced.halted_at or 0) > (machine.ordered_at or 0)
-        ):
+        ordered_at, replaced = machine.ordered_at or 0.0, state.earlier.get(version)
+        wait = halts.wait(group, version, version, ordered_at)
+        if replaced and replaced.was_paused and (replaced.halted_at or 0) > ordered_at:
             return f"the rollout of {version} was paused after the order, and then replaced"
     return wait.text if wait else ""
 
@@ -328,9 +330,8 @@ def _evidence_wait(
     state: GroupState, rollout: Rollout, machine: MachineRecord, step: str, now: float
 ) -> Wait | None:
     """Return what a machine with a place in its stage still waits for, or None."""
-    if wait := stages.hold_wait(
-        rollout, machine, state.participants.get((rollout.version, machine.id))
-    ):
+    record = state.participants.get((rollout.version, machine.id))
+    if wait := stages.hold_wait(rollout, machine, record):
         return wait
     if step != rollout.version and not state.is_proven(step, machine):
         return stages.barrier_wait(rollout, machine, step)
@@ -340,9 +341,8 @@ def _evidence_wait(
         source = state.catalog.source(state.group.channel)
         end = stages.end_of_soak(tested, machine)
         if end and now < end and not _unusable(state, source, tested.version):
-            return Wait(
-                Reason.STAGE, f"the machine tests {tested.version} until {moment(end)}", end
-            )
+            text = f"the machine tests {tested.version} until {moment(end)}"
+            return Wait(Reason.STAGE, text, end)
     return None
 
 
@@ -373,15 +373,12 @@ def _is_staged(machine: MachineRecord, report: Report, version: str) -> bool:
     return machine.state in _STAGED and machine.target == version
 
 
-def _oem_wait(group: Group, machine: MachineRecord) -> Wait | None:
-    if machine.oem not in group.policy.oem_blacklist:
-        return None
-    return Wait(Reason.OEM, f"the group gives no updates to machines of the OEM {machine.oem}")
-
-
-def _ordered_back(machine: MachineRecord, version: str) -> Wait | None:
+def _exclusion(group: Group, machine: MachineRecord, report: Report, version: str) -> Wait | None:
+    """Return the operator's choice that keeps a version from one machine, or None."""
+    if machine.oem in group.policy.oem_blacklist:
+        return Wait(Reason.OEM, f"the group gives no updates to machines of the OEM {machine.oem}")
     left = machine.left_version
-    if not left or above(version, left) or not above(version, machine.version):
+    if report.pin or not left or above(version, left) or not above(version, machine.version):
         return None
     text = f"an operator ordered it back from {left}, so it waits for a newer release or an order"
     return Wait(Reason.PINNED, text)
@@ -422,24 +419,20 @@ def _earlier_rollback(
     return Wait(Reason.ROLLED_BACK, f"{record.version} was rolled back on this machine")
 
 
-def _halt(group: Group, rollout: Rollout | None, since: float | None = None) -> Wait | None:
+def _halt(
+    group: Group, rollout: Rollout | None, wanted: str, step: str, since: float | None = None
+) -> Wait | None:
     """Return the pause or stop that is in force. With `since`, only a later one counts."""
     if group.paused_at is not None and (since is None or group.paused_at > since):
         return Wait(Reason.PAUSED, f"updates are paused for group {group.id}")
-    if rollout is None or (since is not None and (rollout.halted_at or 0) <= since):
-        return None
-    name = f"the rollout of {rollout.version}"
-    match rollout.state:
-        case RolloutState.PENDING:
-            return Wait(Reason.APPROVAL, f"{name} waits for approval")
-        case RolloutState.PAUSED:
-            return Wait(Reason.PAUSED, f"{name} is paused")
-        case RolloutState.STOPPED:
-            return Wait(Reason.STOPPED, f"{name} has stopped: {rollout.note}")
-        case RolloutState.CANCELLED:
-            return Wait(Reason.CANCELLED, f"{name} was cancelled")
-        case _:
-            return None
+    if (
+        rollout
+        and rollout.state in _AT_REST
+        and (since is None or (rollout.halted_at or 0) > since)
+    ):
+        reason, text = _AT_REST[rollout.state]
+        return Wait(reason, f"the rollout of {wanted} {text.format(note=rollout.note)}")
+    return halts.wait(group, wanted, step, since)
 
 
 def _share_wait(
@@ -452,9 +445,8 @@ def _share_wait(
 ) -> Wait | None:
     group_percent = state.group.policy.percent
     excluding = []
-    if rollout and not stages.admits(
-        rollout, machine, state.participants.get((version, machine.id))
-    ):
+    record = state.participants.get((version, machine.id))
+    if rollout and not stages.admits(rollout, machine, record):
         percent = stages.of_machine(rollout, machine).percent
         if percent < rollout.percent and rollouts.is_last_stage(rollout):
             variant = architecture.counted_as(machine.variant)
@@ -462,10 +454,10 @@ def _share_wait(
         excluding.append((percent, Reason.STAGE, f"the rollout of {version} has reached"))
     if not shares.includes(group_percent, machine.id, state.catalog.cohort(source, version)):
         excluding.append((group_percent, Reason.PERCENT, f"the group limits {version} to"))
-    for each in (version,) if step == version else (version, step):
-        signed = state.catalog.offer(source, each).percent
-        if not shares.includes(signed, machine.id, state.catalog.cohort(source, each)):
-            excluding.append((signed, Reason.SIGNED_PERCENT, f"{each} is signed for"))
+    for needed in dict.fromkeys((version, step)):
+        signed = state.catalog.offer(source, needed).percent
+        if not shares.includes(signed, machine.id, state.catalog.cohort(source, needed)):
+            excluding.append((signed, Reason.SIGNED_PERCENT, f"{needed} is signed for"))
     if not excluding:
         return None
     percent, reason, subject = min(excluding, key=lambda share: share[0])
@@ -491,18 +483,19 @@ def _files_wait(
 
 
 def _pace(
-    state: GroupState, machine: MachineRecord, version: str, now: float, *, staged: bool
+    state: GroupState, machine: MachineRecord, report: Report, version: str, now: float
 ) -> tuple[bool, Wait | None]:
     """Return whether a machine may have the package now, and what it or its reboot waits for."""
     policy, usage = state.group.policy, state.usage
-    same = machine.target == version
+    same, staged = machine.target == version, _is_staged(machine, report, version)
     has_slot = same and machine.state in BUSY
     cleared = same and machine.cleared and (has_slot or staged)
     closed = limits.window_wait(policy, now)
     hold = closed
     if policy.hold_reboots:
         hold = Wait(Reason.REBOOT_HELD, "the group holds all reboots until an operator allows them")
-    no_slot = None if has_slot else limits.slot_wait(policy, usage, machine.zone)
+    needs_no_slot = has_slot or (staged and yields_slot(state.group, machine, report, now))
+    no_slot = None if needs_no_slot else limits.slot_wait(policy, usage, machine.zone)
     no_reboot = None if cleared else limits.period_wait(policy, usage.reboots)
     if staged or has_slot:
         return True, hold or no_slot or no_reboot

@@ -20,7 +20,7 @@ from __future__ import annotations
 import enum
 import math
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -28,13 +28,14 @@ from services.update_server.model import (
     FAILURES,
     UNDER_WAY,
     Evidence,
+    Plan,
     Policy,
     Reason,
     Rollout,
     State,
     VariantStage,
     VariantTally,
-    version_key,
+    same_version,
 )
 from services.update_server.policy import rollouts, stages
 from services.update_server.policy.catalog import above
@@ -117,6 +118,12 @@ class Alike(NamedTuple):
         """Whether the machines are not heard from at present."""
         return self.overdue or self.state in (State.SILENT, State.GONE)
 
+    @property
+    def is_updating(self) -> bool:
+        """Whether they are on their way to the rollout's version, perhaps just past a barrier."""
+        is_past_barrier = self.state == State.COMPLETE and not self.succeeded
+        return self.granted and (self.state in UNDER_WAY or is_past_barrier) and not self.is_silent
+
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
@@ -151,21 +158,35 @@ class Part(enum.Enum):
     EXEMPT = enum.auto()
 
 
-_HAS_PLACE = (Part.PROOF, Part.SOAKING, Part.UPDATING)
+_UPDATED = (Part.PROOF, Part.SOAKING)
+_HAS_PLACE = (*_UPDATED, Part.UPDATING)
 _CANARY_GOES = (*_HAS_PLACE, Part.EXPECTED, Part.MISSING, Part.ROLLED_BACK)
 """While a named canary has one of these parts, no other machine stands in for the canaries."""
+_IN_PLAY = tuple(part for part in Part if part is not Part.EXEMPT)
+
+
+class Parts(dict[Alike, Part]):
+    """Some machines, each with its part."""
+
+    def only(self, test: Callable[[Alike], object]) -> Parts:
+        """Return those that pass a test."""
+        return Parts({alike: part for alike, part in self.items() if test(alike)})
+
+    def count(self, *parts: Part) -> int:
+        """Return the number of machines that have one of some parts."""
+        return _machines(alike for alike, part in self.items() if part in parts)
 
 
 class Verdict(NamedTuple):
-    """The evidence of one variant, and the free places that follow from it."""
+    """The evidence of one variant, and the free places of its `VariantStage`."""
 
     evidence: Evidence
+    running: int
+    """The machines that have updated and run the version, including the missing ones."""
+    has_canaries: bool
     places: int | None
     substitutes: int
     retries: int
-    has_canaries: bool
-    running: int
-    """The machines that have updated and run the version, including the missing ones."""
 
 
 def overdue_before(policy: Policy, now: float) -> float:
@@ -189,7 +210,7 @@ def of_group(rollout: Rollout, counts: Iterable[Count]) -> GroupCount:
         if count.state == State.GONE:
             continue
         versions[count.version] += count.machines
-        if _runs(rollout, count.version):
+        if same_version(count.version, rollout.version):
             members += count.machines
             updated += count.machines
         elif needs(rollout, count.version):
@@ -216,21 +237,17 @@ def part_of(rollout: Rollout, alike: Alike, soak: float, waited: float) -> Part:
     has_run = alike.ran >= 0 and (alike.succeeded or not alike.failure)
     if has_run and alike.ran >= soak:
         return Part.PROOF
-    is_running = has_run and _runs(rollout, alike.version)
+    is_running = has_run and same_version(alike.version, rollout.version)
     if is_running and not alike.is_silent:
         return Part.SOAKING
     may_run = is_running or alike.strike == State.SILENT or (alike.granted and alike.installed)
     if may_run and alike.is_silent and not alike.forgiven:
         return Part.MISSING
-    is_present = alike.in_group and alike.state != State.GONE
-    if not is_present or alike.reason in EXEMPT or not needs(rollout, alike.version):
-        return Part.EXEMPT
-    return _part_before_update(rollout, alike, waited)
+    return _part_before_update(rollout, alike, waited) if _is_meant(rollout, alike) else Part.EXEMPT
 
 
 def _part_before_update(rollout: Rollout, alike: Alike, waited: float) -> Part:
-    is_between_steps = alike.state == State.COMPLETE and not alike.succeeded
-    if alike.granted and (alike.state in UNDER_WAY or is_between_steps) and not alike.is_silent:
+    if alike.is_updating:
         return Part.UPDATING if min(alike.age, waited) < RESERVED_FOR else Part.UNABLE
     if alike.is_canary and waited < DAY:
         return Part.EXPECTED
@@ -248,90 +265,92 @@ def _part_before_update(rollout: Rollout, alike: Alike, waited: float) -> Part:
 
 def judge(rollout: Rollout, own: VariantStage, machines: Sequence[Alike], waited: float) -> Verdict:
     """Weigh the machines of one variant, in a stage that has waited for so many seconds."""
-    stage = stages.settings(rollout.plan, own.stage)
-    parts = {alike: part_of(rollout, alike, stage.soak, waited) for alike in machines}
-    if _have_vanished(rollout, parts):
-        for alike in machines:
-            if parts[alike] is Part.PROOF and alike.is_silent and _runs(rollout, alike.version):
-                parts[alike] = Part.EXEMPT if alike.forgiven else Part.MISSING
-    is_for_canaries = own.percent == 0
-    if is_for_canaries and any(a.is_canary and p in _CANARY_GOES for a, p in parts.items()):
-        parts = {alike: part for alike, part in parts.items() if alike.is_canary}
-    total = _count(parts, parts)
-    share = _count(parts, (alike for alike in parts if alike.in_share))
-    size = share.total() - share[Part.EXEMPT]
-    taken = sum(total[part] for part in _HAS_PLACE)
-    able = taken + total[Part.EXPECTED] + (0 if is_for_canaries else total[Part.SPARE])
-    wanted = max(math.ceil(size * stage.success_percent / 100), 1)
-    needed = max(min(wanted, able), 1)
-
-    spare = size // 10 if rollout.plan.ramp else max(size - wanted, 0)
-    against = total[Part.MISSING] + total[Part.ROLLED_BACK]
-    irreplaceable = total[Part.ROLLED_BACK] + (share[Part.MISSING] if is_for_canaries else 0)
-    is_stuck = irreplaceable > spare or against > max(spare, 1)
-
-    updating = [alike for alike, part in parts.items() if part is Part.UPDATING]
-    deferring = [alike for alike in updating if alike.reason == Reason.MACHINE]
-    # All of them may be waiting for the same window, so only one is replaced early.
-    is_one_late = not against and any(min(alike.age, waited) >= DAY for alike in deferring)
-    free = max(size, 1) - taken + is_one_late
-    substitutes = max(needed - taken - total[Part.EXPECTED] + is_one_late, 0)
-    if size and not stages.needs_proofs(rollout.plan, own):
-        substitutes = 0
-    has_substitutes = substitutes or taken > sum(share[part] for part in _HAS_PLACE)
-    # Machines that have not failed go first. Otherwise, they and the retries would share a place.
-    untried = _count(parts, (a for a in parts if not a.has_record and not a.is_silent))
-    promised = untried[Part.EXPECTED] + (
-        min(substitutes, untried[Part.SPARE]) if waited < DAY else 0
-    )
-    if is_stuck:
-        free = substitutes = 0
-    booted = [a for a, part in parts.items() if part in (Part.PROOF, Part.SOAKING)]
-    queued = [a for a, part in parts.items() if part in (Part.EXPECTED, Part.UPDATING)]
-    cause = State.ROLLED_BACK if total[Part.ROLLED_BACK] else State.SILENT
-    evidence = Evidence(
-        members=max(size, taken + against),
-        updated=_machines(booted),
-        confirmed=total[Part.PROOF] if own.elapsed >= stage.soak else 0,
-        overdue=_machines(alike for alike in booted if alike.is_silent),
-        queued=_machines(alike for alike in queued if alike.reason in QUEUED),
-        deferred=_machines(deferring),
-        lost=total[Part.MISSING],
-        stuck=against if is_stuck else 0,
-        stuck_reason=cause.value if is_stuck else "",
-        needed=needed,
-        proofs=total[Part.PROOF],
-    )
-    return Verdict(
-        evidence,
-        places=max(free, 0) if has_substitutes and not rollout.plan.ramp else None,
-        substitutes=substitutes,
-        retries=max(free - promised, 0),
-        running=_machines(a for a in parts if a.ran >= 0 and _runs(rollout, a.version)),
-        has_canaries=is_for_canaries and any(share[part] for part in _CANARY_GOES),
-    )
+    soak = stages.settings(rollout.plan, own.stage).soak
+    parts = Parts({alike: part_of(rollout, alike, soak, waited) for alike in machines})
+    for alike in _vanished(rollout, machines):
+        if parts[alike] is Part.PROOF:
+            parts[alike] = Part.EXEMPT if alike.forgiven else Part.MISSING
+    canaries = parts.only(lambda alike: alike.is_canary)
+    has_canaries = own.percent == 0 and canaries.count(*_CANARY_GOES) > 0
+    if has_canaries:
+        parts = canaries
+    found = _weigh(rollout.plan, own, parts)
+    free = _free_places(rollout.plan, own, parts, found, waited)
+    running = _machines(a for a in parts if a.ran >= 0 and same_version(a.version, rollout.version))
+    return Verdict(found, running, has_canaries, *free)
 
 
-def _have_vanished(rollout: Rollout, parts: dict[Alike, Part]) -> bool:
-    """Return whether silence singles out the updated machines, whose proofs then do not count."""
-    updated = [a for a in parts if a.ran >= 0 and _runs(rollout, a.version) and not a.forgiven]
-    others = [a for a in parts if a.in_group and not _runs(rollout, a.version)]
+def _vanished(rollout: Rollout, machines: Sequence[Alike]) -> list[Alike]:
+    """Return the silent machines with the version, if silence singles out the updated ones."""
 
     def silent_share(some: list[Alike]) -> float:
         return _machines(alike for alike in some if alike.is_silent) / max(_machines(some), 1)
 
-    return silent_share(updated) == 1 or silent_share(updated) > 0.5 > silent_share(others)
+    running = {alike for alike in machines if same_version(alike.version, rollout.version)}
+    updated = silent_share([alike for alike in running if alike.ran >= 0 and not alike.forgiven])
+    others = silent_share([alike for alike in {*machines} - running if alike.in_group])
+    is_singled_out = updated == 1 or updated > 0.5 > others
+    return [alike for alike in running if alike.is_silent and is_singled_out]
+
+
+def _weigh(plan: Plan, own: VariantStage, parts: Parts) -> Evidence:
+    """Return the proofs that a stage has and needs, and the losses that it cannot spare."""
+    stage, is_for_canaries = stages.settings(plan, own.stage), own.percent == 0
+    share = parts.only(lambda alike: alike.in_share)
+    size, taken = share.count(*_IN_PLAY), parts.count(*_HAS_PLACE)
+    able = taken + parts.count(Part.EXPECTED) + (0 if is_for_canaries else parts.count(Part.SPARE))
+    wanted = max(math.ceil(size * stage.success_percent / 100), 1)
+    missing, rolled_back = parts.count(Part.MISSING), parts.count(Part.ROLLED_BACK)
+    tolerated = size // 10 if plan.ramp else max(size - wanted, 0)
+    irreplaceable = rolled_back + (share.count(Part.MISSING) if is_for_canaries else 0)
+    is_stuck = irreplaceable > tolerated or missing + rolled_back > max(tolerated, 1)
+    cause = State.ROLLED_BACK if rolled_back else State.SILENT
+    return Evidence(
+        members=max(size, taken + missing + rolled_back),
+        updated=parts.count(*_UPDATED),
+        confirmed=parts.count(Part.PROOF) if own.elapsed >= stage.soak else 0,
+        overdue=parts.only(lambda alike: alike.is_silent).count(*_UPDATED),
+        queued=parts.only(lambda alike: alike.reason in QUEUED).count(Part.EXPECTED, Part.UPDATING),
+        deferred=parts.only(lambda alike: alike.reason == Reason.MACHINE).count(Part.UPDATING),
+        lost=missing,
+        stuck=missing + rolled_back if is_stuck else 0,
+        stuck_reason=cause.value if is_stuck else "",
+        needed=max(min(wanted, able), 1),
+        proofs=parts.count(Part.PROOF),
+    )
+
+
+def _free_places(
+    plan: Plan, own: VariantStage, parts: Parts, found: Evidence, waited: float
+) -> tuple[int | None, int, int]:
+    """Return how many more machines of the share, substitutes and retries a stage takes."""
+    share = parts.only(lambda alike: alike.in_share)
+    size, taken = share.count(*_IN_PLAY), parts.count(*_HAS_PLACE)
+    has_outsiders = taken > share.count(*_HAS_PLACE)
+    late = parts.only(lambda a: a.reason == Reason.MACHINE and min(a.age, waited) >= DAY)
+    if late.count(Part.UPDATING) and not parts.count(Part.MISSING, Part.ROLLED_BACK):
+        taken -= 1  # All of them may be waiting for the same window, so only one is replaced early.
+    substitutes = max(found.needed - taken - parts.count(Part.EXPECTED), 0)
+    if size and not stages.needs_proofs(plan, own):
+        substitutes = 0
+    free = 0 if found.stuck else max(max(size, 1) - taken, 0)
+    places = free if (substitutes or has_outsiders) and not plan.ramp else None
+    # Machines that have not failed go first. Otherwise, they and the retries would share a place.
+    untried = parts.only(lambda alike: not alike.has_record and not alike.is_silent)
+    promised = untried.count(Part.EXPECTED)
+    if waited < DAY:
+        promised += min(substitutes, untried.count(Part.SPARE))
+    return places, 0 if found.stuck else substitutes, max(free - promised, 0)
 
 
 def hold(rollout: Rollout, variant: str, machines: Sequence[Alike]) -> tuple[str, bool]:
     """Return why a variant is on hold, or "", and whether silent machines are a cause."""
-    # Without the operator's own threshold, a few full disks must not keep everyone waiting.
-    lasts = HOUR if rollouts.has_default_rules(rollout.plan) else math.inf
     failed = [alike for alike in machines if not alike.succeeded and not alike.forgiven]
     silent = _machines(a for a in failed if a.strike == State.SILENT and a.is_silent)
-    present = [a for a in failed if a.in_group and a.state != State.GONE]
-    failing = [a for a in present if needs(rollout, a.version) and a.reason not in EXEMPT]
-    errors = _machines(a for a in failing if a.strike == State.FAILED and a.age < lasts)
+    # Without the operator's own threshold, a few full disks must not keep everyone waiting.
+    lasts = HOUR if rollouts.has_default_rules(rollout.plan) else math.inf
+    recent = [a for a in failed if a.strike == State.FAILED and a.age < lasts]
+    errors = _machines(alike for alike in recent if _is_meant(rollout, alike))
     if not silent and not errors:
         return "", False
     tally = rollout.variants.get(variant, VariantTally())
@@ -342,22 +361,23 @@ def hold(rollout: Rollout, variant: str, machines: Sequence[Alike]) -> tuple[str
     return text, bool(text and silent)
 
 
+def is_enough(rollout: Rollout, machines: int, whole: GroupCount) -> bool:
+    """Return whether a group has succeeded if so many of its machines have the version."""
+    success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
+    return machines > 0 and 100 * machines >= success_percent * whole.members
+
+
 def is_wanted(rollout: Rollout, whole: GroupCount) -> bool:
     """Return whether a rollout that has ended can still give its version to a machine."""
     is_needed = any(above(rollout.version, running) for running in whole.versions)
     return (is_needed or rollout.plan.downgrade) and whole.members > whole.updated
 
 
-def _count(parts: dict[Alike, Part], chosen: Iterable[Alike]) -> Counter[Part]:
-    found: Counter[Part] = Counter()
-    for alike in chosen:
-        found[parts[alike]] += alike.machines
-    return found
+def _is_meant(rollout: Rollout, alike: Alike) -> bool:
+    """Return whether the rollout has yet to update some machines."""
+    is_present = alike.in_group and alike.state != State.GONE
+    return is_present and alike.reason not in EXEMPT and needs(rollout, alike.version)
 
 
 def _machines(some: Iterable[Alike]) -> int:
     return sum(alike.machines for alike in some)
-
-
-def _runs(rollout: Rollout, version: str) -> bool:
-    return version_key(version) == version_key(rollout.version)

@@ -12,6 +12,8 @@ from services.lib.text.plural import counted
 from services.update_server.model import Policy, Reason
 from services.update_server.policy.waits import Wait, moment
 
+REASONS = {Reason.MAX_CONCURRENT, Reason.MAX_PER_PERIOD, Reason.MAX_PER_ZONE, Reason.MAX_ZONES}
+
 
 @dataclass(slots=True)
 class Usage:

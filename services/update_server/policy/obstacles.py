@@ -83,11 +83,8 @@ def restriction(state: GroupState, rollout: Rollout, percent: float) -> Obstacle
     return None
 
 
-def backlog(found: Evidence) -> Obstacle | None:
-    """Return what a ramp's machines queue for. More of them would all update at once later."""
+def backlog(found: Evidence) -> str:
+    """Return what a ramp's machines queue for, or "". More would all update at once later."""
     if found.queued:
-        return Obstacle("waits for the group's limits", "see them with `group show`")
-    if found.deferred > found.updated:
-        hint = "see their reasons with `instance list --state deferred`"
-        return Obstacle("waits for machines that put off their reboot", hint)
-    return None
+        return "the group's limits"
+    return "machines that put off their reboot" if found.deferred > found.updated else ""

@@ -16,7 +16,7 @@ from services.update_server.model import (
     RolloutState,
     State,
 )
-from services.update_server.policy import limits, obstacles, rollouts, stages
+from services.update_server.policy import evidence, limits, obstacles, rollouts, stages
 from services.update_server.policy.catalog import above
 from services.update_server.policy.decision import DEFAULT_INTERVAL, GroupState
 from services.update_server.policy.evidence import DAY, GroupCount
@@ -138,7 +138,8 @@ def blocker(
     state: GroupState, rollout: Rollout, whole: GroupCount, names: str = ""
 ) -> Obstacle | None:
     """Return why time alone will not move a running rollout on, or None."""
-    if obstacle := obstacles.suspension(state, rollout) or _missing_files(state, rollout):
+    no_files = obstacles.missing_files(state, rollout, rollout.evidence)
+    if obstacle := obstacles.suspension(state, rollout) or no_files:
         return obstacle
     if not whole.versions and not rollout.had_members:
         hint = f"set GROUP={rollout.group_id} in a machine's update.conf"
@@ -153,11 +154,9 @@ def blocker(
     if is_all_tried and whole.silent:
         text = f"waiting for {counted(whole.silent, 'machine')} that stopped reporting"
         return Obstacle(text, _look_at(names))
-    if is_all_tried and whole.failed:
-        success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
-        if not whole.updated or 100 * whole.updated < success_percent * whole.members:
-            text = f"too few updates succeeded: {counted(whole.failed, 'machine')} failed"
-            return Obstacle(text, f"{_look_at(names)}; `rollout reset --retry` tries again now")
+    if is_all_tried and whole.failed and not evidence.is_enough(rollout, whole.updated, whole):
+        text = f"too few updates succeeded: {counted(whole.failed, 'machine')} failed"
+        return Obstacle(text, f"{_look_at(names)}; `rollout reset --retry` tries again now")
     has_updated = any(found.updated for found in rollout.evidence.values())
     is_unneeded = whole.updated == whole.members and rollout.percent < 100 and not has_updated
     if not whole.members or is_unneeded:
@@ -183,7 +182,8 @@ def _held_up(rollout: Rollout, names: str) -> Iterator[Obstacle]:
         if found.stuck:
             machines = counted(found.stuck, _noun(rollout, variant))
             what = "rolled back" if found.stuck_reason == State.ROLLED_BACK else "fell silent"
-            stage = _stage_name(rollout, variant)
+            index = stages.of_variant(rollout, variant).stage
+            stage = f"stage {index + 1}" if rollout.plan.stages else "the rollout"
             yield Obstacle(f"{stage} waits for {machines} that took the update and {what}", hint)
 
 
@@ -226,7 +226,7 @@ def _of_variant(rollout: Rollout, variant: str) -> str:
     if rollout.plan.ramp:
         text = f"the ramp has reached {own.percent:g}% of {noun}s"
         if backlog := obstacles.backlog(found):
-            return f"{text}, and {backlog.text}"
+            return f"{text}, and waits for {backlog}"
         awaited = f", and waits until one {noun} has updated and is heard from again"
         return text if found.proofs else text + awaited
     stage = f"stage {own.stage + 1} of {len(rollout.plan.stages)}"
@@ -246,7 +246,7 @@ def _of_variant(rollout: Rollout, variant: str) -> str:
 def _warnings(
     state: GroupState, rollout: Rollout, whole: GroupCount, names: str
 ) -> Iterator[Obstacle]:
-    if obstacle := _missing_files(state, rollout):
+    if obstacle := obstacles.missing_files(state, rollout, rollout.evidence):
         yield obstacle
     if rollout.unmatched:
         yield _unmatched(rollout)
@@ -295,10 +295,6 @@ def _left_out(whole: GroupCount) -> Iterator[Obstacle]:
             yield Obstacle(text.format(machines=counted(machines, "machine")), hint)
 
 
-def _missing_files(state: GroupState, rollout: Rollout) -> Obstacle | None:
-    return obstacles.missing_files(state, rollout, rollout.evidence)
-
-
 def _unmatched(rollout: Rollout) -> Obstacle:
     return Obstacle(
         f"no machine of the group matches these canaries: {', '.join(rollout.unmatched)}",
@@ -314,11 +310,6 @@ def _restart(rollout: Rollout) -> str:
     """Return the command that starts the same rollout again, whatever the channel has."""
     downgrade = " --downgrade" if rollout.plan.downgrade else ""
     return f"`rollout start --version {rollout.version}{downgrade}`"
-
-
-def _stage_name(rollout: Rollout, variant: str) -> str:
-    index = stages.of_variant(rollout, variant).stage
-    return f"stage {index + 1}" if rollout.plan.stages else "the rollout"
 
 
 def _noun(rollout: Rollout, variant: str) -> str:

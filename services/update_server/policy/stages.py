@@ -132,28 +132,27 @@ def _has_place(rollout: Rollout, machine: MachineRecord) -> bool:
 
 def take_place(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> Rollout:
     """Return a rollout after its grant to a machine."""
-    variant = architecture.counted_as(machine.variant)
-    own = of_variant(rollout, variant)
-    is_tracked = variant in rollout.by_variant or len(rollout.by_variant) < MAX_VARIANTS
-    if own.percent >= 100 or _has_place(rollout, machine) or not is_tracked:
+    if _has_place(rollout, machine):
         return rollout
+    own = of_machine(rollout, machine)
     if record:
         own = replace(own, retries=max(own.retries - 1, 0))
     else:
         places = own.places and own.places - 1
         own = replace(own, places=places, substitutes=max(own.substitutes - 1, 0))
-    own = replace(own, grants=own.grants + 1)
-    return replace(rollout, by_variant=rollout.by_variant | {variant: own})
+    return _with_stage(rollout, machine, replace(own, grants=own.grants + 1))
 
 
 def end_retry(rollout: Rollout, machine: MachineRecord) -> Rollout:
     """Free the place of a machine that has failed again, so that it keeps no other one out."""
-    variant = architecture.counted_as(machine.variant)
-    own = rollout.by_variant.get(variant)
-    if own is None or own.percent >= 100:
-        return rollout
-    own = replace(own, retries=max(own.retries, 1))
-    return replace(rollout, by_variant=rollout.by_variant | {variant: own})
+    own = of_machine(rollout, machine)
+    return _with_stage(rollout, machine, replace(own, retries=max(own.retries, 1)))
+
+
+def _with_stage(rollout: Rollout, machine: MachineRecord, own: VariantStage) -> Rollout:
+    by_variant = rollout.by_variant | {architecture.counted_as(machine.variant): own}
+    is_counted = own.percent < 100 and len(by_variant) <= MAX_VARIANTS
+    return replace(rollout, by_variant=by_variant) if is_counted else rollout
 
 
 def hold_wait(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> Wait | None:

@@ -22,7 +22,7 @@ from services.update_server.model import (
     RolloutState,
     State,
 )
-from services.update_server.policy import evidence, limits, progress, rollouts, stages
+from services.update_server.policy import evidence, limits, progress, rollouts
 from services.update_server.policy.decision import GroupState
 from services.update_server.policy.evidence import DAY, HOUR, RESERVED_FOR, GroupCount, Snapshot
 from services.update_server.policy.lifecycle import UNEXPLAINED_WAIT
@@ -69,8 +69,7 @@ def _only_waits(state: GroupState, rollout: Rollout, whole: GroupCount, snapshot
     """Return whether a rollout will go on when its machines reboot in their own time."""
     if not snapshot.reboot_waits or not all(map(_is_own_window, snapshot.reboot_waits)):
         return False
-    success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
-    can_succeed = 100 * (whole.members - whole.failed) >= success_percent * whole.members
+    can_succeed = evidence.is_enough(rollout, whole.members - whole.failed, whole)
     return (can_succeed or rollout.percent < 100) and not progress.blocker(state, rollout, whole)
 
 

@@ -70,10 +70,10 @@ def tick(
     else:
         idle = {v: replace(own, since=None, substitutes=0) for v, own in rollout.by_variant.items()}
         rollout = replace(rollout, by_variant=idle)
+    was = {variant: stages.of_variant(old, variant) for variant in rollout.by_variant}
     has_moved = any(
-        (own.percent, own.elapsed) != (before.percent, before.elapsed)
+        (own.percent, own.elapsed) != (was[variant].percent, was[variant].elapsed)
         for variant, own in rollout.by_variant.items()
-        for before in [stages.of_variant(old, variant)]
     )
     if has_moved:
         rollout = replace(rollout, moved_at=now)
@@ -86,9 +86,9 @@ def tick(
 def can_use(snapshot: Snapshot, rollout: Rollout) -> bool:
     """Return whether a count still describes a rollout's stages. A ramp is always in one stage."""
 
-    def key(each: Rollout) -> object:
-        indexes = [stages.of_variant(each, variant).stage for variant in rollout.by_variant]
-        return each.id, each.stage, each.resets, each.barriers, indexes
+    def key(counted: Rollout) -> object:
+        indexes = [stages.of_variant(counted, variant).stage for variant in rollout.by_variant]
+        return counted.id, counted.stage, counted.resets, counted.barriers, indexes
 
     return key(snapshot.rollout) == key(rollout)
 
@@ -125,26 +125,24 @@ def _widen(
     now: float,
     passed: float,
 ) -> Rollout:
-    canaries_are_first = rollout.stage == 0 and any(v.has_canaries for v in verdicts.values())
     by_variant = dict(rollout.by_variant)
     for variant, verdict in verdicts.items():
         own, found = by_variant[variant], verdict.evidence
-        waits_for_canaries = canaries_are_first and not verdict.has_canaries
-        is_suspended = waits_for_canaries or _cannot_start(state, rollout, variant, verdict)
-        is_limited = obstacles.restriction(state, rollout, own.percent)
+        is_suspended = _cannot_start(state, rollout, variant, verdicts)
+        is_idle = is_suspended or obstacles.restriction(state, rollout, own.percent)
         taken = max(own.grants - stages.of_variant(snapshot.rollout, variant).grants, 0)
         own = replace(
             own,
-            since=None if is_suspended or is_limited else own.since or now,
+            since=None if is_idle else own.since or now,
             places=verdict.places and max(verdict.places - taken, 0),
-            substitutes=0 if is_suspended or is_limited else max(verdict.substitutes - taken, 0),
+            substitutes=0 if is_idle else max(verdict.substitutes - taken, 0),
             retries=max(verdict.retries - taken, 0),
         )
         may_go_on = not (is_suspended or own.hold or found.stuck)
         if may_go_on and stages.needs_proofs(rollout.plan, own):
             if not rollout.plan.ramp:
                 own = _soak(rollout, variant, own, found, passed)
-            elif not is_limited and not limits.window_wait(state.group.policy, now):
+            elif not is_idle and not limits.window_wait(state.group.policy, now):
                 own = _climb(rollout.plan.ramp, own, found, passed)
         by_variant[variant] = own
     counted = {
@@ -163,12 +161,17 @@ def _widen(
     )
 
 
-def _cannot_start(state: GroupState, rollout: Rollout, variant: str, verdict: Verdict) -> bool:
+def _cannot_start(
+    state: GroupState, rollout: Rollout, variant: str, verdicts: dict[str, Verdict]
+) -> bool:
     """Return whether a variant's stage may neither take substitutes nor pass."""
     if rollouts.lacks_canaries(rollout) or obstacles.missing_files(state, rollout, [variant]):
         return True
-    if rollout.ended_at is not None and not rollout.percent and not verdict.has_canaries:
-        return True  # The canaries have gone on to a newer release.
+    if rollout.stage == 0 and not verdicts[variant].has_canaries:
+        # The canaries are of another variant, or have gone on to a newer release.
+        have_left = rollout.ended_at is not None and not rollout.percent
+        if have_left or any(verdict.has_canaries for verdict in verdicts.values()):
+            return True
     source = state.catalog.source(state.group.channel)
     is_built = architecture.has_build(state.catalog, source, rollout.version, variant)
     return not is_built and rollout.percent < 100
