@@ -145,8 +145,25 @@ def _list_locks(call: Call) -> None:
 
 def _release_lock(call: Call) -> None:
     (holder,) = call.arguments
-    call.client.send("DELETE", path("locks", call["lock"], "holders", holder))
-    call.report({"name": call["lock"], "holder": holder}, f"released the slot of {holder}")
+    name, client = _find_slot(call, holder)
+    call.client.send("DELETE", path("locks", name, "holders", client))
+    call.report({"name": name, "holder": holder}, f"released the slot of {holder}")
+
+
+def _find_slot(call: Call, holder: str) -> tuple[str, str]:
+    """Return the lock group and the lock ID of a holder's slot. An ID wins over an alias."""
+    locks = [lock for lock in call.items("locks") if call["lock"] in (None, lock["name"])]
+    slots = [(lock["name"], one) for lock in locks for one in lock["holders"]]
+    found = [(name, one["id"]) for name, one in slots if holder in (one["id"], one["machine_id"])]
+    found = [slot for slot in found if slot[0] == _LOCK.default] or found
+    found = found or [(name, one["id"]) for name, one in slots if holder == one["alias"]]
+    if not found:
+        where = f" in the lock group {call['lock']}" if call["lock"] else ""
+        raise StrakeError(f"{holder} holds no slot{where}", "see the holders with `lock list`")
+    if len(found) > 1:
+        hint = "name one by its ID and --lock, which `lock list` shows"
+        raise StrakeError(f"{holder} names the holders of {len(found)} slots", hint)
+    return found[0]
 
 
 def _set_slots(call: Call) -> None:
@@ -179,7 +196,13 @@ def _export_audit(call: Call) -> None:
 COMMANDS = (
     Command("lock", "Show and release the slots of FleetLock's reboot locks."),
     Command("lock list", "List the lock groups and their holders.", _list_locks),
-    Command("lock release", "Take a slot from its holder.", _release_lock, (_LOCK,), ("HOLDER",)),
+    Command(
+        "lock release",
+        "Take a slot from its holder, which is named by its ID or alias.",
+        _release_lock,
+        (Flag("lock", "The lock group (default: the holder's)"),),
+        ("HOLDER",),
+    ),
     Command(
         "lock set-slots", "Set the number of slots.", _set_slots, (_LOCK, _EXPIRY), ("NUMBER",)
     ),

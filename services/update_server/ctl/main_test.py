@@ -252,6 +252,31 @@ def test_a_stall_names_its_machine_in_the_output_the_metrics_and_the_webhook(ctl
     assert f'_rollout_stalled_machine{{{labels},machine="full"' in metrics
 
 
+def test_a_hint_names_only_the_machines_that_are_in_trouble(ctl, admin):
+    app = admin.new_app("g")
+    group = f"--app-id {app} --group-id g"
+    ctl(f"rollout start {group} --version 2.0.0 --stop-after-failures 1 --stages 100")
+    assert admin.offer(app, "g", "healthy") == "2.0.0"
+    assert "look at" not in ctl(f"rollout show {group}")
+    admin.fail(app, "g", "full", 1001, "no space")
+    eventually(lambda: "on hold" in ctl(f"rollout show {group}"))
+    assert "look at full with" in ctl(f"rollout show {group}")
+
+
+def test_a_slot_is_released_by_its_holders_alias_in_whichever_lock_group(ctl, admin):
+    app = admin.new_app("g")
+    for machine, lock in (("first", "left"), ("second", "right")):
+        admin.offer(app, "g", machine, alias="twin")
+        body = {"client_params": {"id": machine, "group": lock}}
+        admin.http.post("/v1/pre-reboot", json=body, headers={"fleet-lock-protocol": "true"})
+    assert "holders of 2 slots" in ctl("lock release twin", 1)
+    assert "no slot in the lock group right" in ctl("lock release first --lock right", 1)
+    assert ctl("lock release first --json")["name"] == "left"
+    assert ctl("lock release twin --json")["name"] == "right"
+    for lock in ("left", "right"):
+        ctl(f"lock delete --lock {lock}")
+
+
 def test_the_expiry_of_a_lock_stays_until_it_is_removed(ctl):
     command = "lock set-slots --lock expiring --json"
     assert ctl(f"{command} 1 --expire-after 2h")["expire_after"] == 7200

@@ -199,7 +199,8 @@ class Participant:
         ran_for: how long it had run the version when it changed to a newer one, or None.
         failure: its worst failure, as the name of a state, or empty. `error_code` and `detail`
             describe it.
-        strike: its worst failure since the rollout's reset with the number `resets`.
+        strike: its worst failure since the rollout's reset with the number `resets`, or
+            `tally.CARRIED_OVER`, which outlasts a reset.
     """
 
     app_id: str

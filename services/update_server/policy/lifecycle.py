@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from services.lib.cli.durations import format_age
 from services.lib.omaha import ErrorCode, error_name
@@ -345,21 +346,7 @@ def _fail(state: GroupState, change: Change, event: Event, outcome: State) -> No
     change.enter(outcome)
     change.explain(None)
     for group, goal in counts_for or [(state, version)]:
-        is_old = outcome is State.FAILED and _is_old_error(
-            group, machine, goal, failed_before=is_unresolved and last != goal
-        )
-        _count_failure(group, change, goal, event, counts=not is_old)
-
-
-def _is_old_error(
-    state: GroupState, machine: MachineRecord, goal: str, *, failed_before: bool
-) -> bool:
-    """Return whether a machine's errors began with another release, and say nothing of `goal`."""
-    record, rollout = state.participants.get((goal, machine.id)), state.rollout_of(goal)
-    if record is None or record.failure != State.FAILED:
-        return failed_before
-    # A retry is judged as the first attempt was, until a reset counts from zero.
-    return not record.strike and not (rollout and rollout.resets)
+        _count_failure(group, change, goal, event, failed_before=is_unresolved and last != goal)
 
 
 def _apply_version(state: GroupState, change: Change, report: Report, last_seen: float) -> None:
@@ -509,19 +496,16 @@ def _waiting_state(state: GroupState, machine: MachineRecord, wait: Wait, *, sta
 
 
 def _count_failure(
-    state: GroupState, change: Change, goal: str, event: Event, *, counts: bool = True
+    state: GroupState, change: Change, goal: str, event: Event, *, failed_before: bool = False
 ) -> None:
-    known = state.participants.get((goal, change.machine.id))
-    before = tally.in_this_round(known, state.rollout_of(goal)).strike if known else ""
-    was_retry = event.kind is EventKind.FAILED and known and known.failure == State.FAILED
-    if was_retry and (rollout := state.rollout_of(goal)):
+    known, rollout = state.participants.get((goal, change.machine.id)), state.rollout_of(goal)
+    before = tally.in_this_round(known, rollout).strike if known else ""
+    if rollout and event.kind is EventKind.FAILED and known and known.failure == State.FAILED:
         state.put(stages.end_retry(rollout, change.machine))
     rolled_back = event.target if event.kind is EventKind.ROLLED_BACK else ""
-    _count(
-        state, change, goal, lambda record: tally.failed(record, event, counts=counts), rolled_back
-    )
-    is_news = state.participants[goal, change.machine.id].strike != before
-    if (is_news or not (counts or was_retry)) and event not in change.alarms:
+    step = partial(tally.failed, event=event, failed_before=failed_before)
+    _count(state, change, goal, step, rolled_back)
+    if state.participants[goal, change.machine.id].strike != before and event not in change.alarms:
         change.alarms.append(event)
 
 

@@ -51,7 +51,8 @@ def describe(
     elif not blocked and _is_predictable(state, rollout, whole, now):
         seconds = _seconds_left(state, rollout, whole, now)
     elif not blocked:
-        hint = _look_at(names) if names else "the rollout goes on by itself"
+        needs_a_look = rollout.stalled_at and names
+        hint = _look_at(names) if needs_a_look else "the rollout goes on by itself"
     if rollout.moved_at and stands_still(rollout, whole, now):
         causes = [] if blocked else list(_causes(whole))
         if names and not rollout.stalled_at:  # Without an alarm, nothing else names them.

@@ -210,7 +210,10 @@ def reset(rollout: Rollout, now: float, *, retry: bool) -> Rollout:
             name: replace(tally, failed=0, rolled_back=0)
             for name, tally in rollout.variants.items()
         },
-        by_variant={name: replace(own, hold="") for name, own in rollout.by_variant.items()},
+        by_variant={
+            name: replace(own, hold="", holds_reboots=False)
+            for name, own in rollout.by_variant.items()
+        },
         moved_at=now,
         was_paused=False,
         retry_before=now if retry else rollout.retry_before,

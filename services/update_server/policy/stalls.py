@@ -1,7 +1,8 @@
 """When a rollout has stalled, and what the machines that it waits for are doing.
 
 A rollout *moves* when a machine updates, a stage soaks or a share grows. It has *stalled* while it
-is on hold, or after a day without a move. A wait for the group's next window is no stall.
+is on hold, or after a day without a move. A wait for the group's next window is no stall, and
+neither is a hold for errors under the default rules, until nothing has moved for an hour.
 A stall lasts until the rollout moves, because a hold for errors ends after an hour by itself.
 
 Machines that keep checking in, and only put off their reboot, get eight days. That covers a weekly
@@ -46,7 +47,7 @@ def watch(
         moved_at = max((moved_at or now, *earlier))
     is_stalled = moved_at is not None and (
         moved_at < (rollout.stalled_at or 0)
-        or bool(rollouts.held(rollout))
+        or _is_held_up(rollout, now - moved_at)
         or (
             _is_overdue(state.group.policy, moved_at, now)
             and (now - moved_at > RESERVED_FOR or not _only_waits(state, rollout, whole, snapshot))
@@ -54,6 +55,13 @@ def watch(
     )
     stalled_at = (rollout.stalled_at or now) if is_stalled else None
     return replace(rollout, moved_at=moved_at, stalled_at=stalled_at)
+
+
+def _is_held_up(rollout: Rollout, still_for: float) -> bool:
+    """Return whether a hold needs an operator. By default, one for chance errors ends by itself."""
+    has_silence = any(own.holds_reboots for own in rollout.by_variant.values())
+    may_end = rollouts.has_default_rules(rollout.plan) and not has_silence and still_for < HOUR
+    return bool(rollouts.held(rollout)) and not may_end
 
 
 def _has_work(rollout: Rollout, whole: GroupCount) -> bool:

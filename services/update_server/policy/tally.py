@@ -7,24 +7,35 @@ from dataclasses import replace
 from services.update_server.model import Event, Participant, Rollout, State, VariantTally
 from services.update_server.policy.stages import MAX_VARIANTS
 
-_SEVERITY = ("", State.SILENT, State.FAILED, State.ROLLED_BACK)
+CARRIED_OVER = "carried-over"
+"""The strike for errors that began with another release. It counts towards no hold or stop."""
+_HARMLESS = ("", CARRIED_OVER)
+_SEVERITY = (*_HARMLESS, State.SILENT, State.FAILED, State.ROLLED_BACK)
 
 
 def in_this_round(participant: Participant, rollout: Rollout | None) -> Participant:
     """Return a record without the failure that a reset of the rollout has forgiven."""
     if rollout is None or participant.resets == rollout.resets:
         return participant
-    return replace(participant, resets=rollout.resets, strike="")
+    strike = participant.strike if participant.strike in _HARMLESS else ""
+    return replace(participant, resets=rollout.resets, strike=strike)
 
 
-def failed(participant: Participant, event: Event, *, counts: bool = True) -> Participant:
-    """Return the record after an error, a rollback or silence, which `counts` as evidence."""
-    kind = event.kind.value
+def failed(participant: Participant, event: Event, *, failed_before: bool) -> Participant:
+    """Return the record after an error, a rollback or silence.
+
+    `failed_before` says that the machine has not updated since an error with another release.
+    """
+    kind = strike = event.kind.value
+    is_first = participant.failure != State.FAILED
+    is_carried_over = failed_before if is_first else participant.strike == CARRIED_OVER
+    if kind == State.FAILED and is_carried_over:
+        strike = CARRIED_OVER
     if _SEVERITY.index(kind) >= _SEVERITY.index(participant.failure):
         participant = replace(
             participant, failure=kind, error_code=event.error_code, detail=event.detail
         )
-    strike = max(participant.strike, kind if counts else "", key=_SEVERITY.index)
+    strike = max(participant.strike, strike, key=_SEVERITY.index)
     return replace(participant, succeeded=False, strike=strike)
 
 
@@ -67,6 +78,6 @@ def _counts(participant: Participant | None) -> dict[str, int]:
         "rolled_back": failure == State.ROLLED_BACK,
         "silent": failure == State.SILENT,
         "brake_granted": participant is not None,
-        "brake_failed": bool(strike),
+        "brake_failed": strike not in _HARMLESS,
         "brake_rolled_back": strike == State.ROLLED_BACK,
     }

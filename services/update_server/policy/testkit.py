@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -12,6 +12,7 @@ from services.update_server.model import (
     BUSY,
     UNDER_WAY,
     Application,
+    AwaitedMachine,
     Channel,
     Event,
     EventKind,
@@ -207,8 +208,9 @@ class World:
             waits = evidence.Snapshot(self.rollout, reboot_waits=self._reboot_waits(self.rollout))
             self.rollout = stalls.watch(state, self.rollout, whole, waits, self.now)
 
-    def progress(self) -> Progress:
-        return progress.describe(self.state, self.rollout, self._whole(self.rollout), (), self.now)
+    def progress(self, awaited: Sequence[AwaitedMachine] = ()) -> Progress:
+        whole = self._whole(self.rollout)
+        return progress.describe(self.state, self.rollout, whole, awaited, self.now)
 
     def _whole(self, rollout: Rollout) -> evidence.GroupCount:
         counts = (evidence.Count(m.state, m.version, m.reason, 1) for m in self.machines.values())

@@ -3,6 +3,7 @@
 import pytest
 
 from services.update_server.model import EventKind, Plan, Ramp, SlotFile, Stage, TimeWindow
+from services.update_server.policy import stalls
 from services.update_server.policy.testkit import NEW, NEWEST, OLD, World
 
 ARM = {"board": "aarch64-metal"}
@@ -293,10 +294,16 @@ def test_machines_that_do_not_return_from_their_reboot_hold_the_last_stage_while
 
 def test_a_stall_outlasts_a_hold_for_errors_until_a_machine_updates():
     world = World()
+    world.check("a")
+    world.wait(10)
+    world.now += 600
     for name in "abc":
         world.check(name)
         world.report(name, EventKind.FAILED)
     world.wait(20)
+    assert "on hold" in world.progress().status and world.rollout.stalled_at is None
+    world.now += 3000
+    world.wait(10)
     stalled_at = world.rollout.stalled_at
     assert stalled_at and "on hold" in world.progress().status
     world.now += 4000
@@ -305,6 +312,28 @@ def test_a_stall_outlasts_a_hold_for_errors_until_a_machine_updates():
     assert world.update(["a"]) == ["a"]
     world.wait(10)
     assert world.rollout.stalled_at is None
+
+
+def test_a_hold_for_chance_errors_among_successes_is_no_stall():
+    world = World()
+    assert {world.check(name) for name in "abcd"} == {NEW}
+    world.wait(10)
+    for name in "abc":
+        world.report(name, EventKind.FAILED)
+    world.now += 600
+    world.update(["d"])
+    for _ in range(12):
+        world.wait(300, step=300)
+        assert world.rollout.stalled_at is None
+    assert world.update(list("abc")) == list("abc")
+
+
+def test_a_rollout_that_waits_for_its_window_sends_nobody_to_look_at_machines():
+    world = World(windows=(TimeWindow("Sat 03:00", "1h"),))
+    assert world.check("a") == "window"
+    world.wait(10)
+    awaited = [stalls.explain(world.state, world.rollout, world.machines["a"], world.now)]
+    assert world.progress(awaited).hint == "the rollout goes on by itself"
 
 
 def test_a_stall_says_why_the_machines_have_not_updated():
@@ -375,3 +404,8 @@ def test_errors_that_began_with_the_previous_release_hold_nothing(recovers):
         fail(NEW if recovers else OLD)
         assert (world.rollout.failed, world.rollout.brake_failed) == (3, 3 * recovers)
         assert ("on hold" in world.progress().status) is recovers
+    world.reset(retry=True)
+    world.now += 10
+    fail(NEW if recovers else OLD)
+    assert world.rollout.brake_failed == 3 * recovers
+    assert ("on hold" in world.progress().status) is recovers

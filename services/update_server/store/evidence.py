@@ -12,6 +12,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 from services.lib.release import flavors
 from services.update_server.model import (
     BUSY,
+    FAILURES,
     UNDER_WAY,
     MachineRecord,
     Reason,
@@ -100,10 +101,16 @@ async def awaited(
         has_place &= _in_share(conn, rollout, _counted_as(_machine.variant))
     is_granted = lacks & _granted(rollout)
     has_vanished = _has_updated(rollout, counts) & overdue
-    if rollout.stuck or any(own.holds_reboots for own in rollout.by_variant.values()):
-        has_failed = _machine.failed_version == _machine.target
-        may_run = is_granted & (overdue | has_failed | (_machine.state == State.SILENT.value))
-        kinds = [may_run | has_vanished if rollout.stuck else may_run]
+    if rollout.stuck or any(own.hold for own in rollout.by_variant.values()):
+        has_strike = sa.exists().where(
+            _SAME_MACHINE,
+            participants.in_rollout(rollout),
+            _record.resets == rollout.resets,
+            _record.strike.in_(sorted(FAILURES)),
+        )
+        is_cause = lacks & has_strike
+        may_run = (is_granted & overdue & _machine.installed_in.is_not(None)) | has_vanished
+        kinds = [is_cause | may_run if rollout.stuck else is_cause]
     else:
         kinds = [(is_granted | (lacks & has_place)) & is_present]
         if any(found.updated > found.proofs for found in rollout.evidence.values()):

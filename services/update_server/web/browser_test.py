@@ -264,6 +264,17 @@ def test_a_stalled_rollout_is_on_the_overview_with_links_to_its_machines(page):
     page.wait_for_text("#rollout h2", "Running")
 
 
+def test_a_machine_that_falls_silent_during_its_download_has_not_failed(page):
+    page.api("PATCH", page.url, policy={"silence_timeout": 1})
+    page.api("POST", f"{page.url}/rollouts", version="2.0.0")
+    assert page.machine("a").version == "2.0.0"
+    page.machine("a", Event.of(EventKind.DOWNLOADING, "2.0.0"))
+    page.go("", "Overview")
+    card = f'article[data-key="{page.group}"]'
+    page.wait_for_text(card, "1 machine stopped reporting during an update")
+    assert "failed" not in page.text(card)
+
+
 def test_canaries_labels_strays_and_release_notes(page):
     page.machine("a")
     page.go(f"machines/{OS_APP_ID}/{page.group}-a", "Settings")

@@ -30,13 +30,8 @@ _ROLLOUTS: dict[tuple[str, str, str], dict[str, Any]] = {
         "evidence": {"default": {"members": 1, "lost": 0, **_NOT_STUCK}},
         "progress": {"needed": 1, "status": _VARIES, "hint": "the rollout goes on by itself"},
     },
-    # Its hint named no machine.
-    ("9cd8feb", "web", "402.0.0"): {
-        "progress": {
-            "hint": "look at web-arm-12, web-arm-3, web-x86-11, web-x86-13, web-x86-16 and others"
-            " with `instance show`"
-        }
-    },
+    # Its hint named no machine. It names them once the rollout has stalled.
+    ("9cd8feb", "web", "402.0.0"): {"progress": {"hint": _VARIES}},
 }
 _GROUPS: dict[tuple[str, str], dict[str, Any]] = {("9cd8feb", "kiosk"): {"halts": {}}}
 

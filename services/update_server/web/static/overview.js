@@ -172,6 +172,7 @@ function firstSteps(group) {
 function card(group, series) {
   const { rollout } = group;
   const failed = sum(group.states, FAILED);
+  const silent = group.states.silent ?? 0;
   const left = rollout?.state === "running" && rollout.progress.seconds_left !== null;
   return h(
     "article.card",
@@ -193,6 +194,7 @@ function card(group, series) {
         )
       : h("p.soft", "No rollout yet."),
     failed > 0 && h("p.bad", `${count(failed, "machine")} failed.`),
+    silent > 0 && h("p.soft", `${count(silent, "machine")} stopped reporting during an update.`),
   );
 }
 

@@ -22,10 +22,10 @@ export const STATES = {
   complete: ["Updated", "good"],
   failed: ["Failed", "bad"],
   "rolled-back": ["Rolled back", "bad"],
-  silent: ["Silent", "bad"],
+  silent: ["Silent", "warn"],
   gone: ["Gone", "soft"],
 };
-export const FAILED = ["failed", "rolled-back", "silent"];
+export const FAILED = ["failed", "rolled-back"];
 export const UPDATING = ["granted", "downloading", "downloaded", "installed", "deferred"];
 
 export const sum = (states, names) => names.reduce((total, name) => total + (states[name] ?? 0), 0);
