@@ -122,7 +122,8 @@ class Alike(NamedTuple):
     def is_updating(self) -> bool:
         """Whether they are on their way to the rollout's version, perhaps just past a barrier."""
         is_past_barrier = self.state == State.COMPLETE and not self.succeeded
-        return self.granted and (self.state in UNDER_WAY or is_past_barrier) and not self.is_silent
+        has_place = self.granted and self.has_record
+        return has_place and (self.state in UNDER_WAY or is_past_barrier) and not self.is_silent
 
 
 @dataclass(frozen=True, slots=True)

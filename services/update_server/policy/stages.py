@@ -109,7 +109,9 @@ def end_of_soak(rollout: Rollout, machine: MachineRecord) -> float | None:
 def admits(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> bool:
     """Return whether the stage of a machine's variant has a place for it."""
     own = of_machine(rollout, machine)
-    if own.percent >= 100 or _has_place(rollout, machine) or shares.is_canary(rollout, machine):
+    if own.percent >= 100 or _has_place(rollout, machine, record):
+        return True
+    if shares.is_canary(rollout, machine):
         return True
     in_share = shares.includes(own.percent, machine.id, rollout.cohort or rollout.version)
     if in_share and (own.places is None or not needs_proofs(rollout.plan, own)):
@@ -123,8 +125,10 @@ def admits(rollout: Rollout, machine: MachineRecord, record: Participant | None)
     return may_substitute and own.substitutes > 0
 
 
-def _has_place(rollout: Rollout, machine: MachineRecord) -> bool:
-    if (machine.granted_by, machine.granted_for) != (rollout.group_id, rollout.version):
+def _has_place(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> bool:
+    """A grant without a record is from before `rollout start`, whose plan may be a narrower one."""
+    is_granted = (machine.granted_by, machine.granted_for) == (rollout.group_id, rollout.version)
+    if record is None or not is_granted:
         return False
     has_passed_barrier = machine.state is State.COMPLETE and machine.target != rollout.version
     return machine.state in UNDER_WAY or has_passed_barrier
@@ -132,7 +136,7 @@ def _has_place(rollout: Rollout, machine: MachineRecord) -> bool:
 
 def take_place(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> Rollout:
     """Return a rollout after its grant to a machine."""
-    if _has_place(rollout, machine):
+    if _has_place(rollout, machine, record):
         return rollout
     own = of_machine(rollout, machine)
     if record:

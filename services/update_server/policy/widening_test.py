@@ -160,6 +160,20 @@ def test_a_restart_does_not_forget_the_canaries_that_died():
     assert "waits for 1 machine that took the update" in world.progress().status
 
 
+@pytest.mark.parametrize("is_past_barrier", [False, True])
+def test_a_restart_with_a_narrower_plan_takes_back_the_places_of_the_old_one(is_past_barrier):
+    world = World()
+    world.sign(NEWEST, floor=NEW if is_past_barrier else None)
+    world.follow()
+    running = NEW if is_past_barrier else OLD
+    for name in "abc":
+        world.check(name)
+        world.report(name, EventKind.REBOOTED if is_past_barrier else EventKind.INSTALLED, running)
+    world.start(NEWEST, Plan((Stage(0.001), Stage(100))))
+    world.wait(10)
+    assert [world.check(name, running) for name in "abc"].count(NEWEST) == 1
+
+
 def test_a_short_later_stage_does_not_shorten_the_soak_of_a_late_variant():
     world = with_canaries("c")
     world.start(NEW, Plan((Stage(0, soak=60), Stage(99.9, soak=0), Stage(100)), canaries=("c",)))
