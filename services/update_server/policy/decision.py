@@ -223,8 +223,11 @@ def _next_package(
     version = _unusable(state, source, wanted) or catalog.next_step(source, machine.version, wanted)
     if isinstance(version, Wait):
         return version
-    lacking = architecture.wait(catalog, source, version, own)
-    return lacking or architecture.package(catalog, source, version, own, machine.board)
+    later = [barrier for barrier in catalog.barriers(source, wanted) if above(barrier, version)]
+    for step in (version, *later):
+        if lacking := architecture.wait(catalog, source, step, own):
+            return lacking
+    return architecture.package(catalog, source, version, own, machine.board)
 
 
 def _turn_wait(

@@ -249,7 +249,8 @@ def part_of(rollout: Rollout, alike: Alike, soak: float, waited: float) -> Part:
 
 def _part_before_update(rollout: Rollout, alike: Alike, waited: float) -> Part:
     if alike.is_updating:
-        return Part.UPDATING if min(alike.age, waited) < RESERVED_FOR else Part.UNABLE
+        under_way_for = waited if alike.is_canary else min(alike.age, waited)
+        return Part.UPDATING if under_way_for < RESERVED_FOR else Part.UNABLE
     if alike.is_canary and waited < DAY:
         return Part.EXPECTED
     if alike.state in UNDER_WAY and not alike.granted:
@@ -329,7 +330,8 @@ def _free_places(
     size, taken = share.count(*_IN_PLAY), parts.count(*_HAS_PLACE)
     has_outsiders = taken > share.count(*_HAS_PLACE)
     late = parts.only(lambda a: a.reason == Reason.MACHINE and min(a.age, waited) >= DAY)
-    if late.count(Part.UPDATING) and not parts.count(Part.MISSING, Part.ROLLED_BACK):
+    may_replace = own.percent > 0 and not parts.count(Part.MISSING, Part.ROLLED_BACK)
+    if may_replace and late.count(Part.UPDATING):
         taken -= 1  # All of them may be waiting for the same window, so only one is replaced early.
     substitutes = max(found.needed - taken - parts.count(Part.EXPECTED), 0)
     if size and not stages.needs_proofs(plan, own):

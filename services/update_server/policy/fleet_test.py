@@ -87,6 +87,20 @@ def test_a_named_canary_that_cannot_update_is_replaced_after_a_day(trouble):
     assert not fleet.lacking(NEW)
 
 
+@pytest.mark.parametrize("board", ["x86_64-default", "aarch64-metal"])
+def test_a_named_canary_that_puts_off_its_reboot_gets_one_substitute(board):
+    canary = Host("canary", may_reboot=never, board=board, is_unlucky=True)
+    plan = Plan((Stage(0, soak=DAY), Stage(100)), canaries=("canary",))
+    fleet = Fleet([canary, *hosts(6)], plan)
+    fleet.run(WEEK)
+    fleet.publish()
+    assert len(fleet.lacking(NEW)) == 6
+    fleet.run(1.5 * DAY)
+    assert len(fleet.lacking(NEW)) == 5
+    fleet.run(DAY)
+    assert not fleet.lacking(NEW)
+
+
 def test_laptops_that_are_off_for_the_weekend_have_not_failed():
     fleet = Fleet(hosts(6, is_on=on_workdays, may_reboot=never), Plan(), percent=0)
     fleet.run(4 * DAY)

@@ -22,6 +22,18 @@ def test_the_rules_hold_in_random_histories():
     assert search(0, 80, fleets=30).keys() >= RULES.keys()
 
 
+def test_a_downgrade_that_a_restored_backup_has_missed_is_no_rollback():
+    History(104444237, Counter()).run(50)
+
+
+def test_no_machine_tries_a_barrier_if_a_later_one_lacks_its_architecture():
+    History(104444510, Counter()).run(50)
+
+
+def test_a_canary_with_a_full_disk_does_not_hold_up_daily_releases():
+    live_through(104443894, Counter())
+
+
 @pytest.mark.parametrize(
     ("rule", "module", "name", "fault"),
     [

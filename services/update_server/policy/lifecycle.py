@@ -395,8 +395,10 @@ def _abandoned(state: GroupState, machine: MachineRecord, previous: str) -> str 
         return None
     if rollout and catalog.runs(previous, rollout.version):
         return rollout.version if needs(rollout, machine.version) else None
-    # A machine that goes back to its group's own version follows the operator.
+    # A machine that goes back to its group's own version, or by a downgrade, follows the operator.
     if rollout and catalog.runs(machine.version, rollout.version):
+        return None
+    if (halt := state.group.halts.get(previous)) and halt.back_to == machine.version:
         return None
     was_granted = machine.granted_by and catalog.runs(previous, machine.target)
     return machine.target if was_granted and above(previous, machine.version) else None

@@ -85,6 +85,10 @@ def follow(
     if previous and previous.state is RolloutState.RUNNING and previous.stalled_at is None:
         # Otherwise, frequent releases would hide that nothing moves.
         rollout = replace(rollout, moved_at=previous.moved_at or now)
+    if previous and not (previous.percent or previous.succeeded or rollout.percent):
+        # The wait for the canaries goes on. Otherwise, each release would give them new time.
+        waits = {name: VariantStage(since=own.since) for name, own in previous.by_variant.items()}
+        rollout = replace(rollout, by_variant=waits)
     if earlier:
         rollout = replace(rollout, **{name: getattr(earlier, name) for name in _INHERITED})
         rollout = _continued(group, rollout, earlier)

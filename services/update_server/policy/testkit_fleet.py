@@ -135,6 +135,7 @@ class Fleet:
             self._send(host, Event(EventKind.DOWNLOAD_STARTED))
             if host.has_full_disk or now < self.outage_until:
                 self._send(host, Event(EventKind.FAILED, error_code=9))
+                self.world.wait(1, 1)  # The server counts every second, and so frees the place.
                 return
             host.staged = offered
             self._send(host, Event(EventKind.INSTALLED))

@@ -552,17 +552,16 @@ class History:
             return
         for version in self.memory.finished - self.memory.held - self.withdrawn - self.doubtful:
             key = version, host.variant
-            fits = key in self.memory.soaked and key not in self.missing
+            has_files = host.variant in self.builds[version] and key not in self.missing
+            fits = has_files and key in self.memory.soaked
             between = host.version < version < self.world.rollout.version
             if fits and between and not self.floors[version] and not self._is_behind(*key):
                 self.expect("proven", goal >= version)
 
     def _is_behind(self, version: str, variant: str) -> bool:
-        """Return whether a variant, despite its first proof, has stages of a rollout to go."""
-        rollout = self.world.state.earlier[version]
-        own = rollout.by_variant.get(variant)
-        needs_more = rollout.plan.ramp is not None or len(rollout.plan.stages) > 2
-        return needs_more and own is not None and own.percent < 100
+        """Return whether a variant, despite its first proof, has some of its stages to go."""
+        own = self.world.state.earlier[version].by_variant.get(variant)
+        return own is not None and own.percent < 100
 
     def _tick(self) -> None:
         before = self.world.rollout
