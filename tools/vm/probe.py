@@ -42,6 +42,11 @@ echo "finished=$(systemctl show -p FinishTimestampMonotonic --value)"
 systemctl --failed --plain --no-legend --no-pager | while read unit rest; do
   echo "failed=$unit"
 done
+# A unit that systemd drops to break an ordering cycle never starts, but is not marked as failed.
+journalctl -b -q -o cat -t systemd | grep -o '[^ ]*/start deleted to break' | sort -u |
+  while IFS=/ read unit rest; do
+    systemctl -q is-active -- "$unit" || echo "failed=$unit"
+  done
 echo "preinit=$(dmesg | grep -m1 'as init process' | tr -d '[]' | sed 's/^ *//;s/ .*//')"
 while IFS='=' read key value; do
   [ "$key" = IMAGE_VERSION ] && echo "version=$value"

@@ -1,7 +1,9 @@
 from __future__ import annotations
 
 import base64
+import os
 import re
+import subprocess
 
 import pytest
 
@@ -72,3 +74,18 @@ def test_credentials_start_a_timer_after_boot() -> None:
     assert "/strake.probe\n" in texts[0]
     assert "After=multi-user.target\n[Timer]\nOnActiveSec=7s" in texts[1]
     assert found["strake.probe"] == probe.SCRIPT
+
+
+def test_a_unit_that_an_ordering_cycle_left_out_counts_as_failed(tmp_path) -> None:
+    dropped = "a.target: Job {}/start deleted to break ordering cycle starting with a.target/start"
+    programs = {
+        "journalctl": "".join(f"echo '{dropped.format(name)}'\n" for name in ("down", "up")),
+        "systemctl": "case $* in *is-active*down) exit 3 ;; show*) echo 1 ;; esac\n",
+        "dmesg": "",
+    }
+    for name, text in programs.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{text}")
+        (tmp_path / name).chmod(0o755)
+    env = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    done = subprocess.run(["sh", "-c", probe.SCRIPT], env=env, capture_output=True, text=True)
+    assert probe.parse(done.stdout).failed_units == ("down",)
