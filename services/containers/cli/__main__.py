@@ -47,7 +47,10 @@ def _find(name: str) -> Command:
             return command
     from difflib import get_close_matches
 
-    close = get_close_matches(name, [command.name for command in COMMANDS if command.summary], 1)
+    names = [command.name for command in COMMANDS if command.summary]
+    close = [full for full in names if full.startswith(f"{name}-")] or get_close_matches(
+        name, names
+    )
     advice = f"did you mean {close[0]}? List the commands" if close else "list the commands"
     raise UsageError(f"unknown command {name!r}", advice, command="gear --help")
 

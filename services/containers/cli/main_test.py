@@ -20,6 +20,7 @@ def test_every_command_has_help(name, capsys):
     ("argv", "status", "text"),
     [
         (["instal"], 2, "did you mean install?"),
+        (["list"], 2, "did you mean list-units?"),
         (["--json"], 2, "a command is required"),
         (["version", "--nope"], 2, "gear version --help"),
         (["--transport", "pigeon", "version"], 2, "invalid choice"),
