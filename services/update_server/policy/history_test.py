@@ -22,8 +22,9 @@ def test_the_rules_hold_in_random_histories():
     assert search(0, 80, fleets=30).keys() >= RULES.keys()
 
 
-def test_a_downgrade_that_a_restored_backup_has_missed_is_no_rollback():
-    History(104444237, Counter()).run(50)
+@pytest.mark.parametrize("seed", [104444237, 104445515])
+def test_a_change_of_version_that_a_restored_backup_has_missed_is_no_rollback(seed):
+    History(seed, Counter()).run(50)
 
 
 def test_no_machine_tries_a_barrier_if_a_later_one_lacks_its_architecture():

@@ -377,6 +377,8 @@ def _apply_version(state: GroupState, change: Change, report: Report, last_seen:
     change.log(Event(EventKind.VERSION_CHANGED, detail=f"from {previous} to {version}"))
     left = _abandoned(state, machine, previous)
     is_soon = updated_at is not None and change.now - updated_at < _RETURN_IS_ROLLBACK
+    if state.rollout and above(version, previous) and (updated_at or 0) < state.rollout.created_at:
+        is_soon = False  # It never took the downgrade, so it cannot have returned from that.
     # A client that names its channel also lists its rollbacks.
     if left not in report.failed and (report.channel or not is_soon):
         left = None
