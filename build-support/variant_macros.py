@@ -33,12 +33,11 @@ def install_step(architecture=None):
 
 
 def own_payload_step(name, machine, without):
-    """Define a brand's own payload, if it is `without` a part that has Python packages."""
+    """Define a brand's own payload, if a part that it removes (`without`) has Python packages."""
     prefixes = tuple(prefix for part, prefix in PART_SERVICES if part in without)
     if prefixes:
-        payload_step(
-            name, machine, [each for each in IMAGE_SERVICES if not each.startswith(prefixes)]
-        )
+        services = [service for service in IMAGE_SERVICES if not service.startswith(prefixes)]
+        payload_step(name, machine, services)
 
 
 def metal_steps(

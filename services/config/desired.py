@@ -188,7 +188,10 @@ class User:
     create_groups: bool = True
     """Create missing groups. If False, a missing group is an error."""
     keys_only: bool = False
-    """The entry was skipped. Its keys are kept if the account exists, and nothing is created."""
+    """Whether the config's entry for this user was skipped because of a problem.
+
+    No account is created then. If the account exists, it still gets the entry's SSH keys.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,7 +247,10 @@ class Instance:
     addresses: tuple[str, ...] = ()
     """Its IP addresses. A config does not count as changed because of them."""
     adopted: bool = False
-    """A release that ignored such actions provisioned the machine, so it is in use already."""
+    """Whether the machine was provisioned by a release that had no once-per-instance actions.
+
+    Such a machine is already in use, so `runcmd` and the like are not run on it after an update.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -402,7 +408,7 @@ class DesiredState:
     renumber_core: bool = False
     """On a new machine, give `core` the IDs that it has on Flatcar."""
     instance: Instance = Instance()
-    """It is set by the machine, not by the config."""
+    """The instance that is being provisioned. It comes from the platform, not from the config."""
 
 
 class Level(StrEnum):
@@ -473,8 +479,14 @@ class Context:
     cmdline: str = ""
     """The kernel command line. `kernelArguments` cannot remove its signed part."""
     macs: tuple[str, ...] = ()
-    """The MAC addresses of the interfaces that configs call eth0, eth1, …, and udev does not."""
+    """The MAC addresses of the interfaces that a config means by eth0, eth1 and so on.
+
+    It is empty if the interfaces really have those names, and not names such as ens3.
+    """
     generated_macs: tuple[str, ...] = ()
-    """The translated bridges and bonds that the machine has with a MAC address of their own."""
+    """The names of the bonds and bridges that keep the MAC address that was generated for them.
+
+    An earlier release has created them from NetworkManager's key files.
+    """
     is_offline: bool = False
     """Leave out the configs and CA certificates that would have to be downloaded."""

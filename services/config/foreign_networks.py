@@ -1,8 +1,15 @@
 """Adapts the network files of a config that was written for Flatcar or Fedora CoreOS.
 
-NetworkManager's key files get counterparts for systemd-networkd. `Name=eth0` becomes the MAC
-address of the first interface, as in a `network-config`. The results are ordinary files of the
-config, so they stay in effect after a rollback to any release.
+There are two changes:
+
+- NetworkManager's key files are translated into files for systemd-networkd, whose names begin with
+  `70-nm-`.
+- A .network file that matches `Name=eth0` would match nothing on a machine whose interface is
+  called ens3. So that line becomes `PermanentMACAddress=`, with the address of the first interface.
+  `eth1` means the second one. This is skipped if the config itself names an interface ethN.
+
+The results are ordinary files of the config, so they stay in effect after a rollback to any
+release.
 """
 
 from __future__ import annotations
@@ -31,7 +38,14 @@ _MAX_NOTICES = 100
 def adapt(
     desired: DesiredState, macs: Sequence[str], generated_macs: Collection[str] = ()
 ) -> tuple[DesiredState, list[Notice]]:
-    """Return the adapted state, and what was left out. The addresses are as in `Context`."""
+    """Return the adapted state, and notices about what was left out or guessed.
+
+    Args:
+        macs: the MAC addresses of the interfaces that the config calls eth0, eth1 and so on. It is
+            empty if the interfaces really have those names.
+        generated_macs: the names of the bonds and bridges that keep a generated MAC address. Any
+            other takes the address of one of its members.
+    """
     notices: list[Notice] = []
     if translated := tuple(_translated(desired.files, generated_macs, notices)):
         desired = replace(desired, files=(*desired.files, *translated))
@@ -41,10 +55,10 @@ def adapt(
 
 
 def with_generated_macs(root: Path = Path("/")) -> tuple[str, ...]:
-    """Return the translated devices for which systemd-networkd generates a MAC address.
+    """Return the names of the translated devices whose .netdev file has no `MACAddress=`.
 
-    Earlier releases wrote such files. A config that is applied again must not change the address
-    of a machine in service.
+    Earlier releases wrote such files, and systemd-networkd generates an address for them. A config
+    that is applied again must not change the address of a machine in service.
     """
     directory, _, prefix = TRANSLATED.rpartition("/")
     names = []

@@ -1,6 +1,8 @@
-"""Tells the machine's list of problems that provisioning is at work, and what it is doing.
+"""Shows in `strakectl health` that provisioning is still running, and what it is doing.
 
-Every user can read that list, so it names a server, but no URL: its path can be a secret.
+It does so by posting a problem, such as "provisioning is in progress: downloading from
+https://example.org". Every user can read the problems, so each URL is cut down to its server: the
+login, the path and the query may be secrets.
 """
 
 from __future__ import annotations
@@ -16,12 +18,14 @@ _URL = re.compile(r"\b(https?://)(?:[^\s/]*@)?([^\s/?#]+?)(?:[/?#]\S*?)?(?=:?(?:
 
 
 class Stage(StrEnum):
-    """The subject of the problem."""
+    """What provisioning is doing. The value becomes the `subject` of the posted problem."""
 
     WAITING = "waiting"
+    """It waits for the network or for a download."""
     APPLYING = "applying"
-    """Meanwhile, `strakectl health` does not list the mounts and units that are still to come."""
+    """It changes the machine. `strakectl health` omits the mounts and units still to be set up."""
     RUNNING = "running"
+    """It runs the config's commands."""
 
 
 def announce(stage: Stage, text: str, directory: Path = problems.DIRECTORY) -> None:
@@ -34,5 +38,5 @@ def announce(stage: Stage, text: str, directory: Path = problems.DIRECTORY) -> N
 
 
 def finish(directory: Path = problems.DIRECTORY) -> None:
-    """Withdraw the problem."""
+    """Remove the problem that `announce` has posted."""
     problems.post(_SOURCE, [], directory)

@@ -32,7 +32,7 @@ def collect_unprivileged(root: Path) -> Iterator[Problem]:
 
 
 def _md_array(md: Path, path: str) -> Iterator[Problem]:
-    """See the kernel's Documentation/admin-guide/md.rst."""
+    """Yield an array's problem, if any. The files in `md` are those of the kernel's md.rst."""
     states = {
         name.removeprefix("dev-"): _text(md / name / "state").split(",")
         for name in _names(md)
@@ -80,9 +80,8 @@ def is_needed(root: Path) -> bool:
     for name in _names(root / "sys/block"):
         if name.startswith("dm-"):
             mapping = root / "sys/block" / name / "dm"
-            is_image = "_rimage_" in _text(mapping / "name") or "_mimage_" in _text(
-                mapping / "name"
-            )
+            mapped_name = _text(mapping / "name")
+            is_image = "_rimage_" in mapped_name or "_mimage_" in mapped_name
             if is_image or _text(mapping / "uuid").startswith("mpath-"):
                 return True
     return False
@@ -94,9 +93,10 @@ def collect(root: Path) -> Iterator[Problem]:
 
 
 def judge_mappings(status: str) -> Iterator[Problem]:
-    """Read lines such as `vg-data: 0 8192 raid raid1 2 AD 8192/8192 idle 0 0 -`.
+    """Yield the problems in the output of `dmsetup status`.
 
-    A letter stands for each disk: `A` works, and `a` is not yet in sync.
+    In `vg-data: 0 8192 raid raid1 2 AD 8192/8192 idle 0 0 -`, the field `AD` has a letter for each
+    disk: `A` works, `a` is not yet in sync, and any other has failed.
     """
     for line in status.splitlines():
         name, _, rest = line.partition(": ")

@@ -1,4 +1,4 @@
-"""Bonds that have lost a link. They fail over without a word, and the next loss is an outage."""
+"""Finds bonds that have lost a link. A bond fails over silently, and the next loss is an outage."""
 
 from __future__ import annotations
 
@@ -39,7 +39,11 @@ def degraded(root: Path, networks: Sequence[Settings]) -> Iterator[Problem]:
 
 
 def _carries_traffic(interfaces: Path, bond: str, name: str) -> bool:
-    """Without link monitoring, a bond calls each link up. With LACP, it uses one aggregator."""
+    """Return whether the bond can use its member `name`.
+
+    The carrier is checked too, because a bond without link monitoring reports every link as up.
+    With LACP, a bond uses only the members of its active aggregator.
+    """
     member = interfaces / name
     has_link = _text(member / "carrier") == "1"
     is_up = _text(member / "bonding_slave/mii_status") == "up"
@@ -49,7 +53,7 @@ def _carries_traffic(interfaces: Path, bond: str, name: str) -> bool:
 
 
 def _configured(bond: str, networks: Sequence[Settings]) -> int:
-    """Return how many interfaces are named as members. A pattern may match any number."""
+    """Return how many members the .network files name. A pattern such as `en*` counts as none."""
     count = 0
     for settings in networks:
         match = settings.get("Match", {})

@@ -1,8 +1,8 @@
-"""Compares what is enabled with what runs. systemd calls none of these units failed.
+"""Finds the enabled units that do not run, although systemd does not list them as failed.
 
 A unit is *down* if it is enabled and inactive, and has neither done its job nor been skipped by a
 condition. A unit that is down is a problem until it runs, unless the owner has stopped it. The
-cause only decides the words and the severity.
+cause only decides the message and the severity.
 
 For example, web.service is enabled and requires db.service. If db fails at boot, web is down, and
 "needs db.service, which has failed". Once db runs, web is still down: it "was not started, because
@@ -33,7 +33,12 @@ _SAME_MOMENT_S = 1.0
 
 
 class _Cause(NamedTuple):
-    """What follows "is enabled, but", and what to do before starting the unit."""
+    """Why a unit is down.
+
+    Attributes:
+        text: the rest of a message that begins with "UNIT is enabled, but".
+        needs_repair: whether the owner has to repair something before the unit can start.
+    """
 
     text: str
     severity: Severity = "critical"
@@ -48,7 +53,7 @@ def down(wanted: Collection[str], manager: ServiceManager) -> list[str]:
 
 
 def waiting(wanted: Collection[str], manager: ServiceManager) -> Iterator[Problem]:
-    """Yield those of the wanted units whose start waits for one that does not end."""
+    """Yield a problem for each wanted unit that is queued behind a unit whose start hangs."""
     manager.load(wanted)
     for name in sorted(wanted):
         is_queued = manager[name].get("ActiveState") == "inactive" and manager[name].get("Job")
@@ -160,7 +165,10 @@ def _refused(start: UnitEvent) -> _Cause:
 
 
 def _ended_by_itself(name: str, manager: ServiceManager) -> _Cause | None:
-    """Many scripts run as simple services, so a quick and successful exit is a job well done."""
+    """Return why a unit that nobody has stopped is down, or None if it has done its job.
+
+    Many scripts run as simple services, so a quick and successful exit is no problem.
+    """
     values = manager[name]
     if not name.endswith(".service"):
         return None  # as after `swapoff`

@@ -113,7 +113,7 @@ def test_an_ordering_cycle_is_named():
 
 
 @pytest.mark.parametrize("seed", range(100))
-def test_a_stop_is_always_blamed_on_whoever_asked_for_it(seed):
+def test_a_stop_is_always_blamed_on_its_real_cause(seed):
     """app is bound to db. The model numbers and logs the jobs as systemd 257 does."""
     rng, events, running, culprit = random.Random(seed), [], set(), None
     for job in range(0, 60, 2):

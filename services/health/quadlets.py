@@ -1,4 +1,4 @@
-"""Quadlet files from which podman's generator has made no unit. It says so only in the journal."""
+"""Finds Quadlet files that have no unit. podman's generator reports them only in the journal."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _GENERATOR = "/usr/libexec/podman/quadlet"
 
 
 def of_system(root: Path) -> Iterator[Problem]:
-    """Yield the system's files."""
+    """Yield a problem for each of the system's Quadlet files that has no unit."""
     directories = [f"{root}/{top}/containers/systemd" for top in ("etc", "run")]
     for name in _unused(directories, root / "run/systemd/generator"):
         hint = f"run `sudo systemctl daemon-reload`, and see why: sudo {_GENERATOR} -dryrun"
@@ -26,7 +26,10 @@ def of_system(root: Path) -> Iterator[Problem]:
 
 
 def of_user(root: Path, user: pwd.struct_passwd) -> Iterator[Problem]:
-    """Yield the files of a user whose manager runs. This needs root."""
+    """Yield a problem for each Quadlet file of a user that has no unit.
+
+    The user's systemd must be running, and the caller must be root.
+    """
     directories = (
         f"{root}{user.pw_dir}/.config/containers/systemd",
         f"{root}/etc/containers/systemd/users/{user.pw_uid}",

@@ -1,4 +1,4 @@
-"""The units of one systemd instance, the system's or a user's, for the length of one report."""
+"""Asks the system's or a user's systemd about units, and caches the responses for one report."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ class ServiceManager:
             return frozenset()
 
     def state(self, name: str) -> str:
-        """Return a unit's ActiveState from the list. That of an alias is `inactive`."""
+        """Return a unit's ActiveState. A name that is not listed, such as an alias, is inactive."""
         return self.listed[name].active if name in self.listed else "inactive"
 
     def load(self, names: Iterable[str]) -> None:

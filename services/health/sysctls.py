@@ -1,4 +1,9 @@
-"""The owner's sysctl.d(5) settings that are not in force. systemd-sysctl skips most in silence."""
+"""Finds the owner's sysctl.d(5) settings that are not in force.
+
+systemd-sysctl skips most of them silently. So each setting in the owner's files is compared with
+/proc/sys, unless it is a pattern or begins with `-`. For example, a misspelled `vm.swapiness = 10`
+is reported with "the kernel has no such setting".
+"""
 
 from __future__ import annotations
 
@@ -28,9 +33,12 @@ MODULES = {
     "net/sctp/": "sctp",
     "sunrpc/": "sunrpc",
 }
-"""The settings that appear with a module. In the metal flavor, a udev rule then applies them."""
+"""The prefixes of the settings that exist only while a module is loaded, and that module.
+
+In the metal flavor, a udev rule applies such settings when their module loads.
+"""
 _DIRECTORIES = ("usr/lib", "usr/local/lib", "run", "etc")
-"""A file replaces its namesakes in the earlier ones."""
+"""A file replaces those with the same name in the directories before it."""
 _ROUNDED_UP = ("fs/pipe-max-size", "net/netfilter/nf_conntrack_buckets")
 _OF_CONTAINER_NETWORK = r"net/ipv[46]/(?:conf|neigh)/(?:podman|docker|cni|flannel|br-)"
 _MAX_PROBLEMS = 20
@@ -52,7 +60,7 @@ def is_needed(root: Path) -> bool:
 
 
 def collect(root: Path) -> list[Problem]:
-    """Return the settings that are not in force. Only numbers are quoted: a value can be a key."""
+    """Return the settings that are not in force. Messages quote only numbers, never a secret."""
     return list(_compare(root))[:_MAX_PROBLEMS]
 
 
@@ -98,7 +106,8 @@ def _why_missing(root: Path, key: str, value: str) -> tuple[str, str] | None:
     module = next((name for prefix, name in MODULES.items() if key.startswith(prefix)), "")
     can_load = module and any(root.glob("usr/lib/modules/*/modules.dep"))
     if can_load and not (root / "sys/module" / module).exists():
-        # The others load when their feature is used. Bridges work without this one, unfiltered.
+        # Other modules load as soon as their feature is used. br_netfilter does not: bridges work
+        # without it, but their traffic is not filtered.
         if module != "br_netfilter" or value == "0":
             return None
         hint = f"name it in a file of /etc/modules-load.d, and run: sudo modprobe {module}"
@@ -112,7 +121,10 @@ def _why_missing(root: Path, key: str, value: str) -> tuple[str, str] | None:
 
 
 def _agrees(wanted: str, present: str) -> bool:
-    """The kernel prints a value in its own way, and keeps the fields that were not given."""
+    """Return whether the kernel has the wanted value.
+
+    The kernel may print a number in another base, and keeps the fields that were not given.
+    """
     given, shown = wanted.split(), present.split()
     if "," in wanted or "," in present:
         return _ports(wanted) == _ports(present)
@@ -132,13 +144,13 @@ def _ports(text: str) -> set[int]:
 
 
 def _path(name: str) -> str:
-    """If the first separator is a dot, then dots and slashes are swapped."""
+    """Return a setting's path below /proc/sys, such as `vm/swappiness` for `vm.swappiness`."""
     has_dots = re.match(r"[^/]*\.", name)
     return (name.translate(str.maketrans("./", "/.")) if has_dots else name).lstrip("/")
 
 
 def _settings(root: Path) -> Iterator[_Setting]:
-    """Yield the settings in the order in which they are applied, or none without an owner's."""
+    """Yield all settings in the order in which they apply, or none if the owner has no file."""
     by_name = {}
     for directory in _DIRECTORIES:
         place = root / directory / "sysctl.d"
@@ -156,6 +168,10 @@ def _settings(root: Path) -> Iterator[_Setting]:
 
 
 def _is_owners(root: Path, path: Path) -> bool:
-    """A link in /usr/lib leads to /etc/sysctl.conf. The files of extensions are not the owner's."""
+    """Return whether the owner has written or changed a file.
+
+    A file in /usr/lib belongs to the image or to an extension. A link there can still lead to one
+    of the owner's, such as /etc/sysctl.conf.
+    """
     is_writable = path.is_symlink() or not path.is_relative_to(root / "usr/lib")
     return is_writable and path.stat().st_mtime != system.build_time(root)

@@ -1,7 +1,12 @@
-"""Applies the checks of units to the system's manager.
+"""Finds the system's units that should run, but do not. Users' units are checked elsewhere.
 
-`collect_unprivileged` works for every user. Whether a unit that is down is a problem is in the
-journal, so `collect` runs as root, and is asked only if `has_down_units`.
+A unit is *down* if it is enabled and inactive, and has neither done its job nor been skipped by a
+condition. That is no problem if the owner has stopped it. Only the journal shows who has stopped a
+unit, and only root can read all of the journal. So the work has three parts:
+
+    collect_unprivileged   finds the problems that any user can see, such as a failed unit
+    has_down_units         tells any user whether `collect` is worth asking root for
+    collect                runs as root, and reports the units that are down
 """
 
 from __future__ import annotations
@@ -16,6 +21,7 @@ from services.lib.machine.problems import Problem
 
 _CONFIG_SERVICES = ("strake-config", "strake-cluster-config", "strake-cluster-config-start")
 _INTENT = "run/strake/config/intent.json"
+"""What this boot's config has asked for. Its key `stopped` lists the units that it stops."""
 
 
 def is_booted(root: Path) -> bool:
@@ -60,7 +66,10 @@ def collect(root: Path, manager: ServiceManager) -> Iterator[Problem]:
 
 
 def _stopped_by_config(root: Path) -> set[str]:
-    """A cloud-config turns a unit off by stopping it at each boot, perhaps before it has run."""
+    """Return the units that a cloud-config turns off by stopping them at each boot.
+
+    Such a unit may never have run, and then the journal does not show that it was stopped.
+    """
     try:
         return set(json.loads((root / _INTENT).read_bytes())["stopped"])
     except (FileNotFoundError, ValueError, LookupError):

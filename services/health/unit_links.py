@@ -19,7 +19,7 @@ _BOOT_TARGETS = frozenset(
     for name in """swap local-fs sysinit sockets timers paths basic remote-fs multi-user graphical
     default""".split()
 )
-"""Their units are meant to run even if the target itself was not reached."""
+"""The units that these targets want are meant to run, even if the target was not reached."""
 _CHECKED_ELSEWHERE = ("systemd-cryptsetup@", "systemd-remount-fs.", "nftables.")
 _OFTEN_INACTIVE = r"(?m)^(?:Type=oneshot|Condition(?!FileIsExecutable)|ExecCondition)"
 _CYCLES = "run/strake/ordering-cycles"
@@ -27,11 +27,12 @@ _CYCLES = "run/strake/ordering-cycles"
 TRIGGERS = (".timer", ".path", ".socket")
 
 
-@lru_cache(maxsize=1)  # A manager lasts for one report, which asks twice.
+@lru_cache(maxsize=1)  # Each report has its own manager, and calls this function twice.
 def wanted(root: Path, manager: ServiceManager) -> frozenset[str]:
     """Return the enabled units that are inactive, although the boot or an active unit wants them.
 
-    Mounts are left to `storage`. Of the image's own links, only those of daemons count.
+    Mounts have a check of their own. A unit that the image enables counts only if it is a daemon,
+    or if the owner has given it a drop-in.
     """
     has_booted = manager.state("basic.target") == "active"
     found = set(left_out_of_cycles(root))
@@ -80,7 +81,10 @@ def _links(root: Path) -> Iterator[tuple[os.DirEntry[str], str]]:
 
 
 def _is_owners(root: Path, link: os.DirEntry[str]) -> bool:
-    """Return whether the owner has enabled the unit, or has given it a drop-in."""
+    """Return whether the owner has enabled the unit, or has given it a drop-in.
+
+    All links of the image are dated at the build, so one with another date is the owner's.
+    """
     with suppress(FileNotFoundError):
         if link.stat(follow_symlinks=False).st_mtime != system.build_time(root):
             return True

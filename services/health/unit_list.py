@@ -12,7 +12,7 @@ import select
 WORDS = ("list-units", "--plain", "--no-legend", "--full")
 
 _requests: list[tuple[int, int]] = []
-"""The process and its output, from `request` until `take`."""
+"""The PID of systemctl and the descriptor of its output, from `request` until `take`."""
 
 
 def request() -> None:
@@ -29,7 +29,9 @@ def request() -> None:
 
 
 def take(timeout_s: float) -> str | None:
-    """Return the list. If there is none, the caller asks in the usual way, and so learns why.
+    """Return the output of systemctl, or None if it was not started or has failed.
+
+    After None, the caller runs systemctl itself, and so gets the error message.
 
     Raises:
         TimeoutError: systemd does not answer.

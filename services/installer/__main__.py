@@ -1,4 +1,12 @@
-"""Install the live system as its ISO's settings say, if it has any, and reboot."""
+"""Install the live system on a disk and reboot, if its ISO has settings for that.
+
+1. Find the ISO by its label, and read the settings in it. Without any, do nothing.
+2. Choose the first of the named disks that the machine has, other than the installer itself.
+3. Install, unless the disk has the *receipt* of this very installer: a file on the ESP with a hash
+   of the release and the settings. A disk with other data is written only if the settings allow it.
+4. Put the disk first in the firmware's boot order, and eject the installer if it is a CD.
+5. Reboot if the disk is then expected to boot. Otherwise ask the user to remove the installer.
+"""
 
 from __future__ import annotations
 

@@ -34,7 +34,8 @@ def load_option(title: str, esp: Esp, program: str) -> bytes:
 def put_first(firmware: Firmware, option: bytes) -> bool:
     """Put an entry first in the boot order, and select it for the next boot.
 
-    Return False if it was first already: then the firmware has passed it over for this boot.
+    Return False if it was first already. The firmware has then booted the installer despite that
+    order, and a reboot would only start the installer again.
 
     Raises:
         OSError: the firmware refuses a variable.

@@ -1,7 +1,7 @@
 """The settings of an unattended installation, and their place in an ISO 9660 image (ECMA-119).
 
-They are in the file INSTALL.TAR, which has a fixed size and only zeros in a released ISO. It
-becomes a tar archive with the members `settings.json` and `config`.
+They are in the file INSTALL.TAR, which has a fixed size and only zeros in a released ISO.
+`./strake installer` overwrites it with a tar archive of `settings.json` and `config`.
 """
 
 from __future__ import annotations
@@ -74,7 +74,9 @@ def read(iso: BinaryIO) -> Settings | None:
         return None
     try:
         with tarfile.open(fileobj=io.BytesIO(data), mode="r:") as tar:
-            members = {each.name: file.read() for each in tar if (file := tar.extractfile(each))}
+            members = {
+                member.name: file.read() for member in tar if (file := tar.extractfile(member))
+            }
         fields, config = json.loads(members["settings.json"]), members["config"]
         if fields["version"] != FORMAT:
             raise ValueError(f"they have format {fields['version']}, not {FORMAT}")

@@ -97,7 +97,7 @@ def test_mirror_selection_matches_tools_debian(env, files, snapshot, tmp_path):
         assert (selection.mirrors, selection.snapshot) == ([], "")
         return
     assert selection.uses_public == (chosen.store is not None)
-    expected = [[one.package_url(package) for package in PACKAGES] for one in chosen.mirrors]
+    expected = [[mirror.package_url(package) for package in PACKAGES] for mirror in chosen.mirrors]
     places = [[place(raw(package)) for package in PACKAGES] for place in selection.mirrors]
     assert [[local_path(url) or url for url in urls] for urls in places] == [
         [local_path(url) or url for url in urls] for urls in expected
@@ -126,9 +126,9 @@ def test_proxy_selection_matches_tools_debian(
 def test_downloads_are_verified_resumed_and_cached(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    content = {f"/{one.pool}": one.name.encode()[:4] + b"x" for one in PACKAGES}
+    content = {f"/{package.pool}": package.name.encode()[:4] + b"x" for package in PACKAGES}
     served = {f"/{PACKAGES[0].pool}": b"zlib", f"/{PACKAGES[1].pool}": b"openssl"}
-    packages = [raw(one) for one in PACKAGES]
+    packages = [raw(package) for package in PACKAGES]
     with testkit.http_server(testkit.FakeMirror(content)) as url:
         monkeypatch.setenv("STRAKE_DEBIAN_MIRROR", url)
         with pytest.raises(
@@ -139,7 +139,9 @@ def test_downloads_are_verified_resumed_and_cached(
     with testkit.http_server(behaviour) as url:
         monkeypatch.setenv("STRAKE_DEBIAN_MIRROR", url)
         found = downloads.fetch(packages, str(tmp_path), "CPython")
-    assert found == {one.name: str(stores.blob_path(tmp_path, one.sha256)) for one in PACKAGES}
+    assert found == {
+        package.name: str(stores.blob_path(tmp_path, package.sha256)) for package in PACKAGES
+    }
     assert downloads.fetch(packages, str(tmp_path), "CPython") == found  # the server is gone
     assert any("bytes=3-" in request for request in behaviour.requests)
 

@@ -10,6 +10,9 @@ loader and the key lists for the ESP; see `services.lib.secureboot.boot_files`.
 The kernel inside is not signed. The shim accepts it as a part of the UKI, from version 16.1 on. It
 must stay so: anybody could take a signed kernel out, and boot it with another initrd.
 
+On x86-64, a BIOS boots the same file through GRUB, which cannot read a PE file. So the UKI has a
+*BIOS map* at a fixed offset, which gives the sectors of the kernel and the initrd.
+
 If the brand's private key is not in the source tree, detached signatures are used (see
 `signatures`). The signed kernel command line contains the dm-verity root hash, so the UKI's
 signature covers every block of the root file system. The same key signs the UKI's TPM policy, with
@@ -40,7 +43,7 @@ POLICY = "the TPM policy"
 
 def build(step: guest.Step) -> None:
     """Build and sign the UKI and the boot loader, and write uki.json."""
-    step = flavor.with_plain_inputs(step)
+    step = flavor.with_plain_inputs(step)  # The input `metal-slot` is now called `slot`.
     brand, version = load_for_image(step.inputs["brand"], step.inputs["version"])
     slot = json.loads((step.inputs["slot"] / "slot.json").read_text())
     architecture, is_x86 = flavor.architecture(step), flavor.variant(step).is_x86
@@ -66,11 +69,12 @@ def build(step: guest.Step) -> None:
     stub = step.build / "plain.stub"
     stub.write_bytes(loaders.stub(step.debs, architecture))
     if is_x86:
-        stub = _stub_with_room(stub, step.build)
-    texts, packed = (line, loader_release(brand, version), release), files.pack()
+        stub = _stub_with_bios_section(stub, step.build)
+    os_release = loader_release(brand, version)
+    boot_section = {boot_files.SECTION: files.pack()}
 
     def build_uki(sections: Mapping[str, bytes]) -> None:
-        ukify(stub, kernel, *texts, unsigned, {boot_files.SECTION: packed, **sections})
+        ukify(stub, kernel, line, os_release, release, unsigned, {**boot_section, **sections})
         if is_x86:
             unsigned.write_bytes(bios.with_map(unsigned.read_bytes(), line))
 
@@ -133,9 +137,10 @@ def ukify(
     target: Path,
     sections: Mapping[str, bytes] | None = None,
 ) -> None:
-    """Build an unsigned UKI. `sections` are added at the end, where preinit looks for the last two.
+    """Build an unsigned UKI, with the further `sections` at its end.
 
-    A file `initrd` beside the kernel becomes its initrd.
+    The signed TPM policy must be among the last of them, because a booting machine searches only
+    the last 64 KiB of the file for it. A file `initrd` beside the kernel becomes its initrd.
     """
     initrd, scratch = kernel.with_name("initrd"), target.parent
     for name, content in (sections or {}).items():
@@ -162,13 +167,13 @@ def _run_ukify(options: Sequence[str], target: Path) -> None:
     run(["ukify", "build", *options, f"--output={target}"], env=cache)
 
 
-def _stub_with_room(plain: Path, scratch: Path) -> Path:
-    """Return the stub with the section for the BIOS map, which must come before the kernel."""
-    room, sbat, stub = (scratch / name for name in ("room", "sbat", "stub.efi"))
-    room.write_bytes(bytes(bios.SECTION_BYTES))
+def _stub_with_bios_section(plain: Path, scratch: Path) -> Path:
+    """Return the stub with an empty section for the BIOS map, which must precede the kernel."""
+    zeros, sbat, stub = (scratch / name for name in ("zeros", "sbat", "stub.efi"))
+    zeros.write_bytes(bytes(bios.SECTION_BYTES))
     with plain.open("rb") as image:  # without a kernel, ukify would put in an add-on's SBAT data
         sbat.write_bytes(pe.sections(image)[".sbat"].read(image).rstrip(b"\0"))
-    sections = (f"--section={bios.SECTION}:@{room}", f"--sbat=@{sbat}")
+    sections = (f"--section={bios.SECTION}:@{zeros}", f"--sbat=@{sbat}")
     _run_ukify([f"--stub={plain}", *sections], stub)
     return stub
 

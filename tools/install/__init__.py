@@ -7,7 +7,7 @@ a network and without root, and what it changes there becomes a layer of the roo
 
 The parts, from top to bottom:
 
-    step     the build step, which `lock` also runs as a trial
+    step     the build step, which `./strake brand lock` also runs as a trial
     layer    turns the scratch root after dpkg into the layer
     scratch  writes the scratch root, and runs dpkg in it
     choice   which packages of the base the scratch root needs, and the order of the others

@@ -1,4 +1,7 @@
-"""Turn the scratch root after dpkg into a layer: what the packages and their scripts have changed.
+"""Work out the *layer*: the files that a brand's packages and their scripts have added or changed.
+
+It is the difference between two trees: a scratch copy of the base before dpkg has run in it, and
+that copy afterwards.
 
 Owners are recorded by name, because the IDs in the scratch root need not be those of the image.
 The links with which scripts enable units are only reported, because presets decide that.
@@ -42,7 +45,7 @@ def difference(
     rules: InstallRules,
     own_packages: Collection[str],
 ) -> Installed:
-    """Return the layer. It has no documentation but that of the brand's `own_packages`.
+    """Return the layer. Documentation is left out, except that of the brand's `own_packages`.
 
     Raises:
         ImageError: a file belongs to an ID that has no name.

@@ -8,7 +8,8 @@
     [needs_port_53]  DNS servers for which systemd-resolved gives up its own port
     [leave_out]      files that never go into the layer
 
-`[[first_boot]]` has the keys of that table in brand.toml, but for `command`.
+`[[first_boot]]` lists the files of a package that each machine makes for itself. It has the keys
+`name` (the package), `files` and `before`. Its command is the script first-boot/NAME.
 """
 
 from __future__ import annotations

@@ -2,15 +2,19 @@
 
     python3 -m tools.install.step --store DIR --spec step.json
 
-It takes the spec of `tools.sandbox.step`, but runs on the host, because a step's sandbox cannot
-start another one. No program runs outside the scratch root, and that has nothing of the host.
+dpkg installs the packages in a *scratch root*, a temporary copy of the base. The *layer* is what it
+has changed there.
+
+Unlike other build steps, this one runs on the host, because dpkg needs a sandbox, and one sandbox
+cannot start another. The packages' scripts run only in the scratch root, which has no host files.
 
 Tools: the brand's set `brand-tools`. Debs: the sets `image` and `brand`, and for arm64 also
 `brand-emulator`. Inputs: `install` (os/packages/install), `package-files` (the brand's install.lock
 and .deb files) and `base-config` (tree.toml, and the overlay's /etc and sysusers.d). The parameter
 `vary` gives scripts other IDs and another date, which shows `lock` the files that depend on them.
 
-Outputs: see `tools.image.rootfs.installed`.
+Outputs: layer.tar and its index layer.json, and report.json with the new accounts and the units
+that the scripts have enabled.
 """
 
 from __future__ import annotations
@@ -44,14 +48,14 @@ _DIRECTORIES = (
     *(f"usr/local/{name}" for name in ("bin", "etc", "lib", "sbin", "share")),
 )
 _LINKS = {"var/run": "/run", "var/lock": "/run/lock", "var/spool/mail": "../mail"}
-"""What the script of base-files adds to its files."""
+"""These directories and links are what the postinst script of base-files would create."""
 _NO_STUB_RESOLVER = file(
     "usr/lib/systemd/resolved.conf.d/50-dns-server.conf",
     b"# The image has a DNS server that needs port 53.\n[Resolve]\nDNSStubListener=no\n",
     installed.SCRIPTS,
 )
 _TOMORROW = "AHEAD-24"
-"""A time zone in which it is always another day."""
+"""A value of TZ that is 24 hours ahead of UTC, so that scripts see another date."""
 _UNUSUAL_IDS = (119, 120, 121, 997, 998, 999)
 """The IDs that adduser, useradd and systemd-sysusers would give to the first new accounts."""
 

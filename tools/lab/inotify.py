@@ -1,7 +1,8 @@
 """Make labs wait for one another when the user's inotify instances would run out.
 
-Linux allows each user 128 instances by default, and a system takes about 14. So all of a user's
-processes share a number of *slots*, one for each system that fits. The rules are:
+A lab is a few test systems, each with its own systemd. Linux allows each user 128 instances by
+default, and a system takes about 14. So all of a user's processes share a number of *slots*, one
+for each system that fits. The rules are:
 
 - A process starts its first system once five slots are free, and takes three of them. Most labs
   then never wait again.
@@ -10,7 +11,8 @@ processes share a number of *slots*, one for each system that fits. The rules ar
 - A process frees its slots when its last system ends.
 
 For example, a server has nine slots. Two test processes run their labs, and a third one waits until
-one of them has finished. A desktop that uses 60 instances has four slots, and runs one at a time.
+one of them has finished. A desktop that uses 60 instances has four slots, and runs one lab
+at a time.
 
 A slot is a Unix socket with an abstract name, so the kernel frees it however its process ends.
 """

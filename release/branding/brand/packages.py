@@ -87,7 +87,10 @@ def lock_packages(
 def record_installation(
     root: Path, store: Path, brand: Brand, new: Mapping[str, Lock], replaced: Iterable[str]
 ) -> list[str]:
-    """Bring install.lock up to date with the locks `new`. Return notes. Raises StrakeError."""
+    """Update install.lock for the `new` lock of each architecture. Raises StrakeError.
+
+    Return notes for the vendor.
+    """
     if any(TOOLS in lock.sets for lock in new.values()):
         return trial.record(root, store, brand, new, replaced)
     path = brand.directory / install_lock.FILE

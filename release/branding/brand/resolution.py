@@ -1,11 +1,15 @@
 """Resolve a brand's packages on top of the base image, whose packages keep their locked versions.
 
-The base's omissions do not apply: a package gets all that it depends on, and Debian's essential
-packages, which it may use without saying so. The lock has these sets:
+The base leaves out some dependencies of its own packages, such as adduser. That does not apply
+here: a brand's package gets all that it depends on, and also Debian's essential packages, which it
+may use without depending on them. The lock has these sets:
 
-    brand            what the image gets
-    brand-tools      what the installation needs (see `tools.install`)
-    brand-emulator   in the lock of x86-64, what runs the scripts for another architecture
+    brand            the packages that the image gets
+    brand-tools      the packages with which the build installs them, such as fakeroot
+    brand-emulator   in the lock of x86-64, the emulator that runs the scripts of arm64 packages
+
+A package that conflicts with an optional package of the base replaces it, as chrony replaces
+systemd-timesyncd. A conflict with any other package of the base is an error.
 """
 
 from __future__ import annotations
@@ -64,28 +68,32 @@ def resolve_packages(
     metal = {package.name: package for package in base.packages if "metal" in package.sets}
     shared = [package for package in resolved.lock.packages if package.name in metal]
     if any(package.sha256 != metal[package.name].sha256 for package in shared):
-        resolved = solver.solve(own, kept | {each.name: metal[each.name] for each in shared} | own)
+        as_in_metal = {package.name: metal[package.name] for package in shared}
+        resolved = solver.solve(own, kept | as_in_metal | own)
     return resolved
 
 
 def _can_be_kept(package: LockedPackage, brand: Brand) -> bool:
     """Return whether a locked package is from Debian, or from an archive that is still listed."""
     return package.is_debian or any(
-        package.url.startswith(f"{each.url}/") for each in brand.archives
+        package.url.startswith(f"{archive.url}/") for archive in brand.archives
     )
 
 
 def digests(root: Path, brand: Brand) -> dict[str, str]:
-    """Return the `wanted` of a lock that matches brand.toml. Raises LockError."""
+    """Return digests of what brand.toml asks for, by set. Raises LockError.
+
+    A lock stores them as `wanted`, and is stale once they differ.
+    """
     listed = package_list.load(commands.package_list_path(root))
-    (image,) = (each for each in listed.sets if each.name == IMAGE)
+    (image,) = (package_set for package_set in listed.sets if package_set.name == IMAGE)
     names = tuple(sorted(name for name in brand.packages if not package_settings.is_file(name)))
     omitted = {*image.omit} - {*names} | {*_script_omissions(root)}
     paths = [name for name in brand.packages if package_settings.is_file(name)]
     paths += [archive.key for archive in brand.archives]
     rest = [
         {path: _digest(brand.directory / path) for path in sorted(paths)},
-        [[each.name, each.url, each.suite, each.components] for each in brand.archives],
+        [[apt.name, apt.url, apt.suite, apt.components] for apt in brand.archives],
         brand.removed.packages,
         brand.architectures,
         [rule.files for rule in brand.first_boot],
@@ -97,7 +105,10 @@ def digests(root: Path, brand: Brand) -> dict[str, str]:
 
 
 def _script_omissions(root: Path) -> Iterable[str]:
-    """Return the group `scripts`, which is a part of the digest in the locks of earlier bases."""
+    """Return the packages that the base omits because only maintainer scripts need them.
+
+    They are in the digest of a lock that an earlier base has written, which must stay valid.
+    """
     text = textfile.read(commands.package_list_path(root))
     return dict(tomllib.loads(text).get("groups", {}).get("scripts", {}).get("omit", {}))
 
@@ -141,12 +152,17 @@ class _Solver:
         self._rules = rules.load(root / rules.DIRECTORY) if has_rules else rules.InstallRules()
 
     def solve(self, own: Iterable[str], held: dict[str, LockedPackage]) -> Resolved:
-        """Resolve the listed packages, and those with the names `own`."""
+        """Resolve the packages that brand.toml names, and the brand's .deb files.
+
+        Args:
+            own: the names of the packages in those files.
+            held: the packages that keep their versions, by name.
+        """
         catalogue = replace(self._catalogue, indices=self._indices)
         names = [name for name in self._brand.packages if not package_settings.is_file(name)]
         self._check_names(names, own, catalogue)
         controls = catalogue.controls(
-            each for each in held.values() if each.name not in self._image
+            package for package in held.values() if package.name not in self._image
         )
         indices = hold.indices_without(hold.indices_holding(self._indices, controls), self._image)
         candidates = resolve.Candidates(indices)
@@ -175,7 +191,9 @@ class _Solver:
         if not names:
             return resolve.Extension((), ())
         present = [
-            each for each in self._image.values() if each.name not in self._brand.removed.packages
+            package
+            for package in self._image.values()
+            if package.name not in self._brand.removed.packages
         ]
         system = self._catalogue.controls(present).values()
         with tempfile.TemporaryDirectory(prefix="strake-apt-") as name:
@@ -193,7 +211,7 @@ class _Solver:
         package = candidate.locked(())
         if candidate.archive != VENDOR:
             return package
-        (archive,) = (each for each in self._brand.archives if each.name == candidate.suite)
+        (archive,) = (apt for apt in self._brand.archives if apt.name == candidate.suite)
         return replace(
             package,
             pool=f"{VENDOR}/{archive.name}/{package.name}/{package.name}_{package.arch}.deb",

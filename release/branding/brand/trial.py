@@ -1,9 +1,11 @@
 """Install a brand's locked packages on trial, and record in install.lock what their scripts do.
 
-A build runs the scripts once, and trusts the result. So this runs them twice, and refuses a file
-that differs: it is a key or an identity that all machines would share, and no build could
-reproduce it. For example, dropbear makes /etc/dropbear/dropbear_rsa_host_key. `lock` names that
-file until a `[[first_boot]]` table of brand.toml lists it.
+A build runs the packages' maintainer scripts only once, so it cannot tell whether their result is
+reproducible. The `lock` command therefore runs them twice, the second time with another date and
+other IDs. A file that differs is usually a key or an identity, which all machines would share.
+
+For example, dropbear makes /etc/dropbear/dropbear_rsa_host_key. `lock` fails and names that file,
+until a `[[first_boot]]` table of brand.toml lists it.
 
 The results are kept in the store, so locking the same packages again takes no time.
 """
@@ -90,7 +92,10 @@ class _Trial:
     architecture: str
 
     def run(self, ids: InstallLock) -> tuple[Installed, InstallLock]:
-        """Return the layer, and `ids` with its accounts. Raises StrakeError."""
+        """Install twice, and compare. Raises StrakeError.
+
+        Return the files that the installation adds, and `ids` extended by its new accounts.
+        """
         first = self._install(ids, vary=False)
         users, groups = [user.name for user, _ in first.report.users], first.report.groups
         uids, gids = _metal_ids(self.root)
@@ -145,7 +150,7 @@ class _Trial:
         return installed.load(result).without(self.brand.first_boot)
 
     def _spec(self, work: Path, ids: InstallLock, *, vary: bool) -> StepSpec:
-        """Write the inputs that Pants would give the step, but for the .deb files."""
+        """Write the inputs that Pants would give the step, except the .deb files."""
         base = locks.load(commands.lock_path(self.root, self.architecture))
         own = self.resolved[self.architecture]
         sets = {step.TOOLS: own, step.IMAGE: base, step.BRAND: own}

@@ -104,8 +104,8 @@ class KeyDirectory:
         if self.is_behind:
             return ThresholdError(
                 f"the keys of {role} were rotated, and {self.path} has the old ones",
-                "update this checkout with git pull, and get the new private key from whoever "
-                "rotated it",
+                "update this checkout with git pull, and get the new private key from the person "
+                "who rotated it",
             )
         return ThresholdError(
             f"the keys in the keyring do not meet the threshold of {role}",

@@ -20,11 +20,11 @@ _REPLACED = "/var/lib/strake/config/default-replaced"
 def complete(metadata: Metadata, system: System, root: Path = Path("/")) -> Metadata:
     """Return the result of all datasources, with the default config if none of them has user data.
 
-    A datasource that has failed may have some. A live system gets none, because a config may format
-    disks.
+    The default config is not used if a datasource has failed, because that one may have user data.
+    A live system does not use it either, because a config may format disks.
 
     Raises:
-        OSError: the owner's config cannot be noted.
+        OSError: the marker that the owner has given a config cannot be written.
     """
     default = system.read(CONFIG)
     if not default or system.read(_REPLACED) is not None:

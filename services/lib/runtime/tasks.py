@@ -118,7 +118,7 @@ class Owner:
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def start(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Start a task. Whoever cancels it early need not wait for it."""
+        """Start a task. A caller that cancels it early need not wait for it."""
         task = asyncio.create_task(coroutine)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

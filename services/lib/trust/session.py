@@ -539,7 +539,8 @@ class Session:
 class _TrackingFetcher(FetcherInterface):
     """A wrapper that records the last URL, which python-tuf's exceptions omit.
 
-    It also gives an export the digests of metadata files, which python-tuf asks for by name.
+    It also passes the digest of each metadata file to an OCI source, which stores files by digest,
+    while python-tuf asks for them by name.
     """
 
     def __init__(self, fetcher: FetcherInterface, sha256: Callable[[str], str | None]) -> None:

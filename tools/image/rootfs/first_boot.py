@@ -29,8 +29,8 @@ def leave_out(tree: dict[str, Node], rule: FirstBoot) -> None:
 def units(rule: FirstBoot, *, at_every_boot: bool = False) -> Iterator[Node]:
     """Yield the service that runs the rule's command, and the links that pull it in.
 
-    It runs while one of the files is missing, or else `at_every_boot`. If the rule names no units,
-    it runs before all ordinary services.
+    The service runs at each boot at which one of the files is missing, or with `at_every_boot`, at
+    every boot. If the rule names no units, it runs before all ordinary services.
     """
     if not rule.command:
         return

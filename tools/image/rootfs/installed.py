@@ -1,4 +1,7 @@
-"""The layer that dpkg has made of a brand's packages (see `tools.install`), and its use in a tree.
+"""Store the *layer* of a brand's packages, and add it to a root tree.
+
+The layer is what dpkg has changed when it installed those packages in a scratch copy of the base.
+It is stored in these files:
 
     layer.tar, layer.json   the new and changed files, with the names of their owners
     report.json             the accounts, the enabled units and the other fields of `Report`

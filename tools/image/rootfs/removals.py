@@ -12,7 +12,10 @@ from tools.image.tree.nodes import Blob, Kind, Node, content, real_path
 
 
 def remove(tree: dict[str, Node], packages: Collection[str], parts: Collection[str]) -> None:
-    """Remove their files, the links to those, and the lines of presets that enable their units."""
+    """Remove the files of some packages and parts.
+
+    The links to those files go too, and so do the lines of presets that name their units.
+    """
     if not packages and not parts:
         return
     patterns = optional_parts.files(packages, parts)

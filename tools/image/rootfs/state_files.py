@@ -28,7 +28,7 @@ _CREATING_TYPES = "CDFLQdfpqv"
 
 
 def on_state(path: str) -> str:
-    """Return the place of a path below /var, or "" if the path is in the image."""
+    """Return where a path is on STATE, such as `var/opt/x` for `opt/x`, or "" if it is not."""
     for link, target in {**_LINKED, "var": "var"}.items():
         if f"{path}/".startswith(f"{link}/"):
             return target + path.removeprefix(link)
@@ -38,7 +38,10 @@ def on_state(path: str) -> str:
 def nodes(
     state: Iterable[Node], tree: Mapping[str, Node], packages: Collection[str]
 ) -> Iterator[Node]:
-    """Yield the factory's files and the tmpfiles.d file, without what `tree` already declares."""
+    """Yield the files for /usr/share/factory, and the tmpfiles.d file that puts them on STATE.
+
+    A path is left out if another tmpfiles.d file of `tree` already creates it.
+    """
     declared, lines = _declared(tree), []
     places = {on_state(node.path): node for node in state}
     for path, node in sorted(places.items()):

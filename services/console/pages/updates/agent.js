@@ -18,7 +18,7 @@ export function ctl(words, options) {
   return runJson(["strakectl", ...words, "--json"], options);
 }
 
-/** Follow the agent's progress, whoever started it. Reload the page's data when it has finished. */
+/** Follow the agent's progress, however it was started. Reload the page's data when it has finished. */
 export function watchProgress() {
   cockpit.file(STATUS, { syntax: JSON }).watch((status) => {
     const finished = latest && latest.operation !== status?.operation && !STEPS[status?.operation];
