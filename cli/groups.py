@@ -17,7 +17,7 @@ _MEANT = {
 }
 """Commands that people expect from other tools, and the command that does each job here."""
 _ON_A_MACHINE = ("status", "health", "update", "upgrade", "rollback", "pin", "unpin", "history")
-"""Commands that people look for here, although `strakectl` manages a running machine."""
+"""Commands of `strakectl`, on a running machine, that people also try with `./strake`."""
 
 
 class SuggestingGroup(click.Group):

@@ -74,7 +74,10 @@ class CommandRepository(Repository):
             raise
 
     def deliver_at_exit(self, options: Mapping[str, object]) -> None:
-        """Deliver what is left. If the command has failed, its own error stays the last one."""
+        """Deliver the changes that are still pending when the command ends.
+
+        If the command has already failed, an error here is only logged, and does not replace that.
+        """
         failure = sys.exc_info()[1]
         try:
             self.deliver(options)

@@ -232,7 +232,10 @@ class Provisioner:
     def _read_inputs(
         self, configs: Sequence[bytes], context: Context, fetch: Fetch, keys: KeyStore
     ) -> list[_Input]:
-        """Parse configs, and request what they need of the next boot. That may reject one."""
+        """Parse the configs, and prepare the changes that take effect at the next boot.
+
+        A config for which that fails is returned as rejected.
+        """
         inputs = [_Input(data, read(data, context, fetch)) for data in configs]
         findings = [finding for item in inputs for finding in item.parsed.findings]
         self.report = replace(self.report, findings=tuple(map(str, findings)))
@@ -393,7 +396,10 @@ class Provisioner:
         return fetched.desired
 
     def _after_network(self, desired: DesiredState, fetch: Fetch) -> Fetch:
-        """Return a `fetch` that needs the config's network, which a merged config may add to."""
+        """Return a `fetch` that, during a boot, first puts the network files of `desired` in force.
+
+        A config that was merged into `desired` may have added such files.
+        """
 
         def fetch_with_network(remote: Remote) -> bytes:
             if self._is_boot:

@@ -16,7 +16,7 @@ _HINT = "see why: sudo networkctl reload; journalctl -b -u systemd-networkd"
 
 
 def is_needed(root: Path) -> bool:
-    """Return whether networkd has a virtual device or a private file, or there is a bond."""
+    """Return whether there is a bond, a .netdev file, or a network file that is not public."""
     if bonds.names(root):
         return True
     return (root / "run/systemd/netif/state").exists() and any(
@@ -25,7 +25,7 @@ def is_needed(root: Path) -> bool:
 
 
 def collect(root: Path) -> Iterator[Problem]:
-    """Yield the files that networkd may not read, the devices that it lacks, and weak bonds."""
+    """Yield the files that networkd may not read, its missing devices, and degraded bonds."""
     networks = []
     for path in _files(root):
         shown = f"/{path.relative_to(root)}"

@@ -87,7 +87,10 @@ def _find(
 
 
 def _ranked(found: Iterable[Problem]) -> list[Problem]:
-    """Sort the problems. While a config is applied, what it has yet to set up is no problem."""
+    """Return the problems without duplicates, with the critical ones first.
+
+    While a config is being applied, the kinds of problem that it may still solve are left out.
+    """
     unique = list(dict.fromkeys(found))
     if any((problem.kind, problem.subject) == _APPLYING for problem in unique):
         unique = [problem for problem in unique if problem.kind not in _SET_UP_BY_CONFIG]

@@ -50,7 +50,10 @@ def build_time(root: Path) -> float:
 
 
 def failing(manager: ServiceManager, settled: Container[str] = ()) -> Iterator[Problem]:
-    """Yield the failed and the looping units. `settled` are known not to have restarted lately."""
+    """Yield a problem for each unit that has failed or keeps restarting.
+
+    `settled` names the services that are known not to have restarted lately.
+    """
     failed, suspects = [], []
     for name, unit in manager.listed.items():
         is_running = unit.sub == "running" or unit.active == "deactivating"

@@ -34,7 +34,10 @@ class Tally:
         return len(self.signers.get(name, ()))
 
     def without_publisher(self, keys: Collection[str]) -> Tally:
-        """Return the tally in which the publisher's own keys can only dispute a release."""
+        """Return the tally without the rebuilds that the publisher's own `keys` have confirmed.
+
+        A dispute that such a key has signed still counts.
+        """
         others = {name: found.difference(keys) for name, found in self.signers.items()}
         return replace(self, signers={name: found for name, found in others.items() if found})
 

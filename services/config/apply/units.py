@@ -104,7 +104,10 @@ def _unit_names(paths: Iterable[str]) -> set[str]:
 def _reloads_with_enablement(
     changed: Sequence[str], units: Iterable[Unit], machine: MachineView
 ) -> Iterator[Step]:
-    """The units of an extension appear when it is merged, and can be enabled only then."""
+    """Yield the reloads for the changed files, and enable or disable `units` after a merge.
+
+    The units of an extension appear when it is merged, and can be enabled only then.
+    """
     for step in reloads.steps(changed):
         yield step
         if step == reloads.MERGE_EXTENSIONS:

@@ -244,7 +244,7 @@ class Hub:
                 sender.reconnect()
 
     def offer_way_back(self, member: int, transport: asyncio.WriteTransport) -> None:
-        """Note a connection that a member has dialed, for when the member cannot be dialed."""
+        """Remember a member's incoming connection, for sending to it if it cannot be dialed."""
         if sender := self._senders.get(member):
             sender.way_back = transport
 

@@ -42,11 +42,11 @@ def report(tree: Mapping[str, Node], policy: Policy) -> ElfReport:
 def for_vendor(
     elf_report: ElfReport, tree: Mapping[str, Node], debian: Collection[str], own: Collection[str]
 ) -> ElfReport:
-    """Return the report without what the base's rules say about a brand's packages.
+    """Return the report without the violations in a brand's packages, with one exception.
 
     Debian's packages declare what they need, and plug-ins often rely on their program's libraries.
-    So the one violation that remains is a program in one of the brand's `own` packages, which needs
-    a library that is nowhere in the tree.
+    The exception is a program in one of the brand's `own` packages that needs a library which is
+    nowhere in the tree.
     """
     names = {path.rpartition("/")[2] for path in tree}
     kept: list[Violation] = []
