@@ -1,7 +1,18 @@
 """Applies platform metadata and user data, and reports the result.
 
-Metadata (hostname, SSH keys, network) is applied even if the user data fails. Ignition and Butane
-configs are all or nothing. A cloud-config is applied best effort.
+Metadata (hostname, SSH keys, network) is applied even if the user data fails. There are two kinds
+of config:
+
+- A *first-boot* config, in Ignition or Butane, is applied once, and all or nothing.
+- A *recurring* config, which is a cloud-config or a script, is applied at every boot, best effort.
+
+The SSH keys of `core` are installed even if their config is rejected, so that the owner can log in
+and find out why. A `KeyStore` is the directory that gets a config's keys. It also tells who is
+applying the config: `MANUAL` means the owner, by hand, and not the boot.
+
+For example, a Butane config has kernel arguments and a remote file. On the first boot,
+`apply_user_data` only stores the arguments, and sets `reboot_reasons`. After the reboot, it
+downloads the file, applies the config, and records that. Later boots skip the config.
 """
 
 from __future__ import annotations
@@ -201,6 +212,7 @@ class Provisioner:
                 self._copy_network_files(desired)
 
     def _copy_network_files(self, desired: DesiredState) -> None:
+        """Copy a config's network files to /run, unless one uses an unknown address."""
         copies = early_network.copies(desired, self._machine)
         variables = [variable.encode() for variable in addresses.UNSUBSTITUTED.values()]
         texts = [file.content for file in copies if isinstance(file.content, bytes)]
@@ -491,7 +503,11 @@ class Provisioner:
         return not failures
 
     def _beneath_cluster(self, desired: DesiredState) -> tuple[Diversion, DesiredState]:
-        """Return the machine and the state to plan with, so that a cluster's config prevails."""
+        """Return the machine and the state to plan with, so that a cluster's config prevails.
+
+        If fleet's config sets the same file, the write goes to a saved copy. That copy becomes the
+        real file when fleet's config no longer sets it.
+        """
         store = Store(self._root)
         try:
             state = store.state()

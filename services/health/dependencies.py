@@ -1,4 +1,8 @@
-"""Follows the dependencies of a unit, to name the one that keeps it from starting."""
+"""Follows the dependencies of a unit, to name the one that keeps it from starting.
+
+For example, web.service requires db.service, which requires data.mount. If that mount has failed,
+`obstacle` returns "data.mount, which has failed" for web.service.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The units that are needed to reach the machine, and have stopped since its boot checked them."""
+"""Finds the units that are needed to reach the machine, but have stopped, such as ssh.socket.
+
+The health check `20-units` tests them once, at boot. This module asks it again later. It also
+reports /run/nologin, which keeps everybody but root from logging in.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ _LIST = ("/usr/lib/strake/health.d/20-units", "--list")
 
 
 def is_needed(root: Path, active_units: Set[str]) -> bool:
-    """Return whether the boot is over, and the units do not look as they do by default."""
+    """Return whether the boot is over, and one of the usual units is off or logins are blocked."""
     has_booted = os.path.lexists(root / "run/systemd/units/invocation:strake-health.service")
     runs_all = active_units >= {"systemd-networkd.service", "systemd-logind.service", "ssh.socket"}
     return has_booted and not (runs_all and _allows_logins(root))

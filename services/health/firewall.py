@@ -1,4 +1,9 @@
-"""Firewall rules that were loaded and are gone, as after `nft flush ruleset`, or will not load."""
+"""Finds firewall rules that have disappeared, or that would not load at the next boot.
+
+Rules come from nftables.service, from iptables-restore.service, from podman and from fleet. For
+each, `_expected` names the chains that should have rules. A chain that is now empty or missing, as
+after `nft flush ruleset`, is a problem. Single rules are not compared.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +21,7 @@ _LOADED = "run/strake/firewall-rules"
 """The ruleset just after nftables.service last loaded or flushed it."""
 _ENABLED = "etc/systemd/system/sysinit.target.wants/nftables.service"
 _HIDES_USER_DATA = "run/systemd/units/invocation:fleet-hide-user-data.service"
+"""It exists while the unit runs whose rules restrict access to the cloud's user data."""
 _PODMAN = "run/containers/networks/firewall"
 _TABLE = r"(?ms)^table (\w+ \S+) \{(.*?)^\}"
 _CHAIN = r"(?ms)^\tchain (\S+) \{(.*?)^\t\}"
@@ -53,6 +59,7 @@ def collect(root: Path) -> Iterator[Problem]:
 
 
 def _rejected(unit: str, test: str) -> Iterator[Problem]:
+    """Yield a problem if the command `test` finds that the rule files of a unit are invalid."""
     if proc.run(test.split(), check=False, timeout=system.TIMEOUT_S).returncode in (1, 2):
         message = f"the rules of {unit} are invalid, so the next boot has no firewall"
         yield Problem("firewall", message, f"see why: sudo {test}", "critical")

@@ -1,4 +1,8 @@
-"""The owner's network settings that systemd-networkd has left out, with only a line in its log."""
+"""Finds the owner's network settings that are not in force.
+
+systemd-networkd only logs a file that it may not read, a .netdev device that it cannot create, and
+an interface that it fails to set up. This module reports those, and bonds that have lost a link.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,11 @@
-"""The checks that need root.
+"""Runs the checks that need root, on behalf of any user.
 
-Everybody must get the same list of problems, so strake-user-units.socket runs this module as root
-for each request. Each check has a cheap test that needs no rights, `is_needed`. If none holds, no
-request is made. Every user can read the response, so it quotes no file.
+Everybody must get the same list of problems. So `ask` connects to strake-user-units.socket, which
+runs this module as root for each request, and `collect` produces the response. Every user can read
+that response, so it quotes no file.
+
+Each check also has a cheap test that needs no rights, `is_needed`. For example, the check of users'
+units is needed only if a user lingers. If no check is needed, no request is made.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The list of problems, and its formats."""
+"""Runs all health checks, and formats the problems that they find as text, JSON or a login message.
+
+`of_updates` is a function that returns the problems of updates. The caller supplies it, because
+`strakectl status` has read the state of updates already.
+"""
 
 from __future__ import annotations
 
@@ -59,7 +63,10 @@ def collect_until_interrupted(
 def _find(
     of_updates: Callable[[], Iterable[Problem]], root: Path, manager: ServiceManager
 ) -> Iterator[Problem]:
-    """The disks come first: their checks are quick, and their problems slow down the others."""
+    """Yield the problems of each check.
+
+    The disks come first: their checks are quick, and their problems slow down the others.
+    """
     now = datetime.datetime.now(datetime.UTC)
     posts = root / problems.DIRECTORY.relative_to("/")
     checks: dict[str, Callable[[], Iterable[Problem]]] = {
@@ -118,11 +125,11 @@ def lines(found: Iterable[Problem]) -> Iterator[tuple[str, str]]:
 
 def at_login(found: Sequence[Problem]) -> str:
     """Return the login message. It lists failed units as CoreOS does, and repeats no notice."""
-    units = [each.subject for each in found if each.kind == system.FAILED_UNIT]
+    units = [problem.subject for problem in found if problem.kind == system.FAILED_UNIT]
     others = [
-        each
-        for each in found
-        if each.kind != system.FAILED_UNIT and each.subject not in system.NOTICES
+        problem
+        for problem in found
+        if problem.kind != system.FAILED_UNIT and problem.subject not in system.NOTICES
     ]
     parts = [as_text(others[:_MAX_AT_LOGIN])] if others else []
     if units:

@@ -1,4 +1,8 @@
-"""Keeps the start of the status commands short. They run at each login, and the console polls."""
+"""Makes the status commands start quickly. They run at each login, and the web console polls them.
+
+The modules that are listed here are rarely needed, so each is loaded only when it is first used.
+The garbage collector is turned off, because the process is short-lived.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +39,10 @@ _OF_PYTHON = (
 
 
 def prepare(*, list_units: bool = False) -> None:
-    """Call this before anything else is imported."""
+    """Set up the fast start. Call this before anything else is imported.
+
+    With `list_units`, `systemctl list-units` already runs while the other modules load.
+    """
     if list_units:
         unit_list.request()
     gc.disable()

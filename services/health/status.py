@@ -38,7 +38,7 @@ def main(arguments: Sequence[str]) -> int:
     if secure_boot != "unsupported":
         step = "off; for the next step: sudo strakectl secure-boot"
         print(f"{'firmware:':12}Secure Boot is {'on' if secure_boot == 'on' else step}")
-    others = [each for each in found if each not in own and each.kind != "etc-merge"]
+    others = [problem for problem in found if problem not in own and problem.kind != "etc-merge"]
     for label, text in report.lines(others):
         print(f"{label + ':':12}{text}")
     return 0

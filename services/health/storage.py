@@ -74,7 +74,10 @@ def hidden_local_files(root: Path) -> Iterator[Problem]:
 
 
 def _replaced_local_files(root: Path) -> Iterator[Problem]:
-    """The image's `systemd-sysext` lists these files whenever it merges extensions."""
+    """Yield the owner's files in /usr/local that hide those of an extension.
+
+    The image's `systemd-sysext` lists these files whenever it merges extensions.
+    """
     listing = root / "run/strake/extensions/replaced"
     names = listing.read_text(errors="replace").splitlines() if listing.exists() else []
     for path in (f"/usr/local/{name}" for name in names):
@@ -100,7 +103,11 @@ def fat32_usage(header: bytes) -> os.statvfs_result | None:
 
 
 def judge(path: str, usage: os.statvfs_result) -> Problem | None:
-    """A file system is full below 2% and low below 10%, unless that is still a lot."""
+    """Return the problem of a file system that lacks space or inodes, if it does.
+
+    It is full below 2% and low below 10%, unless that is still a lot, such as 10 GiB of a large
+    disk.
+    """
     size, free = usage.f_blocks * usage.f_frsize, usage.f_bavail * usage.f_frsize
     files, free_files = usage.f_files, usage.f_favail
     bytes_left = f"{mebibytes(free)} of {mebibytes(size)} are free"
@@ -168,7 +175,10 @@ def _host_mounts(root: Path) -> list[mounts.Mounted]:
 
 
 def _esp_usage(root: Path) -> os.statvfs_result | None:
-    """The ESP is not mounted for this, because frequent checks would keep it mounted."""
+    """Return the usage of the EFI system partition, or None if it is unknown.
+
+    It is not mounted for this, because frequent checks would keep it mounted.
+    """
     try:
         if any(each.path == _ESP and each.type in _LOCAL for each in mounts.mounted(root)):
             return os.statvfs(f"{root}{_ESP}")
@@ -178,7 +188,7 @@ def _esp_usage(root: Path) -> os.statvfs_result | None:
 
 
 def _prominence(mount: mounts.Mounted) -> tuple[bool, bool, int]:
-    """/mnt and /media only repeat directories of /var."""
+    """Rank the mounts of one device, to choose the name for messages. /mnt and /media come last."""
     return mount.top != "/", mount.path.startswith(("/mnt/", "/media/")), len(mount.path)
 
 

@@ -131,7 +131,11 @@ def unit_problem(
 
 
 def started_long_ago(root: Path) -> Iterator[str]:
-    """systemd makes a link at each start. Asking it about every unit would slow down a login."""
+    """Yield the units that were last started more than `STABLE_S` ago.
+
+    systemd makes a link in /run at each start, whose time is read here. Asking systemd about every
+    unit would slow down a login.
+    """
     with suppress(OSError), os.scandir(f"{root}/run/systemd/units") as entries:
         for entry in entries:
             kind, _, name = entry.name.partition(":")

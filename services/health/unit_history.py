@@ -1,4 +1,4 @@
-"""Why a unit is down: what systemd has written to the journal about it during this boot.
+"""Finds out from this boot's journal whether the owner or a dependency has stopped a unit.
 
 systemd does not record who asked for a job. But it numbers the jobs, and the one that was asked for
 gets a lower number than those that follow from it. With `Requires=db.service` in web.service:

@@ -1,4 +1,10 @@
-"""The units of users who linger, such as rootless containers that start at boot."""
+"""Finds the problems of users' own units, such as rootless containers that start at boot.
+
+Only users who *linger* are checked: `loginctl enable-linger` keeps their systemd running without a
+login. Their units are judged as the system's are. A unit is a problem if it has failed, keeps
+restarting, or is enabled but inactive, although it has not done its job and the user has not
+stopped it. This needs root.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,12 @@
-"""Plans systemd units and networkd files, and the systemctl commands that activate them."""
+"""Plans systemd units and networkd files, and the systemctl commands that activate them.
+
+The steps write the files, enable and disable units, and reload systemd. A config's own unit
+commands, such as `command: start`, are returned separately, because they run last.
+
+For example, a Butane config has app.service with `enabled: true`. The plan writes
+/etc/systemd/system/app.service, enables it, reloads systemd, and starts the boot's targets again,
+which starts app.service. A cloud-config starts a unit only through its `command`.
+"""
 
 from __future__ import annotations
 
@@ -134,6 +142,7 @@ def _commands(units: Iterable[Unit]) -> tuple[Run, ...]:
 
 
 def _corrected(unit: Unit) -> Unit:
+    """Correct a name in `MISSPELLED`, if the config only turns that unit off."""
     if unit.name not in MISSPELLED or _is_wanted(unit):
         return unit
     return replace(unit, name=MISSPELLED[unit.name])

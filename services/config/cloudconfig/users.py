@@ -2,6 +2,10 @@
 
 An account is created only once, so a mistake in it would last. An entry with a misspelled or
 malformed key is therefore skipped. Its SSH keys still apply if the account exists.
+
+The *default user* is `core`, unless the key `user` names another. It gets the top-level SSH keys,
+and the entry `default` in `users` stands for it. A `Record` is one parsed entry. Its `doubts` are
+the keys that could not be understood.
 """
 
 from __future__ import annotations

@@ -1,7 +1,17 @@
-"""Applies configs in a transaction, which is committed only if the machine is healthy afterwards.
+"""Applies the cluster's configs to this machine, and reverts them unless it is healthy afterwards.
 
-The order is a cloud-config's: `bootcmd`, accounts, files, templates, units, `runcmd`. Before each
-change, the undo record says how to take it back.
+fleet gives the machine one config for each group that it is in. Each is a *layer*, and all layers
+are merged. They are applied in a cloud-config's order: `bootcmd`, accounts, files, templates,
+units, `runcmd`. Before each change, the *undo record* on disk says how to take it back.
+
+A path that a config sets is *held*. The store keeps three copies of such a path: the `originals` as
+they were without any config, the `wanted` content, and the content `before` this transaction. When
+no config holds a path any more, its original comes back.
+
+For example, the config of role=web changes /etc/app.conf, which app.service names. The transaction
+saves the old file, writes the new one, and restarts app.service. If the unit fails, or the machine
+loses contact with the cluster, the old file is put back. A unit or a health check that was failing
+before does not count against the config.
 """
 
 from __future__ import annotations
@@ -53,6 +63,8 @@ _IN_DROP_IN = re.compile(r"FLEET_METADATA|EnvironmentFile|ExecStart")
 
 @dataclass(frozen=True, slots=True)
 class _Layer:
+    """The parsed config of one group."""
+
     group: str
     desired: DesiredState
     is_new: bool
@@ -81,6 +93,8 @@ def attempt(request: Request, store: Store, system: System, *, in_cluster: bool 
 
 
 class _Transaction:
+    """One attempt to get from the configs in effect (`_old`) to the requested ones (`_new`)."""
+
     def __init__(self, request: Request, store: Store, system: System, in_cluster: bool) -> None:
         self._store, self._system, self._in_cluster = store, system, in_cluster
         self._old = store.state()
@@ -113,7 +127,9 @@ class _Transaction:
         self._run_scripts(script for script in scripts if script.early)
         desired = self._download(desired)
         created = self._change_accounts(parsed, desired)
-        wanted = draft.build(desired, self._base, created, [each.dest for each in templates])
+        wanted = draft.build(
+            desired, self._base, created, [template.dest for template in templates]
+        )
         templates = [replace(t, dest=wanted.resolve(t.dest, follow=False)) for t in templates]
         changes = self._stage(wanted, templates)
         actions, watched = self._plan_units(parsed, desired, wanted, changes, before)
@@ -186,7 +202,7 @@ class _Transaction:
                     self._new.addresses[name] = known.get(name, "")
             is_new = (layer["group"], layer["digest"]) not in running
             result.append(_Layer(layer["group"], parsed.desired, is_new))
-            self._new.notes += (each.text for each in rules.remarks(parsed.desired) if is_new)
+            self._new.notes += (remark.text for remark in rules.remarks(parsed.desired) if is_new)
         unknown = (name for name, address in self._new.addresses.items() if not address)
         self._new.notes += (
             f"${name} is unknown on this machine, so it is empty" for name in unknown
@@ -271,14 +287,17 @@ class _Transaction:
         return record.users
 
     def _stage(self, wanted: Draft, templates: Sequence[Resource]) -> dict[str, FileCopies]:
-        """Store the copies. Return each path that has to change, with its source."""
+        """Store the wanted and the original copy of each held path.
+
+        Returns each path that has to change, with the copies from which it gets its content.
+        """
         store, previous = self._store, self._store.wanted(self._old)
         self._new.held, self._new.templates = sorted(wanted.held), list(map(asdict, templates))
         self._new.notes += wanted.notes
         wanted.save(self._wanted)
         for path in wanted.held.difference(self._old.held):
             file_copies.copy(store.live.slot(path), store.originals.slot(path))
-        for path in {each["dest"] for each in self._old.templates} & {t.dest for t in templates}:
+        for path in {old["dest"] for old in self._old.templates} & {t.dest for t in templates}:
             if previous.slot(path).exists():
                 file_copies.copy(previous.slot(path), self._wanted.slot(path))
         sources = dict.fromkeys(self._old.held, store.originals)
@@ -295,7 +314,7 @@ class _Transaction:
         }
 
     def _may_set_metadata(self, desired: DesiredState) -> bool:
-        """Return whether a script, or a file of the new configs or the old ones, may do so."""
+        """Return whether a script, or a file of a new or old config, may set fleet metadata."""
         commands = (command.text for script in desired.scripts for command in script.commands)
         held = ((self._wanted, self._new), (self._store.wanted(self._old), self._old))
         return any(map(_NAMES_METADATA.search, commands)) or any(
@@ -349,7 +368,7 @@ class _Transaction:
         self._undo.kernel = kernel.read((*names, *self._old.original_kernel), self._store.live)
         known = self._undo.kernel | self._old.original_kernel
         self._new.original_kernel = {name: known[name] for name in names if name in known}
-        others = self._new.held if includes_all else [each.dest for each in templates]
+        others = self._new.held if includes_all else [template.dest for template in templates]
         self._back_up((*changes, *others))
 
     def _back_up(self, paths: Iterable[str]) -> None:

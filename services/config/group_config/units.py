@@ -1,4 +1,16 @@
-"""Decides which units to stop, restart and start, so that they match a config's files."""
+"""Decides which units to stop, restart and start when the cluster's config of a machine changes.
+
+- A unit that the config enables or starts must run. One that it masks, disables or stops must not.
+- A running unit is restarted if its unit file or a drop-in changes. A unit of the config is also
+  restarted if a file changes whose path it names.
+- A unit that the config no longer mentions goes back to the state that it had before.
+
+For example, the config has app.service, with `EnvironmentFile=/etc/app.env`. A revision that
+changes only /etc/app.env restarts app.service. A revision without the unit stops it.
+
+A `draft` is the machine's files as the new config wants them, and `draft.held` lists the paths that
+the config sets. `live` is the files as they are now.
+"""
 
 from __future__ import annotations
 
@@ -156,9 +168,11 @@ def actions(
     """Decide what to do with each unit.
 
     Args:
+        old: the config that is in effect.
         changed: the result of `affected`.
         gone: those of them that will be masked or no longer exist.
         commanded: the units that have a command in a config that is new to the machine.
+        states: the present properties of each unit, from `systemctl show`.
     """
     result = Actions()
     released = {
@@ -208,7 +222,7 @@ def _commands(
 def _with_service(name: str, states: Mapping[str, UnitState]) -> list[str]:
     """Add the running service of a socket: systemd refuses to restart the socket alone."""
     triggered = states[name].get("Triggers", "").split() if name.endswith(".socket") else []
-    return [name, *(each for each in triggered if each in states and is_running(states[each]))]
+    return [name, *(unit for unit in triggered if unit in states and is_running(states[unit]))]
 
 
 def reload_commands(paths: Iterable[str]) -> list[tuple[str, ...]]:

@@ -1,4 +1,11 @@
-"""Finds files and links that nothing on the machine reads, or that their users cannot use."""
+"""Finds files and links that nothing on the machine reads, or that their users cannot use.
+
+For example, /etc/cron.d/backup has no effect, because the image has no cron, and
+/etc/sysctl.d/tuning has none, because its name does not end in .conf.
+
+In the checks, `setup` is the machine after provisioning, real or simulated. `setup.intent` has the
+paths that the config sets, and `setup.texts` has the contents of its files.
+"""
 
 from __future__ import annotations
 
@@ -135,6 +142,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _why_unread(path: str, setup: ProvisionedMachine) -> str:
+    """Return why nothing on the machine reads a file, or "" if something may."""
     machine = setup.machine
     places = [path, *map(str, PurePosixPath(path).parents)][:-2]
     for prefix, name in _DAEMON_USERS.items():

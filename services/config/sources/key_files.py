@@ -1,6 +1,11 @@
 """Parses NetworkManager's connection profiles; see nm-settings-keyfile(5).
 
 A note names each key that is not translated, but never its value, which may be a password.
+
+Each file becomes a `Link`, which is later written as files for systemd-networkd. For example, a
+file with `type=ethernet`, `interface-name=ens3`, `method=manual` and
+`address1=192.0.2.5/24,192.0.2.1` becomes the link ens3, with that address and a default route
+through 192.0.2.1. A file that cannot be translated has no effect, and its note says why.
 """
 
 from __future__ import annotations

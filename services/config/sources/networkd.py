@@ -2,6 +2,10 @@
 
 The files last until the next reboot. They sort after the user's files and before the image's
 default, which handles every interface that needs only DHCP or router advertisements.
+
+For example, eth0 and eth1 in the bond bond0 give zy-bond0.netdev, zy-bond0.network, and a .network
+file with `Bond=bond0` for each member. In the code, the `uppers` of a link are the bonds, bridges
+and VLANs that are built on it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Hold back Ctrl-C and its relatives, during steps that must not stop halfway."""
+"""Hold back SIGINT, SIGTERM and SIGHUP during steps that must not stop halfway.
+
+A signal that arrives in an `uninterrupted` block is remembered. It takes effect at the next call of
+`resume`, which comes before the next step.
+"""
 
 from __future__ import annotations
 

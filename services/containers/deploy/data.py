@@ -1,8 +1,15 @@
-"""Where a deployment's data is, and what that means for its instances. There is no I/O.
+"""Finds the hosts with a deployment's data, and the volumes to copy. There is no I/O.
 
-A volume has one current copy, on the host that the record names. An instance
-goes to that host, or the volumes go with it, and what stays behind is an outdated copy.
-gear does not copy directories of the host, but remembers those that containers have written to.
+The deployment's stored *record* names the host that has the current copy of each volume. An
+instance starts on that host. If the user chooses another host, its volumes are copied there, and
+what stays behind is an *outdated copy*. gear does not copy directories of the host, but the record
+remembers those that containers have written to.
+
+For example, db-1 has the volume pgdata on host1. `--move db-1=host2` gives a `Transfer` of pgdata
+from host1. Afterwards the record names host2, and lists host1's pgdata as an outdated copy, which a
+move back may overwrite. If host2 had a pgdata of its own, the move would be refused.
+
+In this module, a `key` is a machine ID, and `sites` are the machines on which instances may run.
 """
 
 from __future__ import annotations
@@ -29,7 +36,10 @@ class Transfer(NamedTuple):
     volume: str
     source: SurveyedHost
     is_tracked: bool = True
-    """False for a volume that the deployment only reads. Each host may have one of its own."""
+    """Whether the record follows the volume to its new host.
+
+    It does not for a volume that the deployment only reads. Each host may have one of its own.
+    """
 
 
 def may_use(wanted: Description, deployed: Description, volume: str) -> bool:
@@ -49,12 +59,14 @@ def may_use(wanted: Description, deployed: Description, volume: str) -> bool:
 
 @dataclass
 class Data:
-    """The data that the surveyed machines have, for a description whose instances are chosen."""
+    """The data that the hosts have reported, for a deployment whose instances are chosen."""
 
     wanted: Description
     record: Record
     machines: Mapping[str, SurveyedHost]
+    """What each host has reported, by machine ID."""
     overrides: Collection[str] = ()
+    """The flags with which the user overrides refusals, such as `--use-outdated`."""
 
     def volumes_of(self, instance: Instance) -> list[str]:
         """Return an instance's volumes, including its own that only another version mounts."""
@@ -81,7 +93,11 @@ class Data:
         return found
 
     def hosts_with(self, volume: str) -> list[str]:
-        """Return the machines with a volume's current data. Several never agreed on one copy."""
+        """Return the machines that have a volume's current data.
+
+        There are several if hosts have different volumes of this name, and none is known to be the
+        current one.
+        """
         holders = [key for key, machine in self.machines.items() if volume in machine.volumes]
         if recorded := [key for key in holders if (key, volume) in self.record.current_hosts]:
             return recorded
@@ -126,7 +142,7 @@ class Data:
         return found
 
     def transfers(self, instance: Instance) -> list[Transfer]:
-        """Return the volumes that are not on an instance's host. Raises Conflict."""
+        """Return the volumes that must be copied to an instance's host. Raises Conflict."""
         target, found = self.machines[instance.on], list[Transfer]()
         was_on = [other.on for other in self.record.deployed.instances if other.id == instance.id]
         for volume in self.volumes_of(instance):
@@ -206,7 +222,7 @@ class Data:
                 yield from self._volume_warnings(volume, self.machines[instance.on])
 
     def settled(self) -> Record:
-        """Return the record with the hosts of the data that the survey has found."""
+        """Return the record, corrected to say where the hosts really have the data."""
         current_hosts = set(self.record.current_hosts)
         names = {name for instance in self.wanted.instances for name in self.volumes_of(instance)}
         for key, mount in self._written_mounts():
@@ -249,6 +265,7 @@ class Data:
                 )
 
     def _may_have(self, key: str, volume: str) -> bool:
+        """Return whether a machine has a volume, or has not been asked."""
         return key not in self.machines or volume in self.machines[key].volumes
 
     def _volume_warnings(self, volume: str, machine: SurveyedHost) -> Iterator[str]:
@@ -272,6 +289,7 @@ class Data:
                     yield f"the volume {volume} is gone from {self._labels([key])}"
 
     def _check_transfer(self, instance: Instance, volume: str, source: SurveyedHost) -> None:
+        """Raise Conflict if another container uses the volume, or the copy would destroy data."""
         target, owned = self.machines[instance.on], self.record.containers
         for machine in (source, target):
             for mount in machine.mounts:

@@ -1,4 +1,12 @@
-"""The model of a deployment: its components, their links and their instances."""
+"""The model of a deployment: its components, their links and their instances.
+
+A *component* is an entry in the list `Containers` of a deployment file, or a service of a Compose
+file. An *instance* is one container that is made from it. For example, `{"Name": "web", "Image":
+"nginx", "Count": 2}` is the component web, with the instances web-1 and web-2.
+
+A description comes from the user's file. gear adds the instances with their hosts and ports, and
+stores the result on those hosts, in the deployment's *record*.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +50,9 @@ class LinkRule(NamedTuple):
     ports: Mapping[int, int]
     """For each internal port, its port in the linking container, or 0. Empty means all ports."""
     non_local: bool = False
+    """Whether the link's addresses start at 192.168.1.1, and not at 127.0.0.1."""
     match_port: bool = False
+    """Whether each target gets its own address, so that it can keep its port number."""
 
 
 class Build(NamedTuple):
@@ -65,20 +75,23 @@ class MountedFile(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Component:
-    """An element of `Containers`, which stands for `count` instances."""
+    """A container of a deployment file, or a Compose service. It has `count` instances."""
 
     template: Container
+    """The container from which each instance is made."""
     count: int = 1
     links: tuple[LinkRule, ...] = ()
     variables: Variables = field(default_factory=dict)
     affinity: str = ""
+    """`distribute` moves running instances, to keep them spread over the hosts."""
     fleet_options: tuple[str, ...] = ()
+    """Lines for the section `[X-Fleet]` of each instance's unit."""
     states_isolation: bool = False
     """Whether the file has the field `Isolate`."""
     depends_on: tuple[str, ...] = ()
     """The components that start first, besides those that it links to."""
     is_job: bool = False
-    """Whether it is a release step, which runs to its end and is not installed."""
+    """Whether it runs once to its end and is not installed, as a database migration does."""
     pull: bool = False
     """Whether each deployment asks the registry for the image's tag."""
     environment_files: tuple[str, ...] = ()
@@ -92,6 +105,7 @@ class Component:
     # These fields concern only one run, and are not stored.
     build: Build | None = None
     create_paths: tuple[str, ...] = ()
+    """The host's directories that are created if they are missing."""
     mounted_files: tuple[MountedFile, ...] = ()
     filled_paths: tuple[str, ...] = ()
     """The project's directories that have files on the machine that runs the command."""
@@ -124,7 +138,10 @@ class Instance:
     id: str
     component: str
     on: str = ""
-    """A host. In files it is a locator, and in plans and records a machine ID."""
+    """Its host, or "" if none has been chosen yet.
+
+    A file has a name such as `core@host1` here. A plan and a record have the host's machine ID.
+    """
     ports: tuple[PortMapping, ...] = ()
     variables: Variables = field(default_factory=dict)
     """Variables besides those of the component."""
@@ -134,13 +151,16 @@ class Instance:
 
 @dataclass(frozen=True, slots=True)
 class Description:
+    """A whole deployment: its components by name, and the instances that are known so far."""
+
     components: Mapping[str, Component] = field(default_factory=dict)
     instances: tuple[Instance, ...] = ()
     id_prefix: str = ""
+    """The start of each instance's name, such as `shop-` for shop-web-1."""
     randomize_ids: bool = False
     name: str = ""
     one_host: bool = False
-    """Whether all instances stay together."""
+    """Whether all instances stay on one host, as those of a Compose project do."""
     external_volumes: frozenset[str] = frozenset()
     """The volumes that must exist already. This concerns only one run, and is not stored."""
     own_volumes: frozenset[str] = frozenset()
@@ -149,12 +169,14 @@ class Description:
     """The services of other profiles, whose containers are left alone. This is not stored."""
 
     def instance_id(self, component: str, suffix: object) -> str:
+        """Return an instance's name, such as `shop-web-1`. A name that is too long is shortened."""
         ending = f"-{suffix}"
         stem = shortened(self.id_prefix + component, MAX_LENGTH - len(ending))
         # Instances are recognized by the prefix, so a name that loses it must stay invalid.
         return (stem if stem.startswith(self.id_prefix) else self.id_prefix + component) + ending
 
     def fixed_addresses(self, network: str) -> set[str]:
+        """Return the IP addresses that the file assigns in a network."""
         joined = (
             joined_network
             for component in self.components.values()

@@ -1,6 +1,8 @@
-"""The fleet units of a deployment: one for each instance, and one that holds the record.
+"""Writes the fleet units of a deployment, for `gear deploy --fleet`. There is no I/O.
 
-There is no I/O.
+Each instance gets a service that runs podman, such as web-1.service. One more unit, such as
+gear-deployment-shop.target, never runs. It only stores the deployment's *record*, which has its
+current and previous version.
 """
 
 from __future__ import annotations
@@ -25,7 +27,10 @@ from services.containers.units.options import UID_COUNT
 from services.fleet.client import dns_label
 
 FIRST_UIDS = range(0x78000000, 0x7FFE0000, UID_COUNT)
-"""The upper half of the range from which `gear install --isolate` takes the lowest free part."""
+"""The host's UIDs at which the user namespace of an isolated unit can start.
+
+They are the upper half of the range whose lowest free part `gear install --isolate` takes.
+"""
 SINGLE_WRITER = "SingleWriter=true"
 _RECORD_UNIT = re.compile(r"gear-deployment-(.+)\.target")
 _CHUNK_CHARS = 1000

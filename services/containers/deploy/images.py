@@ -1,4 +1,9 @@
-"""Decide which image each host runs, and bring it there before any container is changed."""
+"""Decide which image each host runs, and bring it there before any container is changed.
+
+For example, the user has built `localhost/app` on host1, and later again on host2. Both hosts then
+run host2's newer image, which is copied to host1. An image that no host has is copied from this
+machine if it was built here, and is otherwise pulled from its registry.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +25,7 @@ class ImageSource(NamedTuple):
     machine: SurveyedHost
     name: str
     id: str = ""
-    """It is empty if the image has to be pulled."""
+    """The image's ID. It is empty if the image has to be pulled."""
     source: Host | None = None
     """The host to copy it from."""
     built: bool = False
@@ -46,7 +51,9 @@ def supply(
         for other in machines
         if name in other.images and other.architecture == machine.architecture and "@" not in name
     ]
-    image, host = max(others, key=lambda it: (it[0].built, it[0].created), default=(None, None))
+    image, host = max(
+        others, key=lambda pair: (pair[0].built, pair[0].created), default=(None, None)
+    )
     if pull and not (image and image.built) and not name.startswith("localhost/"):
         return ImageSource(machine, name, own.id if own else "", fresh=True)
     if own and not (image and image.built and (True, image.created) > (own.built, own.created)):

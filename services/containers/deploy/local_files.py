@@ -23,7 +23,15 @@ def read_text(path: Path, limit: int) -> str:
 
 
 def with_copies(component: Component, deployed: Component | None, *, is_remote: bool) -> Component:
-    """Return a component that has copies of the mounted files which its host cannot use."""
+    """Return a component in which copies replace the mounted files that its host cannot use.
+
+    A file such as ./nginx.conf exists only on the machine that runs the command. For another host,
+    its content is sent along, and is mounted as a podman secret.
+
+    Args:
+        deployed: the component as it runs now, if it does.
+        is_remote: whether its host is another machine than this one.
+    """
     had = {secret.path for secret in deployed.template.settings.secrets} if deployed else set()
     copied = [
         file
@@ -43,7 +51,7 @@ def with_copies(component: Component, deployed: Component | None, *, is_remote: 
 
 
 def _copy(file: MountedFile) -> dict[str, Any]:
-    """Return a file as a secret. Unless it is one, the same users can read the copy."""
+    """Return the JSON of a secret with a file's content. An ordinary file keeps its readers."""
     data = _read_bytes(Path(file.source), MAX_SECRET_BYTES, "put it into a volume")
     secret = {"Name": file.path, "Data": base64.b64encode(data).decode()}
     status = os.stat(file.source)
@@ -71,8 +79,10 @@ def _read_bytes(path: Path, limit: int, hint: str = "") -> bytes:
 
 @dataclass
 class LocalFiles:
+    """Reads files by paths that are relative to a deployment file."""
+
     directory: Path | None
-    """That of the deployment file. One from a URL has none, and may read no local files."""
+    """The deployment file's directory. One from a URL has none, and may read no local file."""
     warnings: list[str] = field(default_factory=list)
 
     def path(self, name: str) -> Path:

@@ -1,4 +1,23 @@
-"""Deploy to a fleet cluster. fleet chooses the machines, and links follow DNS."""
+"""Deploy to a fleet cluster, for `gear deploy --fleet`.
+
+Each instance of a container, such as web-1, becomes one fleet unit. fleet chooses its machine, and
+a link finds its target through DNS. The deployment's *record* has its current and previous version,
+and is stored in one more unit. Its *claims* are the further units that belong to the deployment,
+such as those of a run that was killed. The rules are:
+
+1. New units are claimed before they are created, so that the next run can clean up.
+2. Units are created or replaced in start order, and each must become healthy before the next.
+3. Unwanted units are deleted last, unless a new one needs their ports or may get their data.
+4. If a step fails, all steps that have begun are undone.
+5. But a unit that can write data is not stopped just because it is slow: it may be migrating a
+   database. Nothing is undone then, and the error is `Slow`.
+
+For example, a file changes the images of db-1, which has a volume, and of web-1, which links to it.
+If the new web-1 exits, both get their old units back. If the new db-1 still runs at the timeout,
+but is not healthy, it keeps running, and web-1 stays as it was.
+
+In this module, `order` is the user's request, and `wanted` is the deployment that should run.
+"""
 
 from __future__ import annotations
 
@@ -35,6 +54,8 @@ _MAX_UNIT_BYTES = 1_400_000
 
 
 class _Step(NamedTuple):
+    """What happens to one instance. `text` is its new unit file."""
+
     action: Action
     id: str
     text: str = ""
@@ -48,7 +69,7 @@ class _Step(NamedTuple):
 
 
 def deploy(order: DeployRequest, say: Progress, cluster: FleetCluster | None = None) -> Report:
-    """Carry out an order. On any error but `Slow`, the cluster gets back the units that it had."""
+    """Carry out a request. On any error but `Slow`, the cluster gets back its earlier units."""
     if order.description.one_host:
         raise Invalid("--fleet supports neither Compose files nor OneHost", "name a host instead")
     order = replace(order, timeout=order.timeout or DEFAULT_TIMEOUT_S)
@@ -70,6 +91,7 @@ def deploy(order: DeployRequest, say: Progress, cluster: FleetCluster | None = N
 
 
 def _find_record(order: DeployRequest, units: Mapping[str, Unit]) -> Record:
+    """Return the record of the deployment that the request means, or a new record."""
     stored = []
     for unit_name, unit in units.items():
         if name := fleet_unit.deployment_of(unit_name):
@@ -127,7 +149,10 @@ def _check_size(wanted: Description, record: Record) -> None:
 
 
 def _renamed_volumes(wanted: Description, deployed: Description) -> Iterator[Facts]:
-    """fleet may put a new unit on any machine, away from the data of one that it replaces."""
+    """Yield the facts about each new instance that has a volume's path of one that goes away.
+
+    fleet may put the new unit on any machine, away from the data of the one that it replaces.
+    """
 
     def written(description: Description, others: Description) -> dict[str, str]:
         ids = {instance.id for instance in others.instances}
@@ -152,6 +177,7 @@ def _renamed_volumes(wanted: Description, deployed: Description) -> Iterator[Fac
 def _steps(
     wanted: Description, record: Record, units: Mapping[str, Unit], domain: str
 ) -> list[_Step]:
+    """Return a step for each instance, in start order, and then the deletions."""
     owned = {name for _, name in record.containers if fleet_unit.name_of(name) in units}
     used_uids = {fleet_unit.first_uid(unit.text) for unit in units.values()}
     free_uids = (uid for uid in fleet_unit.FIRST_UIDS if uid not in used_uids)
@@ -194,6 +220,8 @@ def _roll_out(
     units: Mapping[str, Unit],
     say: Progress,
 ) -> None:
+    """Apply the steps and save the record, by the rules at the top of this module."""
+
     def save(version: Record) -> None:
         name = fleet_unit.record_name(record.name)
         if version.current or version.claims:

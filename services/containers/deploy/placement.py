@@ -1,6 +1,14 @@
 """Decide which instances exist, and give each a host and its ports. There is no I/O.
 
-What is deployed stays as it is wherever the description allows that.
+Callers use `choose_instances`, `assign_hosts` and `assign_ports`, in this order. What is deployed
+stays as it is wherever the description allows that. Instances that share a volume or a network form
+a `Group`, which stays on one host.
+
+For example, web-1 runs on host1 with port 4000, and the count of web rises to 2. web-1 keeps its
+host and port. web-2 goes to host2, which has the fewest instances of web, and gets the lowest free
+port there from 4000 up.
+
+A *site* is a host, or a whole fleet cluster. An instance's `on` is the key of its site.
 """
 
 from __future__ import annotations
@@ -25,9 +33,9 @@ from services.containers.model.container import DNS_PORT, Port
 from services.containers.model.names import check_name
 
 _EXTERNAL_PORTS = tuple(port for port in range(4000, 30000) if port not in (4001, 7001))
+"""As for `gear install`, these leave out etcd's legacy ports."""
 _CLUSTER_PORTS = range(20000, 30000)
 """fleet does not know the ports of containers on its machines, which start at the low end."""
-"""As for `gear install`, these leave out etcd's legacy ports."""
 
 
 class Site(NamedTuple):

@@ -1,4 +1,15 @@
-"""Compare a placed description with what the hosts run, and list the steps. There is no I/O."""
+"""Compare the wanted deployment with what the hosts run, and list the steps. There is no I/O.
+
+Each instance has its host and ports already. It gets one step, and so does each container that has
+to go. For example, the hosts run db-1, web-1 and web-2. The file now has a new image for web, and a
+count of 1. The steps are KEEP for db-1, UPDATE for web-1, and DELETE for web-2.
+
+The *record* is what gear has stored about the last deployment. It tells which containers belong to
+the deployment, and which variables and links the user has added by hand, which are kept.
+
+A machine's `level` is the version of its gear's API. A host below level 3 is not sent the fields
+that it would refuse.
+"""
 
 from __future__ import annotations
 
@@ -33,15 +44,19 @@ _SETTINGS = {
 
 
 class Action(Enum):
+    """What a step does to its container."""
+
     KEEP = "keep"
     CREATE = "create"
     UPDATE = "update"
     RELINK = "relink"
+    """Change only its links, without a restart."""
     START = "start"
     RESTART = "restart"
     MOVE = "move"
     DELETE = "delete"
     RUN = "run"
+    """Run a release step, such as a migration, to its end."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,11 +74,14 @@ class Step:
     source: SurveyedHost | None = None
     """For MOVE, the machine that the container leaves. A DELETE step removes it there."""
     reasons: Sequence[str] = ()
+    """What differs from the installed container, such as `ports` or `variables`."""
     transfers: Sequence[Transfer] = ()
+    """The volumes that are copied from another host first."""
     is_job: bool = False
     """Whether the container is a release step, which is not installed."""
     create_paths: Sequence[str] = ()
     overrides: Collection[str] = ()
+    """The flags with which the user overrides refusals, such as `--allow-empty`."""
     keeps_image: bool = False
     """Whether the image is asked for by its ID, because its tag names one that was rejected."""
 
@@ -82,7 +100,11 @@ class Step:
 
     @property
     def upcoming(self) -> Container:
-        """The container, with its data's places and the volumes that its image has had so far."""
+        """The container as it will be installed, as far as that is known.
+
+        It has the directories to which its data paths lead through symbolic links, and the volumes
+        that its image has declared so far.
+        """
         old = self.before or (self.source and self.source.containers[self.name])
         places = tuple(
             (source, self.machine.places[source])
@@ -372,6 +394,7 @@ def _holder(step: Step, holders: Sequence[SurveyedHost], record: Record) -> Surv
 
 
 def _compared(step: Step, holder: SurveyedHost | None, network: Network) -> Step:
+    """Return the step with the action that follows from the container that `holder` has."""
     if not holder:
         return step
     old, old_variables, running, _, pending = holder.containers[step.name]

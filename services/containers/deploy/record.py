@@ -1,6 +1,11 @@
-"""What is stored about a deployment, and how a file finds its record. There is no I/O.
+"""The *record* of a deployment, which is all that gear stores about it. There is no I/O.
 
-Each of a deployment's hosts has a copy, so the command works from any machine.
+A record has the current and the previous version of the deployment, and says which hosts have its
+containers and data. Each of those hosts has a copy, so the command works from any machine. This
+module also merges such copies, and finds the record that a deployment file belongs to.
+
+A machine is always given by its machine ID. For example, after the volume pgdata has moved from
+machine A to B, `current_hosts` has (B, "pgdata"), and `copies` has (A, "pgdata").
 """
 
 from __future__ import annotations
@@ -26,13 +31,13 @@ class Contact(NamedTuple):
     """How a machine is reached."""
 
     locator: str
-    """For gear."""
+    """The name by which gear connects to it, such as `core@host1`."""
     address: str
-    """For the links from other hosts."""
+    """The address that links from other hosts use."""
 
 
 class DataMount(NamedTuple):
-    """Where an instance has kept the data of one of its paths. The source has no links."""
+    """Where an instance has kept the data of a path. `source` has no symbolic links."""
 
     instance: str
     path: str
@@ -52,6 +57,8 @@ class Revision:
 
 @dataclass(frozen=True, slots=True)
 class Record:
+    """The stored state of one deployment."""
+
     name: str
     id: str = field(default_factory=lambda: os.urandom(8).hex())
     """Tells apart two deployments that were made under one name on different hosts."""
@@ -62,21 +69,29 @@ class Record:
     contacts: Mapping[str, Contact] = field(default_factory=dict)
     """By machine."""
     claims: frozenset[tuple[str, str]] = frozenset()
-    """Machines and containers that an unfinished run may have left, besides those of `current`."""
-    copies: frozenset[tuple[str, str]] = frozenset()
-    """Machines and volumes that a move has left behind. Another move may overwrite them."""
-    current_hosts: frozenset[tuple[str, str]] = frozenset()
-    """Machines and the volumes or directories whose current data they have, also after a removal.
+    """The containers that belong to the deployment besides those of `current`, as (machine, name).
 
-    An older gear drops this field. The volumes that containers mount then take its place."""
+    A run lists its containers here before it creates them, so that the next run can remove them if
+    this one is killed.
+    """
+    copies: frozenset[tuple[str, str]] = frozenset()
+    """The outdated volumes that moves have left, as (machine, volume). They may be overwritten."""
+    current_hosts: frozenset[tuple[str, str]] = frozenset()
+    """Where the current data is, as (machine, volume or directory), even after `--remove`.
+
+    An older gear drops this field. The volumes that containers mount then take its place.
+    """
     former: frozenset[str] = frozenset()
-    """The components that have left that data, if the deployment has no containers."""
+    """If the deployment has no containers any more, the components whose data is left."""
     origin: str = ""
     """The file that was last deployed."""
     mounts: frozenset[DataMount] = frozenset()
-    """They outlast their containers. A run that has failed may leave several for one path."""
+    """Where each instance has kept its data, even if it has been deleted.
+
+    A run that has failed may leave several entries for one path.
+    """
     former_places: frozenset[tuple[str, str]] = frozenset()
-    """Machines and the volumes or directories that another place has replaced."""
+    """The volumes and directories that data has moved away from, as (machine, source)."""
     own_volumes: frozenset[str] = frozenset()
     """The named volumes that a Compose file has declared, and that are not external."""
     rejected_images: frozenset[str] = frozenset()

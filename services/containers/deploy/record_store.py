@@ -1,4 +1,8 @@
-"""Keep the hosts' copies of a record up to date while a deployment runs."""
+"""Keep the hosts' copies of a deployment's record up to date while `gear deploy` runs.
+
+The record says where the deployment's containers and volumes are. Each save raises its serial
+number, so that a later command can tell which host has the newest copy.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +17,8 @@ from services.containers.deploy.survey import SurveyedHost, each
 
 @dataclass
 class RecordStore:
+    """The record of one deployment, and the machines that get a copy of it, by machine ID."""
+
     client: Client
     machines: Mapping[str, SurveyedHost]
     record: Record

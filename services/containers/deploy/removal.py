@@ -1,4 +1,11 @@
-"""Remove the volumes of a deployment whose containers are gone."""
+"""Remove a deployment's volumes, for `gear deploy --remove --volumes` and `gear delete --volumes`.
+
+A volume is removed if the Compose file has declared it as its own, or if gear has named it after a
+container. External volumes stay, and so do those that a container outside the deployment mounts.
+
+The deployment's stored record says which hosts have its volumes, including the outdated copies that
+moves have left.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +26,7 @@ _Volumes = list[tuple[SurveyedHost, str]]
 def choose_volumes(
     order: DeployRequest, record: Record, machines: Mapping[str, SurveyedHost], say: Progress
 ) -> _Volumes:
-    """Return the volumes that only this deployment has, and name both them and the others."""
+    """Return the volumes that only this deployment has. Tell the user which go and which stay."""
     declared = (
         record.own_volumes | order.description.own_volumes
     ) - order.description.external_volumes

@@ -1,4 +1,24 @@
-"""Carry out a plan's steps, and take the hosts back to where they were if one fails."""
+"""Carry out a plan's steps, and take the hosts back to where they were if one fails.
+
+A step creates, updates, moves or deletes one container on one host. A *component* is an entry of
+the deployment file, such as web for the containers web-1 and web-2. The rules are:
+
+1. A component changes after those that it depends on. Its new containers start together, and its
+   existing ones are replaced one at a time.
+2. Each container is normally checked before the next one changes. But a Compose service may exit
+   until its peers are up, so it can be started *unattended*. It is then checked when another
+   service depends on it, or at the end.
+3. Unwanted containers are deleted last, unless a new one needs their port, address or name.
+4. After a failure, the caller calls `undo`. The exception is `Slow`: a container that can write
+   data still runs, but is not healthy yet. It may be migrating a database, so nothing is undone.
+
+For example, a plan moves db-1 from host1 to host2, and updates web-1. gear stops db-1, copies its
+volume, starts it on host2, and replaces web-1. If the new web-1 exits, `undo` deletes db-1 on
+host2, copies the volume back with all new writes, and restores db-1 and then web-1.
+
+A *release step* is a command that runs once before a new version starts, such as a migration. It
+cannot be undone. The code calls one that is a component of its own a job.
+"""
 
 from __future__ import annotations
 
@@ -37,6 +57,7 @@ class Rollout:
 
     client: Client
     store: RecordStore
+    """Saves the deployment's record, which says where its containers and volumes are."""
     deployed: Description
     """What ran before."""
     wanted: Description
@@ -45,6 +66,7 @@ class Rollout:
     is_rollback: bool
     """If so, images are named by ID, and no release step runs."""
     relocations: Relocations
+    """Compares the data that the user has copied to a new place with its original."""
     timeout: int = 0
     """How long to wait for each container, if the user has said so."""
     _compared: set[tuple[str, DataPlace]] = field(default_factory=set, init=False)
@@ -57,9 +79,11 @@ class Rollout:
     _out_of_use: set[_Place] = field(default_factory=set, init=False)
     """The existing containers that no longer run their old version."""
     _arrived: dict[_Place, Transfer] = field(default_factory=dict, init=False)
+    """The volumes that have been copied, by their new host and their name."""
     _released: set[str] = field(default_factory=set, init=False)
     """The components whose release step has begun."""
     _creating: dict[SurveyedHost, threading.Lock] = field(default_factory=dict, init=False)
+    """A lock for each machine, which is held while a container is created there."""
     _healthy: set[str] = field(default_factory=set, init=False)
     """The services that have passed their checks in this run."""
     _has_failed: bool = field(default=False, init=False)
@@ -367,6 +391,7 @@ class Rollout:
                 self.say(f"warning: {warning}")
 
     def _bring(self, transfer: Transfer, target: SurveyedHost) -> None:
+        """Stop the users of a volume, copy it to `target`, and record where it is now."""
         volume, source, is_tracked = transfer
         for machine in (source, target) if is_tracked else ():
             for name, installed in reversed(machine.containers.items()):
@@ -457,7 +482,12 @@ class Rollout:
         return warnings
 
     def _verify(self, **steps_by_role: Sequence[Step]) -> list[str]:
-        """Have the hosts check containers, and return their warnings. See `verify_route`."""
+        """Have the hosts check containers, and return their warnings.
+
+        Each keyword is a role that says how strict the check is. For example, a container in
+        `Started` must not exit, one in `Affected` may restart, and one in `Others` gets at most a
+        warning. `verify_route` lists all roles.
+        """
 
         def verify(machine: SurveyedHost) -> list[str]:
             body = {
@@ -479,7 +509,7 @@ class Rollout:
         return {"timeout": str(self.timeout)} if self.timeout else {}
 
     def _clearing(self, step: Step) -> Callable[[Step], None] | None:
-        """Return what gets a changed container out of the way of the old ones, if it is in it."""
+        """Return the function that deletes or stops a new container for the undo, if any must."""
         if step in self._created or any(
             _takes_endpoint(step, machine, machine.containers[name].container)
             for machine, name in self._touched
@@ -513,6 +543,7 @@ class Rollout:
     def _bring_back(
         self, transfer: Transfer, target: SurveyedHost, running: Sequence[Step]
     ) -> None:
+        """Copy a moved volume back. `running` are the steps that could not be stopped."""
         volume, source, _ = transfer
         self.say(f"undo: copy the volume {volume} back from {target.host} to {source.host}")
         try:
@@ -529,6 +560,7 @@ class Rollout:
             ) from error
 
     def _restore(self, machine: SurveyedHost, name: str) -> None:
+        """Install a container again as it was before this run."""
         container, variables, running, history, _ = machine.containers[name]
         was_replaced = any((step.machine, step.name) == (machine, name) for step in self._changed)
         self.say(f"undo: restore {name} on {machine.host}")

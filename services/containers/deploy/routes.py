@@ -1,4 +1,15 @@
-"""A host's side of a deployment: it reports what it has, and keeps a copy of the record."""
+"""The API routes that a host offers to `gear deploy`. The command decides, and the host responds.
+
+There are three groups:
+
+1. `survey` and `inspect` report what the host has.
+2. `check` refuses containers that could not start, and `pull` gets their images.
+3. `save` and `forget` keep the host's copy of the *record*, which is the JSON document that says
+   where the deployment's containers and volumes are.
+
+While a command changes a deployment, it holds a *lease*: a lock that expires unless it is renewed,
+so that a killed command does not block the next one for long.
+"""
 
 from __future__ import annotations
 
@@ -263,7 +274,11 @@ def release_lease(request: Request) -> Response:
 
 @contextmanager
 def _maintaining_holds(request: Request, path: Path, document: object) -> Iterator[None]:
-    """The lock may be taken for minutes, so it is awaited only if the record's images change."""
+    """After the block changes a record, keep `podman image prune` away from the record's images.
+
+    That needs the lock for containers, which another change may hold for minutes. So it is taken
+    only if the record's images change.
+    """
     if deployments.deployed_images(_document(path)) == deployments.deployed_images(document):
         yield
     else:
@@ -272,6 +287,7 @@ def _maintaining_holds(request: Request, path: Path, document: object) -> Iterat
 
 
 def _pending(container: Container) -> Iterator[str]:
+    """Yield the reasons why a container needs a restart, even if its settings stay the same."""
     variables = store.find_variables(container.environment_id) or {}
     if is_unfinished(container, variables) or network.process_of(canary_name(container.name)):
         yield "unfinished change"
@@ -284,7 +300,7 @@ def _pending(container: Container) -> Iterator[str]:
 
 
 def _leases_locked() -> AbstractContextManager[int]:
-    """The lock for containers will not do, because a change may hold it for minutes."""
+    """Lock the leases. The lock for containers will not do: a change may hold it for minutes."""
     return locks.held(paths.real(_LEASES))
 
 
@@ -344,7 +360,7 @@ def _image(name: str) -> dict[str, Any] | None:
 
 
 def _unix_ns(timestamp: str) -> int:
-    """Hosts compare these times, and `datetime` alone would cut them to microseconds."""
+    """Return a Unix time in nanoseconds. `datetime` alone would cut it to microseconds."""
     if not (match := re.fullmatch(r"(.{19})\.?([0-9]{0,9})(.+)", timestamp)):
         return 0
     seconds = int(datetime.fromisoformat(match[1] + match[3]).timestamp())

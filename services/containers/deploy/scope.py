@@ -1,4 +1,13 @@
-"""Find the deployment that an order is about, and reach every machine that it involves."""
+"""Find the deployment that a request means, and contact every machine that it involves.
+
+Each host of a deployment stores its *record*, which names all of its hosts. So the user needs to
+name only one. For example, shop runs on host1 and host2, and the user runs `gear deploy shop.json
+host1`. gear finds the record on host1, and contacts host2 too, to move its instances away. If host2
+does not respond, the command fails. With `--abandon host2`, it goes on, and warns of the containers
+and data that stay there.
+
+In this module, `order` is the user's request, and a `key` is a machine ID.
+"""
 
 from __future__ import annotations
 
@@ -19,16 +28,20 @@ from services.containers.deploy.survey import Survey, SurveyedHost
 
 
 class Scope(NamedTuple):
+    """The deployment and the machines that one command works on."""
+
     survey: Survey
+    """What the machines have reported."""
     stored: Record
     """The newest copy of the record, or a new record."""
     record: Record
-    """The same, but it also claims the containers that the deployment takes over."""
+    """The same record, with the existing containers that the deployment takes over added."""
     wanted: Description
-    """With a machine ID, or nothing, in each instance's `on`."""
+    """The deployment to run. Each instance's `on` is a machine ID, or empty."""
     sites: Sequence[str]
     """The machines on which instances may run."""
     moves: Mapping[str, str]
+    """The machine that `--move` names for each instance."""
     warnings: Sequence[str]
     lost: Collection[str]
     """The abandoned machines."""
@@ -123,6 +136,7 @@ def _all_records(survey: Survey) -> tuple[list[Record], set[str]]:
 
 
 def readable_records(machine: SurveyedHost) -> Iterator[Record]:
+    """Yield a machine's records. An empty one takes the place of one that is damaged."""
     for name in machine.records:
         record = Record(name)
         with suppress(ApiError):  # A damaged record must not block other deployments.

@@ -25,12 +25,15 @@ _URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://")
 
 
 class Source(NamedTuple):
+    """A deployment file or a Compose file, after it has been read."""
+
     description: Description
     origin: str
     """The file's full path, or its URL without secrets."""
     warnings: Sequence[str] = ()
     is_compose: bool = False
     has_derived_name: bool = False
+    """Whether a Compose project is only named after its directory."""
     written_name: str = ""
     """The `name` of a Compose file, if the project's name is a normalized form of it."""
 

@@ -1,4 +1,10 @@
-"""Ask hosts what they have. A machine may go by several names, so its ID identifies it."""
+"""Ask hosts what they have, before a deployment is planned.
+
+`Survey.reach` gets a host's identity, the names and ports that are taken, and the stored records of
+its deployments. `Survey.inspect` then gets the details of the containers, images and volumes.
+
+A machine may go by several names, such as `host1` and `192.0.2.1`, so its machine ID identifies it.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +35,7 @@ class Installed(NamedTuple):
     history: Mapping[str, Any] | None = None
     """Its previous version, in the form that an install takes back. An older host reports none."""
     pending: tuple[str, ...] = ()
-    """Why it does not run as its record says."""
+    """Why it differs from its saved settings, such as `variables` or `unfinished change`."""
 
 
 class Mount(NamedTuple):
@@ -72,19 +78,24 @@ class SurveyedHost:
     """A host and what it has reported. `inspect` fills in the fields that have defaults."""
 
     id: str
+    """The machine ID."""
     host: Host
     boot: str
+    """The kernel's boot ID, which tells apart two clones with the same machine ID."""
     architecture: str
     names: frozenset[str]
     """The names of all its containers."""
     ports: Mapping[int, str]
+    """The TCP ports that are taken, each with its container, or "" for another program."""
     records: Mapping[str, Any]
+    """The JSON record of each deployment on the host, by name."""
     level: int = 1
-    """See `documents.LEVEL`."""
+    """The version of its gear's API. Level 3 is the first that reports on directories."""
     containers: dict[str, Installed] = field(default_factory=dict)
     images: dict[str, Image] = field(default_factory=dict)
     addresses: Sequence[IPv4Interface] = ()
     resolved: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The IP addresses that this host finds for the names of hosts."""
     volumes: frozenset[str] = frozenset()
     mounts: Sequence[Mount] = ()
     members: Sequence[NetworkMember] = ()
@@ -192,7 +203,10 @@ def contents_of(client: Client, machine: SurveyedHost, source: str) -> Contents 
 
 
 def _is_unmounted(loss: str) -> bool:
-    """An earlier release also reports directories that are gone, or that look smaller."""
+    """Return whether a host's complaint about a directory is that its disk is not mounted.
+
+    An earlier release also reports directories that are gone, or that look smaller.
+    """
     return loss.endswith("is not mounted")
 
 

@@ -1,4 +1,23 @@
-"""The route with which a host decides whether its part of a deployment works."""
+"""The route with which a host decides whether its part of a deployment works.
+
+The request lists containers by their role, which says how strictly each is checked:
+
+- `Started`: it must become healthy, and must not exit.
+- `Needed`: the same, but others depend on it. Without a health check, it also gets time to open a
+  port.
+- `Affected`: it must become healthy, but may restart, as programs do when they lose their database.
+- `Others`: it is checked once, and a problem is only a warning.
+- `Unattended`, together with another role: it was started without waiting. It may restart until its
+  peers are up, and it may finish with status 0.
+- `Interrupted`: the user has pressed Ctrl-C. It is not awaited, and the only question is whether it
+  may be stopped now.
+
+An unhealthy container makes the command undo the deployment. But one that still runs and can write
+data may be migrating a database. For that one, the error is `Slow`, and nothing is undone.
+
+For example, after db-1 has been replaced, the command sends `{"Started": ["db-1"]}`. It then sends
+`{"Affected": ["web-1"]}` for the container that links to db-1.
+"""
 
 from __future__ import annotations
 
@@ -23,15 +42,11 @@ _LOG_AGE_S = 600
 
 
 def verify(request: Request) -> Response:
-    """Wait for containers to be healthy, and return warnings about them. Raises Unhealthy.
+    """Wait for containers to be healthy, and return warnings about them.
 
-    Those in `Started` must not exit. Those in `Affected` may restart, as programs do when they lose
-    their database. Those in `Needed` are awaited until they listen on any port. For `Others`, a
-    problem is only a warning. Those that are also in `Unattended` were started with `NoWait`: they
-    may restart until their peers are up, or finish. Raises Slow for a started container that must
-    not be stopped, even if another one has failed.
-
-    Those in `Interrupted` are not awaited: Slow is raised if one must not be stopped right now.
+    Raises:
+        Slow: a container must not be stopped. This takes precedence over the failure of another.
+        Unhealthy: a container has exited, or has not passed its check in time.
     """
     types = dict.fromkeys(("Started", "Needed", "Affected", "Others"), list)
     lists = known_fields(request.json(), "the request", Unattended=list, Interrupted=list, **types)
@@ -142,7 +157,7 @@ def _await(container: Container, timeout: float, role: str, *, is_unattended: bo
 
 
 def _time_to_settle(container: Container) -> float:
-    """The time that a container has run already counts."""
+    """Return how much longer a container without a health check must run to count as healthy."""
     return max(health.SETTLE_S - network.age_of(container.name), 0)
 
 

@@ -1,6 +1,10 @@
 """Remember the mount point of each directory that a container has started with.
 
 Below the mount point of a disk that is not mounted, a directory looks new or empty.
+
+For example, a container has used /var/mnt/data/db, on a disk at /var/mnt/data. If that disk is
+missing after a reboot, `is_unmounted` is true, and gear does not start the container without its
+data. In this module, a `place` is such a path of the host.
 """
 
 from __future__ import annotations
@@ -32,6 +36,7 @@ def remember(place: str) -> None:
 
 
 def was_directory(place: str) -> bool:
+    """Return whether a path was a directory when a container last started with it."""
     document = _read(place)
     # A release that did not note the kind counted bytes only where a container writes.
     return bool(document.get("is_directory", document.get("size") or document.get("is_volatile")))

@@ -17,6 +17,7 @@ _caches: list[dict[tuple[str, ...], proc.Completed]] = []
 
 @contextmanager
 def remembering() -> Iterator[None]:
+    """Cache the output of `ask` while the block runs."""
     _caches.append({})
     try:
         yield

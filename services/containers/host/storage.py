@@ -1,4 +1,9 @@
-"""The places of the host that hold containers' data: directories, files and podman's volumes."""
+"""Examines the directories, files and podman volumes in which containers keep data on this host.
+
+A mount's `source` is a volume's name or a path of the host. Its *place* is the path to which that
+leads through symbolic links. For example, if /srv/db links to /var/mnt/disk/db, the source /srv/db
+has the place /var/mnt/disk/db. Paths of the system, such as /run and /dev, never count as data.
+"""
 
 from __future__ import annotations
 
@@ -142,6 +147,11 @@ def relinked(container: Container) -> dict[str, str]:
 
 
 def contents(source: str) -> Contents:
+    """Return the number of files in a volume or a path, and the time of the last write.
+
+    Placeholders such as .gitkeep do not count. From `_MAX_FILES` files on, the time is 0 for
+    unknown.
+    """
     if source.startswith("/") and disks.is_unmounted(source):
         return Contents(is_unmounted=True)
     if not (path := locate(source)):

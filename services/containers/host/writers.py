@@ -2,6 +2,10 @@
 
 The kernel's tables (proc_pid_mountinfo(5) and proc_pid_fd(5)) show the containers of every engine
 and user, whatever link or volume they name the directory by.
+
+For example, a container mounts /srv writable, and the directory in question is /srv/db. `find`
+returns that container, with `is_above` set. A process outside of containers counts only while it
+has a file in /srv/db open for writing.
 """
 
 from __future__ import annotations
@@ -36,6 +40,7 @@ class Writer(NamedTuple):
     is_running: bool = True
     """If it is not, its engine starts it at the next boot."""
     is_above: bool = False
+    """Whether it mounts a parent of the directory."""
     path: str = ""
     """Where it mounts the directory."""
     program: str = ""

@@ -1,4 +1,18 @@
-"""Take a container from one definition to another, or leave it as it was."""
+"""Take a container from one definition to another, or leave it as it was.
+
+A change writes the container's unit files, restarts it if something differs, and waits until it is
+healthy. Only then does it save the *record*, which is the file with the container's settings. After
+a power cut, units that differ from the record therefore show an unfinished change.
+
+For example, web goes from nginx:1.26 to nginx:1.27. If the new version exits, the old files come
+back, and 1.26 runs again. The same happens if it is not healthy in time, unless it can write data.
+It may then be migrating a database, so it keeps running, its record is saved, and the error is
+`Slow`.
+
+Two steps can come before the restart. A *release step* is the user's command, such as a migration,
+in a temporary container. A *canary* is a temporary copy of the new version, which serves the
+connections of a socket-activated container during the restart.
+"""
 
 from __future__ import annotations
 
@@ -60,6 +74,7 @@ class Change:
     in_background: bool = False
     """Whether a first start may still be under way at the end, so that others start beside it."""
     timeout: float = 0
+    """The seconds to wait for the health check. With 0, the container's settings decide."""
 
     _files: Transaction = field(default_factory=Transaction, init=False)
     _was_up: Collection[str] = field(default=(), init=False)
@@ -125,6 +140,12 @@ class Change:
         )
 
     def _switch(self, replaces: bool, diversion: ExitStack) -> bool:
+        """Write the units and start what has to run. Return whether anything was started.
+
+        Args:
+            replaces: whether a running version must be restarted.
+            diversion: keeps connections away from the container until the caller closes it.
+        """
         old, new = self.old, self.new
         ports = self._required_ports() if replaces else set()
         settle = health.SETTLE_S if replaces or self.watch else 0

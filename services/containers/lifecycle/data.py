@@ -1,7 +1,17 @@
-"""Collect the facts about a container's data on this host, for `model.data_rules` to judge.
+"""Checks a container's data on this host before the container starts.
 
-A deployment's container mounts the place to which a path led when gear checked it. So a changed
-symbolic link has no effect until a command has compared both places.
+This module collects the facts, and `model.data_rules` judges them. A start is refused in these
+cases, unless `flags` has the user's override:
+
+- The disk of one of its directories is not mounted (`--allow-empty`).
+- A *second server* writes to its data: another copy of the same program, such as a PostgreSQL that
+  Docker Compose still runs on the same directory (`--allow-shared`).
+- A symbolic link now leads to an empty directory (`--allow-empty`), or to an outdated copy.
+
+A *place* is the directory to which a mounted path leads through symbolic links. A deployment's
+container mounts the place that gear has last checked. For example, the user changes the link
+/srv/db from /mnt/a to /mnt/b. A reboot still mounts /mnt/a. `gear restart` compares both places,
+and moves to /mnt/b unless that would lose the data.
 """
 
 from __future__ import annotations
@@ -37,7 +47,9 @@ def require_startable(container: Container) -> None:
 
 
 def admit(new: Container, flags: Collection[str], peers: Collection[str] = ()) -> Container:
-    """Return a container with the second servers that the user allows. Raises Conflict.
+    """Check that no second server writes to a container's data. Raises Conflict.
+
+    With `--allow-shared` in `flags`, the returned container remembers the present ones as allowed.
 
     Args:
         peers: containers with which it may share data, besides those of its deployment.
@@ -169,7 +181,10 @@ def _disk_facts(container: Container) -> Iterator[Facts]:
 
 
 def _start_facts(container: Container) -> Iterator[Facts]:
-    """`admit` has judged gear's own containers, so only the others count."""
+    """Yield the facts that are checked at every start.
+
+    gear's own containers do not count as second servers here, because `admit` has judged them.
+    """
     yield from _disk_facts(container)
     for mount, writer in _second_servers(container, with_stopped=False):
         if not _is_gears(writer, {other.podman_name for other, *_ in store.records()}):
@@ -177,7 +192,7 @@ def _start_facts(container: Container) -> Iterator[Facts]:
 
 
 def _is_gears(writer: Writer, installed: Collection[str]) -> bool:
-    """A container that is being installed has a unit, but no record yet."""
+    """Return whether gear runs a writer. One that is being installed has only a unit so far."""
     has_unit = paths.real(paths.QUADLETS / f"{writer.name}.container").exists()
     is_new = writer.name.startswith(PREFIX) and has_unit
     return is_new or writer.name in installed or writer.name.startswith(_TEMPORARY)

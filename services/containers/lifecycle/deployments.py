@@ -1,6 +1,14 @@
-"""What the records of deployments mean for this host's images and volumes.
+"""Answers questions about this host's images, volumes and containers from the stored deployments.
 
-`deploy.record` defines their format. A record that cannot be read is passed over.
+Each deployment has a JSON *record* in /var/lib/gear/deployments. One that cannot be read is
+skipped. `deploy.record` defines the format, of which these keys matter here:
+
+- `Current` and `Previous`: the last two versions, each with its instances and image IDs.
+- `Claims`: [machine ID, container] for further containers, such as those of an unfinished run.
+- `Homes`: [machine ID, volume] for the current copy of each volume.
+- `Copies`: the same for the outdated copies that moves have left.
+- `FormerPlaces`: the same for the volumes and directories that data has moved away from.
+- `Contacts`: for each machine ID, a list that starts with the host's name.
 """
 
 from __future__ import annotations

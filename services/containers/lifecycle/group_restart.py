@@ -17,7 +17,11 @@ from services.lib import proc
 
 
 def restart(names: Sequence[str], progress: Progress) -> list[Container]:
-    """Return the containers that run again. The others need `operations.start`, or its error."""
+    """Restart running containers together, and return those that run again.
+
+    If any of them needs more than a restart, none is restarted. The caller restarts each container
+    that is not returned with `operations.start`, which also reports why one fails.
+    """
     with store.locked(progress):
         containers = [store.get(name).container for name in names]
         if not all(map(_only_needs_restart, containers)):
@@ -35,6 +39,7 @@ def restart(names: Sequence[str], progress: Progress) -> list[Container]:
 
 
 def _only_needs_restart(container: Container) -> bool:
+    """Return whether a container runs, and its unit and directories need no update first."""
     is_running = container.started and network.process_of(container.name)
     variables = store.find_variables(container.environment_id) or {}
     is_outdated = storage.relinked(container) or is_unfinished(container, variables)

@@ -1,4 +1,12 @@
-"""Decide whether a container works."""
+"""Start a container, and decide whether it works.
+
+A container with a health check works once it passes that check. One without a check works once it
+listens on a port, or has kept running for the time that the caller asks for.
+
+A container that is still not healthy at its timeout is normally stopped. But if `can_write_data` is
+true, it may be migrating a database. The caller then leaves it running, and raises the error from
+`left_running`.
+"""
 
 from __future__ import annotations
 
@@ -87,7 +95,11 @@ def listens(container: Container) -> bool:
 
 
 def can_write_data(container: Container) -> bool:
-    """Return whether stopping a container may cut a migration short, here or in a database."""
+    """Return whether stopping a container may cut a migration short, here or in a database.
+
+    That is so if it runs, and has a writable mount, a link or an outgoing connection, or if a
+    container in one of its networks has a writable mount.
+    """
     if not (pid := network.process_of(container.name)):
         return False
     networks = {joined.name for joined in container.settings.networks}
@@ -115,7 +127,10 @@ def left_running(
 
 
 def _timeout_of(container: Container) -> float:
-    """The image's times count too, unless the user has asked for less than the default."""
+    """Return how many seconds to wait for a container.
+
+    The times of its image's check count too, unless the user has asked for less than the default.
+    """
     own = container.health.timeout
     if own < DEFAULT_HEALTH_TIMEOUT_S or not container.image_has_check:
         return own
@@ -160,6 +175,7 @@ def probe(address: str, port: int, path: str) -> str:
 
 
 def exited(container: Container, since: float) -> Unhealthy:
+    """Return the error for a container that has exited, with its last output since a Unix time."""
     words = systemd.last_error(container.service, container.podman_name, since)
     return _unhealthy(container, f"it exited after printing {words!r}" if words else "it exited")
 

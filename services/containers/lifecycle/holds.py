@@ -3,6 +3,10 @@
 A unit has a podman container only while it runs, and podman prunes what no container uses. So gear
 creates containers that are never started. They are in a pod, because `podman system prune` removes
 the stopped containers outside of pods, and only those pods that have run.
+
+Such a container is called a *hold*. For example, when the user stops db, a hold refers to its image
+and its volume, so `podman volume prune` leaves its data alone. A *pin* is a tag in
+localhost/gear-pinned, which keeps an image from losing its last name.
 """
 
 from __future__ import annotations

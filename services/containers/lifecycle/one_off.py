@@ -1,4 +1,8 @@
-"""Run a command once, in a temporary container with another container's settings."""
+"""Run a command once, in a temporary container with another container's settings.
+
+This serves `gear run` and release steps. A *release step* is the command of `--release`, such as a
+database migration, which must succeed before the container's new version starts.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,18 @@
-"""What can be done to the containers of this host. Each function takes the lock itself."""
+"""Install, update, roll back, start, stop and delete the containers of this host.
+
+Each operation takes the host's lock itself, and reads the container's *record*: the file with its
+current and previous settings. It works out the new settings, and refuses them if the host cannot
+obey them, or if the container would start without its data. `Change` then writes the units,
+restarts the container, and undoes that if it fails.
+
+For example, `gear install nginx:1.27 web` replaces a web that runs nginx:1.26. `install` pulls the
+image, and `_completed` adds what gear chooses, such as ports and addresses. When the new version is
+healthy, the record has 1.27 as current and 1.26 as previous. `roll_back` exchanges the two.
+
+`overrides` are the flags with which the user overrides a refusal, such as `--allow-empty`. A
+*release step* is a command that runs once before a new version starts, such as a migration. A
+*hold* is a container that never runs, and keeps `podman system prune` away from images and volumes.
+"""
 
 from __future__ import annotations
 
@@ -53,6 +67,8 @@ _RUNTIME_MOUNTS = ("/dev", "/proc", "/sys")
 
 
 class Result(NamedTuple):
+    """The container after an operation, and what the operation did."""
+
     container: Container
     changed: bool
     """Whether anything was written or started."""
@@ -63,7 +79,9 @@ class Result(NamedTuple):
 def install(request: InstallRequest, progress: Progress, *, watch: bool = False) -> Result:
     """Install a container or replace it. One that was started stays started.
 
-    Returns when the container is healthy. On any failure but `Slow`, the host is left as it was.
+    Returns when the container is healthy. On a failure, the host is left as it was. The exception
+    is `Slow`: the new version can write data and is not healthy yet, so it keeps running.
+
     With `watch`, a first start must keep running for a moment, as a replacement must.
     """
     wanted = request.container
@@ -477,6 +495,7 @@ def _image_for(request: InstallRequest, progress: Progress) -> local_images.Imag
 def _completed(
     wanted: Container, image: local_images.Image, old: Container | None, others: Sequence[Container]
 ) -> Container:
+    """Return a container with what its image declares, and with its UIDs, ports and addresses."""
     process = wanted.settings
     in_memory = {option.partition(":")[0] for option in process.tmpfs}
     new = replace(

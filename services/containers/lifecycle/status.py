@@ -1,4 +1,8 @@
-"""Report the state of containers."""
+"""Report the state of containers, for `gear status` and `gear list-units`.
+
+A report joins the container's saved settings (its *record*) with the state of its systemd unit. The
+JSON keeps the field names of geard, whose API gear implements.
+"""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ UNLIMITED_SLICE = "container"
 DEFAULT_HEALTH_TIMEOUT_S = 60
 DNS_PORT = 53
 NAME_LABEL = "gear.name="
-"""Has Compose's `container_name`. As a label, it leaves the record readable for an older gear."""
+"""The label that holds Compose's `container_name`. An older gear could not read a new field."""
 _PORT_FORM = "write INTERNAL:[ADDRESS:]EXTERNAL[/udp], such as 80:8080, or 80:0 for any free port"
 _PORT = r"([0-9]{1,9})(?::(?:([0-9.]+|\[[0-9a-fA-F:.]+\]):)?([0-9]{1,9}))?(?:/(tcp|udp))?"
 _VOLUME_FORM = "write /PATH, /HOST_PATH:/PATH[:ro] or VOLUME:/PATH[:ro]"
@@ -123,7 +123,11 @@ class Container:
     after: tuple[str, ...] = ()
     """The containers that start before this one at boot, and stop after it at shutdown."""
     data_places: tuple[tuple[str, str], ...] = ()
-    """In a deployment, each of the host's paths with data, and where it led when it was checked."""
+    """For a deployment's container, each data path of the host with the directory that is mounted.
+
+    That is where the path's symbolic links led when gear last checked, as in ("/srv/db",
+    "/var/mnt/disk/db"). So a changed link has no effect until gear has checked again.
+    """
 
     # The remaining fields are filled in when the container is installed.
     image_volumes: tuple[str, ...] = ()
@@ -139,13 +143,13 @@ class Container:
     has_identity: bool = False
     """Whether its host name and addresses are stable. An older gear left them to podman."""
     shared_sources: tuple[str, ...] = ()
-    """Each is `SOURCE:WRITER`, for another writer that the user has allowed in a volume."""
+    """The other writers that `--allow-shared` has allowed, each as `SOURCE:WRITER`."""
     runtime_directories: tuple[str, ...] = ()
     """The mounted directories of the host that must be made again after a reboot."""
     lacks_working_directory: bool = False
     """Whether neither the image nor a mount has the working directory."""
     peer_names: tuple[tuple[str, str], ...] = ()
-    """The containers that it waits for or joins and that have a `NAME_LABEL`, with that name."""
+    """The `container_name` of each container that it waits for or joins, if that has one."""
     has_finished: bool = False
     """Whether it is stopped because it has exited with status 0 during a deployment."""
 
@@ -251,7 +255,7 @@ class Container:
 
     @property
     def placed_mounts(self) -> tuple[Volume, ...]:
-        """The mounts, with the sources that podman is given."""
+        """The mounts as podman gets them: each path in `data_places` is replaced by its target."""
         return tuple(mount._replace(source=self.place_of(mount.source)) for mount in self.mounts)
 
     def place_of(self, source: str) -> str:

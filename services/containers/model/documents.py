@@ -68,6 +68,8 @@ directories.
 
 
 class EnvironmentRequest(NamedTuple):
+    """The variables that a request asks for. `id` names a set that containers can share."""
+
     id: str = ""
     variables: Variables | None = None
     """None if the request has no list of variables. An empty list removes all variables."""
@@ -76,6 +78,8 @@ class EnvironmentRequest(NamedTuple):
 
 
 class InstallRequest(NamedTuple):
+    """A container to install, and the options that apply to this one installation."""
+
     container: Container
     environment: EnvironmentRequest = EnvironmentRequest()
     keep_links: bool = True

@@ -2,6 +2,13 @@
 
 A backup is a ZIP file with `manifest.json`, and a tar archive with a checksum for each volume. The
 client does the work with the routes for copies, so the file is on the user's machine.
+
+The *target* is a container, a Compose project or one volume. Its containers are stopped while their
+data is copied, unless a backup is `live`. Data that a container outside the deployment can write to
+is left out, unless `include_shared` is set.
+
+A restore matches data by its path in the container, not by the volume's name. So a backup of db,
+with a volume at /var/lib/postgresql/data, can be restored into db2 on another host.
 """
 
 from __future__ import annotations
@@ -32,6 +39,8 @@ _CHUNK_BYTES = 256 * 1024
 
 
 class Entry(NamedTuple):
+    """One volume or directory of a backup."""
+
     volume: str
     """A volume's name, or a path of the host."""
     path: str = ""
@@ -49,6 +58,7 @@ class Entry(NamedTuple):
 
     @property
     def member(self) -> str:
+        """The name of its tar archive in the ZIP file."""
         return f"{quote(self.volume, safe='')}.tar"
 
     @property
@@ -61,12 +71,16 @@ class Entry(NamedTuple):
 
 
 class Outcome(NamedTuple):
+    """What a backup has saved, or a restore has replaced."""
+
     entries: list[Entry]
     stopped: list[str]
     """The containers that were stopped, and have been started again."""
 
 
 class _Data(NamedTuple):
+    """The volumes and directories of a target."""
+
     entries: list[Entry]
     shared: Collection[str] = ()
     """The paths that are left out, because others write there."""
@@ -244,6 +258,7 @@ def _container(client: Client, host: Host, name: str) -> Any:
 
 
 def _require_in_place(mount: dict[str, Any]) -> None:
+    """Raise Conflict if a mount's symbolic link has changed, or its disk is not mounted."""
     if mount.get("IsRelinked"):
         raise Conflict(
             f"the data is in {mount['Place']}, but {mount['Source']} leads elsewhere now",

@@ -1,7 +1,10 @@
-"""A container's Quadlet file; see podman-systemd.unit(5).
+"""Writes a container's Quadlet file, from which podman generates its service.
 
-Most options are in `PodmanArgs=`. It has the same quoting in every podman since 4.4, while the
-keys for single options came one by one and each has its own.
+See podman-systemd.unit(5). Most options are in `PodmanArgs=`. It has the same quoting in every
+podman since 4.4, while the keys for single options came one by one and each has its own.
+
+Several lines depend on `has_identity`, which means that the container has a stable host name and
+addresses. It is false for one that an older gear has installed, whose unit lacks those lines.
 """
 
 from __future__ import annotations
@@ -31,7 +34,11 @@ def path(name: str, directory: PurePosixPath = paths.QUADLETS) -> PurePosixPath:
 
 
 def variable_paths(name: str) -> tuple[PurePosixPath, PurePosixPath]:
-    """Return the files with a container's variables: podman's, and that of `units.forms`."""
+    """Return the files with a container's variables.
+
+    The first is podman's `--env-file`. The second is the unit's `EnvironmentFile=`, which an
+    earlier release used for values with line breaks.
+    """
     return paths.VARIABLE_FILES / f"{name}.env", paths.VARIABLE_FILES / f"{name}.multiline"
 
 
@@ -152,6 +159,7 @@ def _network_owners(container: Container) -> list[str]:
 
 
 def _guarded_mounts(container: Container) -> list[Volume]:
+    """Return the mounts that `gear check-data` examines before each start."""
     return [
         mount
         for mount in (container.mounts if container.has_identity else ())
@@ -160,7 +168,11 @@ def _guarded_mounts(container: Container) -> list[Volume]:
 
 
 def _data_check(container: Container) -> Iterator[str]:
-    """Check the data at every start. The record is saved later, so it cannot be used."""
+    """Yield the line that runs `gear check-data` before each start.
+
+    The mounts are passed as arguments, because gear saves a container's settings only after it has
+    started.
+    """
     if mounts := _guarded_mounts(container):
         words = (
             *("sh", "-c", f'"$@"; [ $? != {REFUSED_STATUS} ]', "sh"),
@@ -209,12 +221,14 @@ def _health_waits(container: Container) -> Iterator[str]:
 
 
 def _hairpin_settings(container: Container) -> Iterator[str]:
+    """Yield the line that lets a container reach its own published ports."""
     if container.has_identity and container.ports:
         words = ("sh", "-c", network_support.HAIRPIN, "sh", str(paths.pid_file(container.name)))
         yield f"ExecStartPost=-{_command(words)}"
 
 
 def _udp_settings(container: Container) -> Iterator[str]:
+    """Yield the line that lets clients that were already sending reach the new UDP ports."""
     if ports := [str(port.external) for port in container.ports if port.protocol == "udp"]:
         yield f"ExecStartPost=-{shlex.join([*gear_command(), 'reset-udp', *ports])}"
 

@@ -30,6 +30,6 @@ def texts(container: Container) -> dict[str, str]:
         "service": {"Unit": unit, "Service": service},
     }
     return {
-        f"{podman_name(container.name)}:update.{kind}": syntax.unit(container.name, it)
-        for kind, it in sections.items()
+        f"{podman_name(container.name)}:update.{kind}": syntax.unit(container.name, content)
+        for kind, content in sections.items()
     }

@@ -1,4 +1,9 @@
-"""The values of a Compose file, each with its place for errors and warnings."""
+"""Reads the YAML of a Compose file as `Value`s, which know their file and line.
+
+So every message can say where its problem is, as in `compose.yaml:4: services.web.pid: gear does
+not support this key`. Most errors are collected in the `Document`, and reading goes on, so that the
+user sees all of them at once. `Document.check` then raises them.
+"""
 
 from __future__ import annotations
 
@@ -65,14 +70,14 @@ class ComposeFile:
     name: str
     variables: Mapping[str, str]
     neighbours: LocalFiles
-    """The directory to which its paths are relative."""
+    """The directory to which the paths in this file are relative."""
     project_files: LocalFiles
     """The directory of the project or of the included part, which is a build's default context."""
 
 
 @dataclass
 class Document:
-    """What the values of a project's files share."""
+    """What all files of a project share: the variables, the messages, and the size read so far."""
 
     variables: dict[str, str]
     warnings: dict[str, str] = field(default_factory=dict)
@@ -149,9 +154,12 @@ def _without_service(message: str) -> str:
 
 @dataclass(frozen=True)
 class Value:
+    """A scalar, list or mapping of a Compose file. Its methods convert it, or raise an error."""
+
     document: Document
     node: yaml.Node
     path: str
+    """Its keys from the top of the file, such as `services.web.ports`."""
     mark: yaml.Mark
     """The file and the line of the value, or of its key."""
 
@@ -273,6 +281,7 @@ class Value:
         }
 
     def entries_and_resets(self, depth: int = 0) -> dict[str, Value]:
+        """Like `entries`, but include the keys whose value has the tag `!reset`."""
         if self.is_null:
             return {}
         if not self.is_mapping or depth > _MAX_MERGES:

@@ -67,7 +67,11 @@ def _listed(variables: Mapping[str, str]) -> list[str]:
 
 
 def _further_files(main: Path, files: LocalFiles, document: Document) -> list[Path]:
-    """A file with a default name stands for its directory, and any other for `--file`."""
+    """Return the files that are merged into the main file.
+
+    They are the rest of `COMPOSE_FILE`. Without that variable, a main file with a default name such
+    as compose.yaml gets its override file. Any other gets none, as with Compose's `--file`.
+    """
     if listed := _listed(document.variables):
         for base in (files, LocalFiles(Path())):
             first, *others = map(base.path, listed)

@@ -1,4 +1,12 @@
-"""Read the top level of a Compose file."""
+"""Read a whole Compose file, and turn it into the description of a deployment.
+
+Each service whose profile is active becomes a *component*: a container's settings, with the number
+of its instances. Names are made as in Compose. In the project shop, the service db runs as
+shop-db-1, the volume data is shop_data, and the default network is shop_default.
+
+Errors are collected while the file is read (`Value.collected`), and are raised together at the end.
+Until then, the word "unreadable" takes the place of a name that has an error.
+"""
 
 from __future__ import annotations
 
@@ -20,10 +28,14 @@ _TOP_LEVEL = ("version", "name", "services", "volumes", "networks", "secrets", "
 
 
 class Read(NamedTuple):
+    """The result of reading a Compose file."""
+
     description: Description
     warnings: Sequence[str]
     has_derived_name: bool
+    """Whether the project has no name of its own, and is named after its directory."""
     written_name: str
+    """The file's `name`, if it had to be normalized, such as `My.Shop` for `myshop`."""
 
 
 def read(

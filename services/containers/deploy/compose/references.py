@@ -1,4 +1,9 @@
-"""Read a project's files, and replace `include` and `extends` with what they refer to."""
+"""Read a project's files, and replace `include` and `extends` with what they refer to.
+
+`include` adds the services, volumes, networks, secrets and configs of another file. The included
+file has its own `.env`, and its paths are relative to its own directory. `extends` merges a service
+into another one, which the code calls its *base*. In both cases, the referring file's own keys win.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +34,7 @@ class ProjectLoader:
     _extended: dict[tuple[ComposeFile, Path], Value] = field(default_factory=dict)
 
     def read(self, paths: Iterable[Path], like: ComposeFile) -> Iterator[Value]:
-        """Yield the YAML documents of files that have the variables and directory of another."""
+        """Yield the YAML documents of files, which get the variables and directory of `like`."""
         for path in paths:
             text = self._text(path, _MAX_FILE_BYTES)
             yield from self.document.parse(text, replace(like, name=str(path)))

@@ -1,4 +1,13 @@
-"""Turn a service into a component, by way of the fields that a deployment file would have."""
+"""Turn a Compose service into a *component*: a container's settings, with its number of instances.
+
+The service's keys are first translated into the fields of gear's own deployment file, so that one
+parser checks both formats. For example, `mem_limit: 512m` becomes `Memory`, and `scale: 2` becomes
+`Count`.
+
+`_KNOWN` lists the keys that are translated, and `_HARMLESS` those that are ignored with a warning.
+Any other key is refused, unless it starts with `x-`. A `Value` is a part of the YAML with its file
+and line. An error in a `collected` block is noted with that line, and reading goes on.
+"""
 
 from __future__ import annotations
 
@@ -356,7 +365,10 @@ def _deploy(value: Value) -> Iterator[tuple[str, object, Value]]:
 
 
 def _health(value: Value) -> dict[str, Any]:
-    """gear checks until a container is healthy, for as long as Docker would before it gave up."""
+    """Return the fields for the key `healthcheck`.
+
+    gear checks until a container is healthy, for as long as Docker would before it gave up.
+    """
     times = {"start_period": 0.0, "interval": 30.0, "timeout": 30.0}
     fields = value.fields(("test", "disable", "retries", "start_interval", *times))
     times |= {key: fields[key].seconds() for key in times if key in fields}
@@ -425,7 +437,7 @@ def _ports(fields: _Fields, network_mode: str) -> networking.PublishedPorts:
 
 
 def _with_known_values(value: Value) -> dict[str, str]:
-    """A name without a value takes the one from the shell or from `.env`, if there is one.
+    """Return variables. One without a value takes that from the shell or `.env`, if there is one.
 
     As in Compose, the `.env` of an included file counts only for an `environment` that is a list.
     """

@@ -1,4 +1,12 @@
-"""The volumes, secrets and configs of a service."""
+"""Translates the `volumes`, `secrets` and `configs` of a Compose service into gear's mounts.
+
+For example, in the project /srv/shop, `./html:/www:ro` becomes `/srv/shop/html:/www:ro`, and
+`data:/db` becomes `shop_data:/db`.
+
+The project's files exist only on the machine that runs the command, while the service may run on
+another host. So `Storage` also notes the files that can be copied there, and the directories that
+must not be replaced by empty ones.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +26,7 @@ from services.containers.model import settings
 from services.containers.model.container import normal_path, parse_volumes
 
 _MAX_CARRIED_BYTES = 64 * 1024
+"""The size up to which a read-only file of the project is copied to another host."""
 
 
 _PROPAGATION = ("rslave", "slave", "rshared", "shared", "private")
@@ -55,12 +64,16 @@ class Storage:
     """Collects the mounts and the secret files of one container."""
 
     declared: Mapping[str, DeclaredVolume]
+    """The entries of the project's top-level `volumes`."""
     volumes: list[str] = field(default_factory=list)
     tmpfs: list[str] = field(default_factory=list)
     secrets: list[dict[str, Any]] = field(default_factory=list)
     mounted_files: list[MountedFile] = field(default_factory=list)
+    """The mounted files of which another host gets a copy."""
     create_paths: list[str] = field(default_factory=list)
+    """The directories that the host creates if they are missing."""
     filled_paths: list[str] = field(default_factory=list)
+    """The project's directories that have files on this machine."""
     mount_options: list[str] = field(default_factory=list)
     volume_options: list[str] = field(default_factory=list)
 
@@ -149,6 +162,7 @@ class Storage:
         return text.encode(errors="surrogateescape")
 
     def _add_long(self, value: Value) -> None:
+        """Add a volume in Compose's long syntax, which is a mapping."""
         keys = ("type", "source", "target", "read_only", "bind", "volume", "tmpfs", "consistency")
         fields = value.fields(keys)
         kind, source, target = (fields[key].text() if key in fields else "" for key in keys[:3])
