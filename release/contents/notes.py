@@ -136,19 +136,20 @@ def _concerns_users(commit: Change, brand: Brand) -> bool:
 def _new_text(tree: WorkTree, brand: Brand, start: str, end: str, commits: Sequence[Change]) -> str:
     """Return what the file has gained in any of the releases after `start`."""
     file = (BRANDS / brand.directory.name / written_notes.FILE).as_posix()
-    edits = [commit for commit in commits if file in commit.paths]
+    edits = [
+        written_notes.NotesEdit(
+            _written(tree, brand, f"{commit.id}^"),
+            _written(tree, brand, commit.id),
+            is_revert="This reverts commit" in commit.message,
+        )
+        for commit in reversed(commits)
+        if file in commit.paths
+    ]
     if not edits:
         return ""
     released = [commit.id for commit in reversed(commits) if FILE.as_posix() in commit.paths]
-    reverted = [
-        block
-        for commit in edits
-        if "This reverts commit" in commit.message
-        for block in written_notes.blocks(_written(tree, brand, f"{commit.id}^"))
-        if block not in written_notes.blocks(_written(tree, brand, commit.id))
-    ]
     versions = [_written(tree, brand, commit) for commit in (*released, end)]
-    return written_notes.new_text(_written(tree, brand, start), versions, reverted)
+    return written_notes.new_text(_written(tree, brand, start), versions, edits)
 
 
 def _written(tree: WorkTree, brand: Brand, commit: str) -> str:

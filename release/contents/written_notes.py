@@ -3,8 +3,13 @@
 The file has no markers for versions. A release's text is what the file has gained since the
 previous release, in blocks: paragraphs, list items, and fenced code.
 
-For example, the file gets "Open port 9100 first." for one alpha, and is emptied for the next one.
-A channel that skips the first alpha still gets that sentence with the second.
+- A block that a commit edits is corrected: only its last form counts. An edit removes a block, and
+  adds a similar one.
+- A block that a commit reverts does not count.
+- Any other block that was released and then removed still counts.
+
+For example, the file gets "Open port 9200 first." for one alpha, has 9201 instead for the second,
+and is emptied for the third. A channel that gets only the third is told to open port 9201.
 """
 
 from __future__ import annotations
@@ -12,7 +17,8 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from difflib import SequenceMatcher
+from dataclasses import dataclass
+from difflib import get_close_matches
 from itertools import pairwise
 from pathlib import Path
 
@@ -27,6 +33,15 @@ _ITEM = re.compile(r"([-*+]|\d+[.)]) ")
 _FENCE = re.compile(r" {0,3}(```|~~~)")
 _CORRECTION = 0.8
 """How similar a block must be to one that it replaces, to count as its correction."""
+
+
+@dataclass(frozen=True, slots=True)
+class NotesEdit:
+    """The file's text before and after one commit."""
+
+    before: str
+    after: str
+    is_revert: bool = False
 
 
 def require_readable(brand: Path) -> None:
@@ -58,23 +73,45 @@ def blocks(text: str) -> list[str]:
     return ["\n".join(lines).rstrip() for lines in found if lines]
 
 
-def new_text(known: str, versions: Sequence[str], retracted: Iterable[str] = ()) -> str:
-    """Return what the `versions` of the file, oldest first, have beyond the `known` one.
+def new_text(known: str, versions: Sequence[str], edits: Iterable[NotesEdit] = ()) -> str:
+    """Return what the released `versions` of the file have beyond the `known` one.
 
-    `retracted` are blocks that count only if the last version has them.
+    `edits` are the commits since the known version. Both lists are oldest first.
     """
-    old, void = blocks(known), set(retracted)
-    current: list[str] = []
-    removed: list[str] = []
-    for text in versions:
-        previous, current = current, [_new_part(b, old) for b in _without(blocks(text), old)]
-        added = _without(current, previous)
-        removed += (
-            block
-            for block in _without(previous, current)
-            if block not in void and not any(_replaces(new, block) for new in added)
-        )
-    return _joined([*_without(list(dict.fromkeys(removed)), current), *current])
+    old = blocks(known)
+    *earlier, current = (_gained(text, old) for text in versions)
+    last_forms = {block: block for gained in earlier for block in gained}
+    for edit in edits:
+        changed = _changed_forms(edit, old)
+        last_forms = {
+            block: changed.get(block) or changed.get(form, form)
+            for block, form in last_forms.items()
+        }
+    kept = dict.fromkeys(filter(None, last_forms.values()))
+    return _joined([*_without(list(kept), current), *current])
+
+
+def _gained(text: str, old: Sequence[str]) -> list[str]:
+    return [_new_part(block, old) for block in _without(blocks(text), old)]
+
+
+def _changed_forms(edit: NotesEdit, old: Sequence[str]) -> dict[str, str]:
+    """Return the form in which a commit leaves each block that it adds, edits or reverts.
+
+    It is empty if the block is reverted, or corrected to one of the `old` blocks.
+    """
+    before = [_new_part(block, old) for block in blocks(edit.before)]
+    after = [_new_part(block, old) for block in blocks(edit.after)]
+    removed, added = _without(before, after), _without(after, before)
+    forms = {block: block for block in added}
+    if edit.is_revert:
+        forms |= dict.fromkeys(removed, "")
+    for new in added:
+        extended = [block for block in removed if block in new]
+        edited = extended or get_close_matches(new, removed, n=1, cutoff=_CORRECTION)
+        forms |= dict.fromkeys(edited, "" if new in old else new)
+        removed = _without(removed, edited)
+    return forms
 
 
 def _without(listed: Sequence[str], others: Iterable[str]) -> list[str]:
@@ -95,14 +132,6 @@ def _new_part(block: str, old: Sequence[str]) -> str:
         if not _FENCE.match(block):
             block = block.removeprefix(f"{known}\n").removesuffix(f"\n{known}")
     return block
-
-
-def _replaces(new: str, old: str) -> bool:
-    """Return whether a block extends or corrects another. Other numbers make another message."""
-    if old in new:
-        return True
-    has_same_numbers = re.findall(r"\d+", new) == re.findall(r"\d+", old)
-    return has_same_numbers and SequenceMatcher(None, old, new).ratio() >= _CORRECTION
 
 
 def _joined(listed: Sequence[str]) -> str:

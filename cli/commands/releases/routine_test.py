@@ -93,6 +93,15 @@ def test_stable_is_told_of_all_the_alphas_that_it_skips(vendor, tmp_path):
     vendor.run("verify")
 
 
+def test_stable_gets_only_the_corrected_text(vendor):
+    vendor.commit("Tell the customers", NOTES, "Open port 9200 first.\n")
+    cut(vendor)
+    vendor.commit("Correct the port", NOTES, "Open port 9201 first.\n")
+    vendor.run(f"promote {cut(vendor)} alpha stable")
+    for channel in ("alpha", "stable"):
+        assert notes(vendor, channel).startswith("Open port 9201 first.\n\nChanges from")
+
+
 def test_no_machine_misses_a_change(vendor):
     """The notes name all that lies between a machine's release and the one that it gets."""
     dice, counts = random.Random(3), Counter()
@@ -101,6 +110,7 @@ def test_no_machine_misses_a_change(vendor):
         vendor.commit(f"Make change {number}", NOTES, f"Read note {number}.\n")
         vendor.commit(f"Make change {number}", f"file{number}")
         version = cut(vendor)
+        vendor.commit("Empty the notes", NOTES, "")
         changes[version] = set(range(number + 1))
         if number != 1:
             vendor.run(f"promote {version} alpha stable --rollout {dice.choice((10, 100, 100))}")
