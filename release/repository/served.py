@@ -63,6 +63,11 @@ class ServedCopies:
         current = state.timestamp.signed.version
         return [address for address, version in self.versions.items() if version < current]
 
+    def besides(self, addresses: Sequence[str]) -> list[str]:
+        """Return the copies that are not among `addresses`, however those are spelled."""
+        named = set(map(_directory, addresses))
+        return [address for address in self.versions if _directory(address) not in named]
+
 
 def load(store: Store) -> ServedCopies | None:
     """Return the list, or None if nobody has said where machines read. Raises RepositoryError."""

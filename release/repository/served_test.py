@@ -120,3 +120,9 @@ def test_an_address_has_no_secret(text, tmp_path):
     with pytest.raises(RefusedError) as refused:
         served.address_of(text, tmp_path)
     assert "secret" not in refused.value.render()
+
+
+@pytest.mark.parametrize("spelling", ["web:srv/www/", "web:./srv/www", "web:~/srv//www"])
+def test_another_spelling_is_the_same_copy(spelling):
+    copies = served.ServedCopies({"web:srv/www": 1, "web:/srv/www": 1})
+    assert copies.besides([spelling]) == ["web:/srv/www"]

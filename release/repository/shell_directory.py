@@ -18,7 +18,7 @@ import tempfile
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import IO, Any, cast
 
 from release.errors import RepositoryError
@@ -48,7 +48,7 @@ class ShellDirectory:
         """Read `[USER@]HOST:DIR`, `ssh://HOST[:PORT]/DIR`, or a path relative to `base`."""
         match = _SSH_URL.fullmatch(text) or _REMOTE.fullmatch(text)
         if match and not text.startswith("-"):
-            path = posixpath.join(".", match["path"].removeprefix("~/"))
+            path = posixpath.join(".", PurePosixPath(match["path"].removeprefix("~/")))
             return cls(path, match["host"] if "://" in text else re.sub(r"[][]", "", match["host"]))
         if not text or "://" in text or text.endswith(":"):
             raise RepositoryError(

@@ -197,12 +197,13 @@ def _set_served(opened: Repository, texts: Sequence[str]) -> list[str]:
     here = resolve_from_caller(Path())
     named = (served.address_of(text, here) for text in texts if text != "none")
     addresses = list(dict.fromkeys(named))
+    dropped = []
     with suppress(RepositoryError):  # This command is what replaces a damaged list.
-        before = served.load(opened.store) or served.ServedCopies()
-        for address in sorted(before.versions.keys() - set(addresses)):
-            log(f"warning: machines that read {address} get no more changes from here")
+        dropped = (served.load(opened.store) or served.ServedCopies()).besides(addresses)
     if not opened.dry_run:
         served.remember(opened, addresses, partial(send_copy, opened.store))
+    for address in dropped:
+        log(f"warning: machines that read {address} get no more changes from here")
     return addresses
 
 

@@ -156,6 +156,8 @@ def test_only_the_user_adds_a_served_copy(vendor, tmp_path):
     assert "not empty" in vendor.refused(f"repository configure --served {tmp_path}/tree")
     assert vendor.json("repository configure")["served"] == []
     vendor.run(f"repository configure --served {web}")
+    mistyped = call("repository", "configure", "--served", f"{tmp_path}/tree")
+    assert mistyped.exception and "no more changes" not in mistyped.output
     vendor.run(f"repository copy {tmp_path}/backup --backup")
 
     shutil.copytree(tmp_path / "repository", tmp_path / "trial")
