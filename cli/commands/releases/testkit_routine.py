@@ -98,12 +98,17 @@ class _Contents:
     Attributes:
         changes: the subjects of its commits, and the paragraphs of its notes.
         openssl: the revision. Each one fixes a vulnerability.
-        podman: the version, which sometimes goes back.
+        bash: the number of its version, which sometimes goes back. The first is the locked one,
+            so a hold can name it.
     """
 
     changes: frozenset[str] = frozenset()
     openssl: int = 1
-    podman: int = 1
+    bash: int = 1
+
+    @property
+    def bash_version(self) -> str:
+        return f"5.{self.bash + 1}"
 
 
 class _Team:
@@ -124,7 +129,7 @@ class _Team:
         self.revertible: dict[str, str] = {}
         self.reverted: set[str] = set()
         self.reasons: dict[int, str] = {}
-        """Why the team gave up a version of podman."""
+        """Why the team gave up a version of bash."""
         self.serial = 1
         self.is_down = False
         shutil.copytree(self.place / "keys", self.place / "timer")
@@ -143,12 +148,14 @@ class _Team:
         text = f"Open port {self._next()} first."
         file = self.vendor.tree.root / _NOTES
         is_released = self.main.changes == self.releases[self.newest["alpha"]].changes
-        keep = file.exists() and not (is_released and self.dice.random() < 0.5)
-        self.vendor.commit("Write a note", _NOTES, f"{file.read_text() if keep else ''}\n{text}\n")
+        if file.exists() and is_released and self.dice.random() < 0.5:
+            self.vendor.commit("Empty the notes", _NOTES, "")
+        kept = file.read_text() if file.exists() else ""
+        self.vendor.commit("Write a note", _NOTES, f"{kept}\n{text}\n")
         self.main = replace(self.main, changes=self.main.changes | {text})
 
     def update_packages(self) -> None:
-        self.main = replace(self.main, openssl=self.main.openssl + 1, podman=self._next())
+        self.main = replace(self.main, openssl=self.main.openssl + 1, bash=self._next())
 
     def revert(self) -> None:
         if not self.revertible:
@@ -160,25 +167,22 @@ class _Team:
         self.main = replace(self.main, changes=changes)
 
     def go_back(self) -> None:
-        """Return to the first podman, with a hold or with a waiver."""
-        if (
-            self.releases[self.newest["alpha"]].podman == 1
-            or self.newest["alpha"] in self.withdrawn
-        ):
+        """Return to the first bash, with a hold or with a waiver."""
+        if self.releases[self.newest["alpha"]].bash == 1 or self.newest["alpha"] in self.withdrawn:
             self.update_packages()
             self._release_everywhere()
-        bad = self.releases[self.newest["alpha"]].podman
-        self.main = replace(self.main, podman=1)
+        bad = self.releases[self.newest["alpha"]].bash
+        self.main = replace(self.main, bash=1)
         reason = self.reasons[bad] = f"hangs-{bad}"
         self._build(self.main)
         self.vendor.next_day()
         refused = call("cut", "alpha")
-        assert "podman" in str(refused.exception), "no package goes back without a decision"
+        assert "bash" in str(refused.exception), "no package goes back without a decision"
         if self.dice.random() < 0.5:
-            self.cut(f"--waive package:podman --why {reason}")
+            self.cut(f"--waive package:bash --why {reason}")
             return
-        hold = f'package = "podman"\nversion = "1"\nreason = "{reason}"\nexpires = 2999-01-01\n'
-        self.vendor.commit("Hold podman", _HOLDS, f"[[hold]]\n{hold}")
+        hold = f'package = "bash"\nversion = "5.2"\nreason = "{reason}"\nexpires = 2999-01-01\n'
+        self.vendor.commit("Hold bash", _HOLDS, f"[[hold]]\n{hold}")
         self.cut()
         self.vendor.commit("End the hold", _HOLDS, "")
 
@@ -306,8 +310,8 @@ class _Team:
         self._check_notes(self.releases[previous], self.releases[version], notes, page)
         between = [other for other in self.releases if _key(previous) < _key(other) < _key(version)]
         self.counts["notes span several cuts"] += bool(between)
-        if self.releases[version].podman < replaced.podman:
-            reasons = (why for bad, why in self.reasons.items() if bad >= replaced.podman)
+        if self.releases[version].bash < replaced.bash:
+            reasons = (why for bad, why in self.reasons.items() if bad >= replaced.bash)
             assert any(why in notes for why in reasons), "the notes give the reason for going back"
             self.counts["a decision is not repeated"] += channel != "alpha"
 
@@ -318,8 +322,8 @@ class _Team:
         others = (self.main.changes | self.reverted) - changes
         assert not others & lines, f"the notes claim no other change: {others & lines}"
         expected = [_cve(revision) for revision in range(old.openssl + 1, new.openssl + 1)]
-        if old.podman != new.podman:
-            expected.append(f"podman {old.podman} -> {new.podman}")
+        if old.bash != new.bash:
+            expected.append(f"bash {old.bash_version} -> {new.bash_version}")
         for text in expected:
             assert text in notes, f"the notes name every change: {text}"
         for text in (*changes, *expected):
@@ -360,7 +364,7 @@ class _Team:
         fixes = [[f"3-{n}", [_cve(n)]] for n in range(contents.openssl, 1, -1)]
         packages = {
             "openssl": _package("openssl", f"3-{contents.openssl}", fixes),
-            "podman": _package("podman", str(contents.podman), []),
+            "bash": _package("bash", contents.bash_version, []),
         }
         self.vendor.tree.overrides["packages"] = {"packages": packages}
 
