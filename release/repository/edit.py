@@ -1,4 +1,13 @@
-"""Apply one set of changes to a repository's metadata, and sign and publish the result."""
+"""Apply one set of changes to a repository's metadata, and sign and publish the result.
+
+An `Edit` collects the new content of TUF roles. `publish` gives each changed role a new version,
+signs it, and then signs the snapshot and the timestamp. For example, adding 401.0.0 to alpha
+changes the roles `alpha-401.0.0` and `alpha`.
+
+The *ceremony* is the key directory, with the root and targets metadata that the holders of the
+offline keys have signed. A *supplement* is a role for files that change without a release, such as
+a channel's advisories.
+"""
 
 from __future__ import annotations
 
@@ -268,8 +277,8 @@ class Edit:
             signed.append("snapshot")
         self._finish_timestamp()
         roots = {
-            f"{each.signed.version}.root.json": encode(each)
-            for each in self.keys.complete_roots()[published_roots(self._store) :]
+            f"{root.signed.version}.root.json": encode(root)
+            for root in self.keys.complete_roots()[published_roots(self._store) :]
         }
         self.transaction.publish(encode(self.state.timestamp), roots)
         return (*signed, *(name.removesuffix(".json") for name in roots), "timestamp")

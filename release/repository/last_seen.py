@@ -1,7 +1,15 @@
 """Tell one repository from another, and a current copy from an old one.
 
-A repository cannot know that it was restored from a backup. So each host remembers what it has
-published, a release's tag names the state that first had it, and copies are marked.
+Machines refuse metadata that is older than what they have seen, so nobody may publish in an old
+copy. A repository cannot know by itself that it was restored from a backup. The evidence comes from
+elsewhere:
+
+- Each host remembers the last timestamp version that it has published.
+- A release's git tag names the repository's ID, and the timestamp version that first had it.
+- A mirror or a backup has a marker file.
+
+For example, the tag v402.0.0 says `Repository: 3f9a… 57`. A directory with that ID and timestamp
+version 51 is out of date, so `require_current` refuses to change it.
 """
 
 from __future__ import annotations
@@ -45,6 +53,8 @@ class LastSeen:
     """Evidence that a repository has reached a timestamp version.
 
     Attributes:
+        identity: the repository's ID.
+        witness: where the evidence comes from, for messages.
         withdrawn: the reason of each withdrawal, by channel and version.
         carried: the versions that each channel is known to have had.
     """

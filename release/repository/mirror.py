@@ -1,8 +1,12 @@
 """Copy a repository to a web server or a backup, so that the copy is whole at every moment.
 
-Files that nothing leads to yet go first. Metadata and pages are staged, and moved into place only
-if the destination's timestamp has not changed. Then comes the timestamp, and last, old files go. A
-copy never replaces a repository that has something which the source lacks.
+1. New target files are sent. No metadata refers to them yet.
+2. Metadata and pages are staged, and moved into place if nobody else has changed the destination.
+3. The timestamp is replaced, which makes the new state visible to machines.
+4. The files that the source no longer has are removed.
+
+The copy is refused if the destination has something that the source lacks: another repository, a
+newer state of this one, newer keys, or a signed test result or rebuilder's statement.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""What a repository needs to know about the checkout that changes it."""
+"""What a repository needs to know about the git checkout from which it is changed.
+
+The checkout has its own copy of the channels' requirements, which may be stricter than the
+published ones. Its tags and its host show whether the repository is an outdated copy.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +21,9 @@ class PublishingCheckout:
     Attributes:
         gates: returns the rules that the checkout has for each channel.
         obstacle: returns why those rules must not be published, or "". It may ask `origin`.
-        seen_states: returns the evidence of how far the repository has been.
-        facts: returns what is known about a release that a request does not name.
+        seen_states: returns the timestamp versions that the repository is known to have reached.
+        facts: returns the test results of a release, and what it would take from machines.
+            The rules ask for them when a change makes machines fall back to that release.
     """
 
     gates: Callable[[], Mapping[str, GateRules]] = dict

@@ -1,8 +1,17 @@
 """Get a lost or outdated repository back, in a way that its machines accept.
 
-The copy that machines read has all that they have seen, so publishing simply goes on from it. A
-backup may lack roles that they know, and TUF clients refuse a snapshot that drops a role. They
-forget their snapshot only when its key is replaced (TUF specification, section 5.3.11).
+`take_copy` first brings the files back from a copy. What follows depends on that copy:
+
+- The *served* copy, which machines read, has all that they have seen. `go_on_from_served` simply
+  allows publishing again.
+- A backup may lack roles that machines know, and TUF clients refuse a snapshot that drops a role.
+  They forget their snapshot only when its key is replaced (TUF specification, section 5.3.11). So
+  `move_past_lost_state` requires new snapshot and timestamp keys, and skips ahead in the metadata's
+  version numbers. By default it pauses every release, because later withdrawals may be lost.
+
+For example, the backup is from Monday. On Tuesday, this host published 402.0.0 and withdrew
+401.0.0. A restore from the backup repeats the withdrawal, which the host remembers. It also records
+402.0.0 as withdrawn, because its files are lost.
 """
 
 from __future__ import annotations
@@ -142,7 +151,7 @@ def _repair(repository: Repository, copy: Path, names: Iterable[str]) -> None:
 
 
 def _set_retention(repository: Repository, keep: int | None, log: Log) -> None:
-    """A copy's setting may be outdated, and would delete images for good."""
+    """Set the retention to `keep`. A copy's setting may be outdated, and would delete images."""
     if (found := settings.load(repository.store).keep_releases) != keep:
         settings.change(repository.store, lambda old: replace(old, keep_releases=keep))
         log(
@@ -267,7 +276,10 @@ def _skip_lost_changes(repository: Repository, edit: Edit, now: datetime.datetim
 def _record_lost_releases(
     repository: Repository, edit: Edit, seen: LastSeen, now: datetime.datetime
 ) -> None:
-    """Machines may run them, and a new machine finds its channel by the name of their role."""
+    """Give each lost release an empty role, and withdraw it unless only its promotion is lost.
+
+    Machines may run such a release, and a new machine finds its channel by the name of the role.
+    """
     channels = edit.published.channels
     left = {offer.version for channel in channels.values() for offer in channel.offers}
     for name in sorted(seen.carried.keys() & channels.keys()):

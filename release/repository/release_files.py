@@ -1,4 +1,8 @@
-"""The files of a release: those to publish, the published ones, and the deltas between them."""
+"""The files of a release: those to publish, the published ones, and the deltas between them.
+
+An `Offer` is a channel's signed entry for a release. It names the root slot and the UKI of each
+flavor and architecture. A `Payload` has the paths of one such pair, and a delta is made from two.
+"""
 
 from __future__ import annotations
 
@@ -81,12 +85,12 @@ def offer_of(manifest: Manifest, now: datetime.datetime) -> Offer:
     """Return the offer of a release, before the rules have set its percentage and barrier."""
     all_files = [
         FlavorFiles(
-            each.flavor,
-            _blob(manifest, each.kind(Kind.SLOT)),
-            _blob(manifest, each.kind(Kind.UKI)),
-            each.architecture,
+            variant.flavor,
+            _blob(manifest, variant.kind(Kind.SLOT)),
+            _blob(manifest, variant.kind(Kind.UKI)),
+            variant.architecture,
         )
-        for each in manifest.variants
+        for variant in manifest.variants
     ]
     others = [files for files in all_files if files.flavor != DEFAULT]
     return Offer(
@@ -95,8 +99,8 @@ def offer_of(manifest: Manifest, now: datetime.datetime) -> Offer:
         slot=all_files[0].slot,
         uki=all_files[0].uki,
         since=now.replace(microsecond=0),
-        flavors=tuple(each for each in others if each.variant.is_x86),
-        architectures=tuple(each for each in others if not each.variant.is_x86),
+        flavors=tuple(files for files in others if files.variant.is_x86),
+        architectures=tuple(files for files in others if not files.variant.is_x86),
     )
 
 
@@ -149,9 +153,9 @@ def add_deltas(
     for files in offer.all_files:
         variant = files.variant.name
         olds = [
-            published_payload(repository, edit.state, channel, each, offer, files)
-            for each in versions
-            if (each, variant) not in ready
+            published_payload(repository, edit.state, channel, version, offer, files)
+            for version in versions
+            if (version, variant) not in ready
         ]
         with tempfile.TemporaryDirectory() as scratch:
             for made in generate_deltas(delta_generator, olds, new[variant], Path(scratch)):

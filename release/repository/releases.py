@@ -132,10 +132,10 @@ def add(
         )
         transaction.copy(copies, progress)
         new = {
-            each.variant.name: Payload(
-                offer.version, sources[each.slot.name][0], sources[each.uki.name][0]
+            flavor_files.variant.name: Payload(
+                offer.version, sources[flavor_files.slot.name][0], sources[flavor_files.uki.name][0]
             )
-            for each in offer.all_files
+            for flavor_files in offer.all_files
         }
         generated = add_deltas(repository, edit, transaction, channel, offer, new, delta_generator)
         _add_release_role(edit, channel, offer, blobs, generated, approved.record, notes)
@@ -221,10 +221,10 @@ def promote(
             if old in needed
         ]
         new = {
-            each.variant.name: published_payload(
-                repository, edit.state, source, version, offer, each
+            flavor_files.variant.name: published_payload(
+                repository, edit.state, source, version, offer, flavor_files
             )
-            for each in offer.all_files
+            for flavor_files in offer.all_files
         }
         generated = add_deltas(
             repository, edit, transaction, destination, promoted, new, delta_generator, ready.keys()

@@ -2,6 +2,11 @@
 
 An operation opens a transaction, starts an `edit`, asks the rules to `change` it, and calls
 `publish`.
+
+The rules are those of `release.rules`. They include each channel's *gate*: the checks, days and
+rebuilders that it requires of a release. The checkout's gates are passed along as a `Proposal`, and
+are published if they are stricter. A pause or a withdrawal proposes nothing, so that it works in an
+emergency.
 """
 
 from __future__ import annotations

@@ -1,4 +1,17 @@
-"""Whether a release may enter a channel, and how many machines then get it."""
+"""Whether a release may enter a channel, and how many machines then get it.
+
+- A version is published with only one content, and never again after a withdrawal.
+- The release must meet the channel's *gate*: its checks, its days in the previous channel, and its
+  rebuilders. Each requirement gives a `Finding`, and a waiver with a reason lets an unmet one pass.
+- It must not take anything from the channel's machines unasked. The *losses* found here are a
+  dropped flavor or architecture, and the move of a long-term *line* (a brand's own channel) to
+  another BUILD, which is the first number of a version.
+- Unless a percentage is given, a promotion keeps that of its source channel. A hotfix gets at most
+  that of the release that it fixes, and goes to the same machines, its *cohort*.
+
+For example, stable offers 400.0.0 to 10 %. Its hotfix 400.2.0 enters at 10 %, for the same tenth of
+the machines. 401.0.0, which beta offers to all machines, enters at 100 %.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,16 @@
-"""What has come to speak against a release since it entered a channel.
+"""Keep a release from more machines if something has gone wrong since it entered a channel.
 
-Such a release reaches no more machines without a waiver: not by a wider rollout, not as a barrier,
-and not because a newer release was stopped.
+A *blocker* is a failed check, a damaged test result, a rebuilder who got other digests, or a
+withdrawal from another channel. Until someone waives it, the release reaches no more machines:
+
+- A wider rollout is refused (`requalified`).
+- A change that makes machines install it as an update barrier is refused (`require_sound_detours`).
+- If machines would fall back to it, it is paused (`with_safe_fallback`).
+
+For example, stable offers 401.0.0 and 402.0.0, and a check of 401.0.0 fails later. Withdrawing
+402.0.0 would send its machines to 401.0.0, so the withdrawal also pauses that release.
+
+`subject` is the release that the request names. It is judged elsewhere.
 """
 
 from __future__ import annotations

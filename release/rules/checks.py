@@ -11,6 +11,9 @@ These always hold:
 - If a check's command or inputs change, only its failures still count.
 - The pass of a check with a maximum age expires. A failure never does.
 - A waiver changes no status. It only lets an unmet requirement through.
+
+An *upgrade* is a check that updates a machine to the release. The *destination* is the channel that
+the release is to enter.
 """
 
 from __future__ import annotations

@@ -1,4 +1,22 @@
-"""The one function through which every change of a channel goes."""
+"""Approve or refuse a change of the channels. Every change goes through `decide`.
+
+It takes the published state and a request, and returns the new state:
+
+1. If the checkout has stricter requirements (its `Proposal`), the channels take them over.
+2. The request is applied: a release is added, a percentage is set, and so on.
+3. Machines are kept from the releases that the request does not name, if those have a *blocker*,
+   such as a check that failed later.
+4. The change is refused if an *update barrier*, a release that machines cannot skip, would reach
+   more machines than its own percentage allows.
+5. It is refused if it *strands* machines, which leaves them without a path to the current release.
+   A pause, and a withdrawal with `--allow-stranding`, only get a warning.
+
+For example, stable has 402.0.0 with the barrier 401.0.0. Withdrawing 401.0.0 would strand the
+machines on 400.0.0, so it is refused. Pausing 401.0.0 is allowed, and pauses 402.0.0 too.
+
+A channel's *gate* is what it requires of a release. An *exemption* is the published record of an
+override, with its reason.
+"""
 
 from __future__ import annotations
 

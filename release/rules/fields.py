@@ -2,6 +2,10 @@
 
 Machines ignore these fields, and older tools keep them. docs/reference/channel-rules.md has the
 format.
+
+A channel's *gate* is the checks, days and rebuilders that it requires of a release. A *span* is a
+period in Unix seconds, such as one in which a release was offered. `lifted` are the update barriers
+that were removed, and `abandoned` the versions whose machines were knowingly left without a path.
 """
 
 from __future__ import annotations

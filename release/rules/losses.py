@@ -1,9 +1,11 @@
 """What a release may take away from a channel's machines.
 
-These always hold:
+A *loss* is something that the machines have and the new release lacks, such as a newer package, a
+commit or a flavor. A *hold* is a brand's committed decision to keep a package at a version. These
+rules always apply:
 
 - A loss blocks unless a waiver names it, a hold explains it, or it was accepted before.
-- A channel publishes each loss that it accepts as an exemption, with the reason.
+- A channel publishes each loss that it accepts, with the reason, in a record called an exemption.
 - An accepted loss counts in every channel, for the release that it was accepted for and for later
   ones. It counts only against an earlier release, and only for the versions that it names.
 

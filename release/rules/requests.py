@@ -1,4 +1,10 @@
-"""What a command asks of the rules, and what it has found out for them."""
+"""The inputs of the rules: the requests to change a channel, and the facts that go with them.
+
+The rules do no I/O. So a command first collects `ReleaseFacts`, such as test results, and passes
+them in its request, along with the `Overrides` that the user has given. For example, `promote
+402.0.0 beta stable --waive days` becomes an `AddRelease` for stable, with the source beta and a
+waiver of `days`. A request's `Policy` is the percentage and the update barrier that were asked for.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +37,7 @@ class Proposal:
 
     Attributes:
         gates: by channel. The checkout says nothing about a channel that is missing.
-        obstacle: why the checkout cannot speak for the team, such as `is on a hotfix branch`.
+        obstacle: why the checkout's rules must not be published, such as `is on a hotfix branch`.
         unsignable: the channels whose rules cannot be published now, for lack of their keys.
     """
 
@@ -93,8 +99,13 @@ FactsLookup = Callable[[str, Offer], ReleaseFacts]
 class Overrides:
     """What the user has explicitly accepted.
 
-    The fields after `waiver` are other spellings of some of its names, for which no reason is
-    needed. `dropped` names architectures and flavors.
+    Attributes:
+        waiver: the names given to `--waive`, and the reason. A name with a colon is a loss.
+        regressions: `--allow-regressions`, which waives every loss of a kind in `REGRESSIONS`.
+        dropped: the architectures and flavors that the release may lack.
+        move_line: whether a long-term channel may move to another BUILD.
+
+    Only `waiver` needs a reason.
     """
 
     waiver: Waiver = field(default_factory=Waiver)
@@ -154,7 +165,12 @@ class SetRollout:
 
 @dataclass(frozen=True, slots=True)
 class WithdrawRelease:
-    """A withdrawal from some channels, or from all. `is_lost`: they no longer list the release."""
+    """A withdrawal from some channels, or from all.
+
+    Attributes:
+        allow_stranding: whether machines may be left without a path to the current release.
+        is_lost: whether the channels no longer list the release, because a restore has lost it.
+    """
 
     version: Version
     why: str
@@ -183,7 +199,7 @@ class ChangeRules:
 
 @dataclass(frozen=True, slots=True)
 class RecordDecisions:
-    """The decisions behind new advisories, by digest.
+    """The vendor's decisions about vulnerabilities, on which new advisories rest, by digest.
 
     Attributes:
         seen: the digests of the decisions in the checkout's git history.

@@ -1,4 +1,15 @@
-"""What a channel's machines install, computed with the update agent's own choice of release."""
+"""What a channel's machines install, computed with the update agent's own choice of release.
+
+A *route* is the releases that some of the machines on a version install, in order. For example,
+402.0.0 is offered to 10 %, and has the update barrier 401.0.0, which is offered to all:
+
+    400.0.0 → 401.0.0 → 402.0.0, for 10 %
+    400.0.0 → 401.0.0, for 90 %
+
+Machines are *stranded* if they cannot reach the release that is meant for them, as when its barrier
+was withdrawn. A hotfix that takes over an unfinished rollout has the same *cohort*: it selects the
+machines in the same order, so it first reaches those that already have the faulty release.
+"""
 
 from __future__ import annotations
 

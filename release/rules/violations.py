@@ -1,4 +1,13 @@
-"""The rules that a published state already breaks, as after a change by older tools."""
+"""The rules that a published state already breaks, as after a change by older tools.
+
+The current tools refuse such a change, but those of an older checkout do not know the rules. For
+example, one of them promotes 402.0.0 to stable without a required check. `caught_up` finds that the
+channel's history lacks the release, and records the requirements that it has *bypassed*.
+`find_violations` reports that, with the command that repairs it.
+
+It also reports machines that are *stranded* without a path to the current release, wrong update
+barriers, and releases on offer that have a failed check or a damaged result.
+"""
 
 from __future__ import annotations
 

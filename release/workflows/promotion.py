@@ -1,6 +1,11 @@
 """Promote a release: publish the files that one channel has in another, without changing a byte.
 
-check the keys → ask the rules → run the checks that the cut skipped → write the notes → publish
+1. Check that the keys are fit to sign for the destination.
+2. Ask the destination's rules, with the release's test results and what it would take from the
+   channel's machines. A dry run ends here.
+3. Run the release checks that the cut skipped. A cut into alpha, for example, does not boot the
+   image, so a promotion to beta does, unless a signed result or a waiver settles that check.
+4. Write the destination's release notes, and publish, in one transaction.
 """
 
 from __future__ import annotations
@@ -146,7 +151,7 @@ def skipped_checks(state: State, promotion: Promotion) -> tuple[Check[ReleaseFil
     origins = {promotion.version.channel}
     for name in state.channel_names():
         channel = state.channel(name)
-        withdrawn = [each.version for each in channel.withdrawn] if channel else []
+        withdrawn = [gone.version for gone in channel.withdrawn] if channel else []
         if channel and (channel.offer(promotion.version) or promotion.version in withdrawn):
             origins.add(name)
     return tuple(

@@ -1,7 +1,9 @@
-"""The data directory: its lock, and its memory of the database that it was last used with.
+"""The server's data directory: its lock, and the record of which database it was last used with.
 
-A server without its rules would release everything to everyone. So it refuses an empty or an
-outdated database if the directory shows that there was another one.
+A server that started with an empty database would have no rollout rules, and would give the newest
+release to every machine. So it refuses an empty or an outdated database if the directory shows that
+there was another one. For example, after the data has moved from SQLite to PostgreSQL, a start
+without `--database` is refused, although the old SQLite file is still there.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ from services.update_server.store.database import FILE_NAME, Database
 TRUST = "trust"
 _MARKER = "last-database"
 _LOADED_AT = "last-load"
-"""Has `RestoreHistory.loaded_at` of that database. Unlike a URL, it tells two copies apart."""
+"""Holds the time of that database's last restore or move, which tells two copies of it apart."""
 
 
 @contextlib.contextmanager

@@ -237,7 +237,7 @@ def _repository(text: str) -> str:
 
 
 def _age(text: str) -> float:
-    # Whoever writes `m` here means months.
+    # An `m` here is probably meant as months.
     if text.endswith("m") or not 3600 <= _duration(text) <= 36500 * 86400:
         raise argparse.ArgumentTypeError(f"{text!r} is not an age in hours or days, such as 90d")
     return _duration(text)

@@ -1,4 +1,8 @@
-"""The options and the output of a channel's gate, and the checks of a direct cut."""
+"""The command line's side of a channel's *gate*: what it requires before a release may enter.
+
+This module has the options that waive a requirement, and prints what admitted a release. It also
+runs the gate's checks for a cut that goes directly into a gated channel, such as stable.
+"""
 
 from __future__ import annotations
 

@@ -7,6 +7,11 @@ after every publication:
   revision go back.
 - What is known about a release is replaced by what older or incomplete feeds say only by force.
 - Releases that were not audited keep their files, which show their age.
+
+For each flavor of a release, an audit gives a `Draft`. From it come two VEX *documents* (OpenVEX
+and CSAF) for scanners, and a *list* of vulnerabilities for machines. The *feeds* in these rules are
+the audit's inputs, such as Debian's security tracker. `update_feeds` is about others: the Atom and
+CSAF feeds that each channel publishes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Verify signed test results, and keep them in the repository below `qualifications/`."""
+"""Verify signed test results, and keep them in the repository below `qualifications/`.
+
+A result counts if a *qualifier* has signed it: a key that the repository's metadata lists for test
+results. A stored failure counts even after its key is revoked, so that no revocation hides one.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Write the static web pages into a repository. This runs after each change to the repository."""
+"""Write the static web pages into a repository. This runs after each change to the repository.
+
+There is a front page, a page for each release in a channel, and one that compares each release with
+the one before it. An *archived* release is older than those that the front page shows. Its page is
+*settled*, and is not rendered again, while the digest of its inputs stays the same.
+"""
 
 from __future__ import annotations
 

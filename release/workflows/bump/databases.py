@@ -53,7 +53,7 @@ def major_versions(changes: Iterable[VersionChange]) -> Iterator[str]:
                 new.append(found[1])
         elif name in _MAJOR_PARTS and change.before and change.after:
             before, after = (
-                _major(each, _MAJOR_PARTS[name]) for each in (change.before, change.after)
+                _major(version, _MAJOR_PARTS[name]) for version in (change.before, change.after)
             )
             if before != after:
                 yield f"{name} goes from major version {before} to {after}: {_ADVICE}"

@@ -1,4 +1,14 @@
-"""Resolve the base's and the brands' packages again, either all of them or only the named ones."""
+"""Resolve the base's and the brands' packages again, either all of them or only the named ones.
+
+The *base* is Strake's own list of packages, which each brand extends with a lock of its own. Both
+have a lock for each architecture.
+
+- If packages are named, only those move, with whatever their new versions require.
+- A *hold* in a brand's holds.toml keeps a package at its version. A full update leaves it out, and
+  an update that names or requires it is refused.
+- No package goes back to an older version.
+- A *product*, which is a brand in a repository of its own, cannot change the base's lock.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +62,7 @@ class Relocked:
     def is_changed(self) -> bool:
         """Whether packages changed. A newer date of the indices alone does not count."""
         old, new = (
-            {(each.sha256, each.sets) for each in lock.packages}
+            {(package.sha256, package.sets) for package in lock.packages}
             for lock in (self.before, self.after)
         )
         is_edited = any(

@@ -68,7 +68,7 @@ def _previous(guard: Guard, state: State, name: str, version: Version) -> Conten
 def _source_changes(
     guard: Guard, brand: Brand, old: Contents | None, new: Contents
 ) -> tuple[SourceChanges, tuple[str, ...]]:
-    """Read git. A history that is missing, which takes a waiver, is named instead."""
+    """Return the changes in git, and a remark for the notes if the history is not available."""
     checkout = guard.checkout
     commits = [release.commit for release in (old, new) if release]
     with suppress(StrakeError):

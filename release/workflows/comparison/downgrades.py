@@ -30,7 +30,8 @@ def in_locks(
 ) -> Iterator[Loss]:
     """Compare the locks of HEAD with those of each release that `version` replaces in a channel.
 
-    A release that cannot be read is left to the guard, which also compares the built packages.
+    A release that cannot be read is skipped here. After the build, the cut compares the built
+    packages, and reports it then.
     """
     channel = state.channel(name)
     if channel is None:

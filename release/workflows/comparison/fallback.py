@@ -1,4 +1,8 @@
-"""Examine a release that machines would take because another one is paused or withdrawn."""
+"""Examine a release that machines would take because another one is paused or withdrawn.
+
+If 402.0.0 is withdrawn, machines fall back to 401.0.0. The rules then need its test results, and
+what it would take from those machines, to decide whether to pause it too.
+"""
 
 from __future__ import annotations
 

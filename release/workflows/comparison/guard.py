@@ -1,4 +1,17 @@
-"""Find what a release would take away from a channel, and list what newer lines lack."""
+"""Find what a release would take away from a channel, and which fixes newer channels lack.
+
+`Guard.losses` compares a release with each one from which the channel's machines would update to
+it: the newest lower one, those behind a partial rollout, and withdrawn ones that machines may still
+run. A `Regression` is an older package, a missing commit, or a vulnerability that is open again. A
+comparison that cannot be made counts as one too. The channel's rules get each as a `Loss`, and
+refuse the release unless a waiver or a hold on the package explains it.
+
+For example, stable has the hotfix 400.2.0 with a newer openssl. 401.0.0 was cut before that fix, so
+promoting it to stable gives the loss `package:openssl`.
+
+`Guard.lacking` makes the same comparison between the channels' current releases, for `./strake
+channels`. A *line* is a channel with the releases of one BUILD, the first number of a version.
+"""
 
 from __future__ import annotations
 
@@ -181,7 +194,11 @@ class Guard:
         return [*self._commits[old.commit, new.commit], *packages, *again]
 
     def _withdrawn_losses(self, state: State, channel: Channel, new: Contents) -> Iterator[Loss]:
-        """Only a hotfix blocks by being unreadable, because it branches off the main line."""
+        """Yield the losses from the withdrawn releases that machines may still run.
+
+        One that cannot be read counts only if it is a hotfix, whose commits are on a branch of
+        their own.
+        """
         for gone in withdrawn_predecessors(channel, new.version):
             found = self._compare_withdrawn(state, channel.name, gone, new)
             found = [lost for lost in found if gone.branch or lost.kind is not Kind.UNKNOWN]
@@ -266,7 +283,7 @@ class Guard:
 
 
 def locked_package(package: LockedPackage) -> contents.Package:
-    """Describe a package of a lock. Debian's pool has a folder for each source package."""
+    """Return the version and the source package of a locked package."""
     # Debian's pool has a directory for each source: ARCHIVE/pool/COMPONENT/LETTER/SOURCE/FILE.
     parts = package.pool.split("/")
     has_source_directory = package.is_debian and len(parts) >= 6

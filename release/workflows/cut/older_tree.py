@@ -1,7 +1,8 @@
 """Cut a hotfix in a tree that only its own commands can build: that of commit 3e2dd324 or earlier.
 
-Those commands know no rules, so they never see the repository. They publish in a temporary one,
-from which the release is taken unchanged.
+Those commands do not know the channels' published rules, so they must not write to the repository.
+They cut into a temporary one. The current tools take the release from there unchanged, ask the
+rules, and publish it.
 """
 
 from __future__ import annotations

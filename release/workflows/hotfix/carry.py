@@ -1,11 +1,17 @@
-"""Take the current keys and channels to an old commit.
+"""Bring the current keys and channels to a hotfix branch, which starts at an old commit.
 
 The key directory is in git, but describes the repository rather than a commit. With the keys of an
-old commit, nothing could be published after a rotation. The same holds for the place of the Secure
-Boot key, the programs that sign or check, audit.toml, and for the URLs and contacts that a cut
-publishes.
+old commit, nothing could be published after a rotation. So `carry` commits these from the branch
+that the user was on:
+
+- the key directory, and the place of the Secure Boot key;
+- the programs that sign or check;
+- audit.toml and holds.toml;
+- the channels' URLs and the security contacts in brand.toml.
 
 The Secure Boot certificate stays: machines that run the release are known to accept only that one.
+If the old commit's commands cannot read today's keyring, they get one without the parts that they
+do not know.
 """
 
 from __future__ import annotations
@@ -41,7 +47,15 @@ _KEY, _CERTIFICATE = "secure_boot_key", "secure_boot_certificate"
 
 @dataclass(frozen=True, slots=True)
 class Tools:
-    """What the release commands of a commit can do."""
+    """What the release commands of a commit can do.
+
+    Attributes:
+        has_lines: they know a brand's own long-term channels, which are called lines.
+        has_gate: they can run the checks that a channel requires.
+        has_bump: they have the command `bump`.
+        has_services: they can sign with a key service.
+        has_rules: they obey the rules that the repository has published.
+    """
 
     has_lines: bool = True
     has_gate: bool = True

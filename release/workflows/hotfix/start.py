@@ -1,4 +1,18 @@
-"""Switch to a branch at a published release's commit, ready for a fix and a cut."""
+"""Switch to a branch at a published release's commit, ready for a fix and a cut.
+
+For example, stable offers 400.0.0, and the user runs `./strake hotfix stable`. `start` then:
+
+1. Finds the release's commit in its signed provenance, or else by its tag.
+2. Checks what that commit's own release commands can do (`Tools`). Old ones may not know a brand's
+   long-term channels (`has_lines`), or the checks that a channel requires (`has_gate`).
+3. Restores the release's Debian packages from the repository's archive.
+4. Creates or resumes the branch `hotfix/stable-400.0.0`.
+5. Commits the current keys and channels there (`carry`), since they may have changed.
+
+`checkout.own` is the user's git repository, and `checkout.built` the tree in which releases are
+built. They differ only for a product, which is a brand in a repository of its own, merged with
+Strake's sources for each build. A release names a commit of `built`.
+"""
 
 from __future__ import annotations
 
@@ -88,17 +102,17 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
             "nothing is published yet", f"start with {FIRST_CUT}", command="./strake cut alpha"
         )
     carry.require_current_keys(request.repository.keys)
-    version, holders = _locate(state, request.release)
-    built, commit = _commit(request, state, version, holders)
+    version, its_channels = _locate(state, request.release)
+    built, commit = _commit(request, state, version, its_channels)
     file = _version_file(checkout, commit)
     channel = request.channel or (
-        request.release if isinstance(request.release, str) else file.line or holders[0]
+        request.release if isinstance(request.release, str) else file.line or its_channels[0]
     )
     versions.require_channel(file, channel)
     tools = Tools.at(checkout.built, built)
     _check_tools(request, state, tools, version, channel, log)
     _warn_about_newer(state, channel, version, log)
-    held = state.channel(holders[0])
+    held = state.channel(its_channels[0])
     restored = _restore_packages(request, built, held.offer(version) if held else None, log)
     previous = tree.branch() or tree.head()
     branch, existing = _branch(checkout, state, channel, version, commit)
@@ -125,25 +139,27 @@ def _locate(state: State, release: Version | str) -> tuple[Version, list[str]]:
             "start it from stable",
             command=f"./strake hotfix stable --channel {release}",
         )
-    holders = [name for name, each in channels.items() if each.offer(release)] or [
-        name for name, each in channels.items() if any(w.version == release for w in each.withdrawn)
+    its_channels = [name for name, channel in channels.items() if channel.offer(release)] or [
+        name
+        for name, channel in channels.items()
+        if any(w.version == release for w in channel.withdrawn)
     ]
-    if not holders:
+    if not its_channels:
         raise HotfixError(
             f"no channel contains {release}", "list the releases", command="./strake channels"
         )
-    return release, holders
+    return release, its_channels
 
 
 def _commit(
-    request: Request, state: State, version: Version, holders: list[str]
+    request: Request, state: State, version: Version, its_channels: list[str]
 ) -> tuple[str, str]:
     """Return the commit that the release names, and that commit in the user's repository."""
     checkout, tag = request.checkout, request.checkout.tag_name(version)
-    channel = state.channel(holders[0])
+    channel = state.channel(its_channels[0])
     is_offered = bool(channel and channel.offer(version))
     try:
-        built = contents.published_commit(request.repository.store, state, holders[0], version)
+        built = contents.published_commit(request.repository.store, state, its_channels[0], version)
     except DamagedError:
         if is_offered:
             raise
@@ -217,24 +233,26 @@ def _warn_about_newer(
             f"note: {name} offers {version} to {offer.rollout} %, and its hotfix gets that share; "
             "to fix the other machines, start from the version that they run"
         )
-    for each in channel.withdrawn:
-        if each.version == version:
-            log(f"note: {version} was withdrawn from {name}: {each.why}")
-        elif each.version.build > version.build:
+    for gone in channel.withdrawn:
+        if gone.version == version:
+            log(f"note: {version} was withdrawn from {name}: {gone.why}")
+        elif gone.version.build > version.build:
             log(
-                f"warning: machines that run the withdrawn {each.version} will not install this "
-                f"hotfix, which has a lower version; to reach them, start from {each.version}"
+                f"warning: machines that run the withdrawn {gone.version} will not install this "
+                f"hotfix, which has a lower version; to reach them, start from {gone.version}"
             )
 
 
 def _restore_packages(
     request: Request, commit: str, offer: Offer | None, log: Callable[[str], None]
 ) -> int:
-    variants = [each.variant for each in offer.all_files] if offer else request.brand.variants
-    used = {each.architecture.debian for each in variants}
+    variants = [files.variant for files in offer.all_files] if offer else request.brand.variants
+    used = {variant.architecture.debian for variant in variants}
     locked = archive.locked_at(request.checkout.built, commit, request.checkout.brand, used)
     restored = archive.restore(locked, request.repository.store.directory, request.store)
-    image = {each.sha256: each for each in locked if each.sets and "image" in each.sets}
+    image = {
+        package.sha256: package for package in locked if package.sets and "image" in package.sets
+    }
     absent = sorted(
         {e.name for e in image.values() if not stores.blob_path(request.store, e.sha256).exists()}
     )
@@ -261,7 +279,7 @@ def _branch(
             return name, ""
         if tree.is_ancestor(commit, tip):
             cuts = tree.log(f"{commit}..{tip}", checkout.version_path)
-            found = {_version_file(checkout, each.id).version for each in cuts} - {version}
+            found = {_version_file(checkout, cut.id).version for cut in cuts} - {version}
             if found.isdisjoint(published):
                 return name, tip
     raise AssertionError("the names do not end")

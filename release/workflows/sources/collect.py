@@ -117,7 +117,7 @@ def _locked(
             continue
         packages, locked = lock.load(path).packages, sources.load(path.with_name(sources.FILE))
         own = [package for package in packages if not package.is_debian]
-        gaps += [Gap(f"{each.name} {each.version}", "", _NOT_DEBIAN) for each in own]
+        gaps += [Gap(f"{package.name} {package.version}", "", _NOT_DEBIAN) for package in own]
         packages = tuple(package for package in packages if package.is_debian)
         if locked.packages != sources.fingerprint(packages):
             shipped = [each for each in packages if sets & sources.shipped_sets(each)]

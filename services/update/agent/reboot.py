@@ -88,7 +88,7 @@ def perform_reboot(
 def _give_notice(config: Settings, version: str, sleep: Callable[[float], None]) -> bool:
     """Warn logged-in users and wait, or return False if there are none.
 
-    Whoever logs in during the wait is told how much of it is left.
+    A user who logs in during the wait is told how much of it is left.
     """
     terminals = reboot_notice.logged_in()
     if not terminals:

@@ -1,4 +1,12 @@
-"""The update server's part in a reboot. The agent asks, because it owns server.json."""
+"""Ask the update server for permission to reboot into a staged update.
+
+Permission is needed only if the machine has an update server, and the staged update came from it.
+The reboot then waits while the server objects, for example because the rollout is paused, and while
+the server cannot be reached.
+
+The request goes over D-Bus to the update agent, which contacts the server. The agent is the only
+process that writes the server's last response to disk.
+"""
 
 from __future__ import annotations
 

@@ -141,6 +141,11 @@ def request() -> bool:
 
 
 def _timing(config: Settings, since: datetime.datetime | None) -> reboot_timing.Timing:
+    """Return the inputs that decide when, within the reboot window, this machine reboots.
+
+    Machines without a reboot lock each get a position of their own, so that they do not all reboot
+    when the window opens.
+    """
     if config.window is None:
         return reboot_timing.Timing()
     # Slow to import, and `strakectl status` needs them only with a window.

@@ -1,4 +1,16 @@
-"""Make systemd load the enabled extensions now, and start or stop the standard ones' services."""
+"""Make systemd-sysext load the enabled extensions now, without a reboot.
+
+*Managed* extensions are those that the release publishes and the machine has enabled. *Own* images
+are those that the owner has put into systemd's extension directories.
+
+systemd merges the images again only if a downloaded extension is not loaded, a loaded one is no
+longer wanted, or an image was replaced. Two extensions also have services to start and stop:
+
+- Docker: without the extension, podman serves Docker's socket. Loading it hands the socket to
+  Docker Engine, and unloading it hands the socket back. The units that depend on docker.service are
+  started again afterwards.
+- Cockpit: loading it starts the web console's socket, and unloading it ends the open sessions.
+"""
 
 from __future__ import annotations
 
@@ -63,6 +75,7 @@ def activate(host: ExtensionHost, *, replaced: bool = False) -> None:
                 "check the log",
                 command="journalctl -b -u systemd-sysext",
             )
+    # An "absent" file in the store records that the release does not publish the extension.
     is_complete = all(
         host.is_loaded(name) or store.has(inventory.running, name, "absent")
         for name in inventory.managed
@@ -146,6 +159,7 @@ def _start(host: ExtensionHost, units: list[str]) -> None:
 
 
 def _users(host: ExtensionHost) -> list[str]:
+    """Return the units that require docker.service, or are bound to it."""
     return [
         *_property(host, _SERVICE, "RequiredBy").split(),
         *_property(host, _SERVICE, "BoundBy").split(),
@@ -169,6 +183,7 @@ def _has_failed(host: ExtensionHost, unit: str) -> bool:
 
 
 def _is_flagged(host: ExtensionHost) -> bool:
+    """Return whether the Docker extension is marked as enabled for this boot."""
     return host.path(f"{RUN}/enabled/{DOCKER}").exists()
 
 

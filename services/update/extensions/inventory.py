@@ -1,4 +1,9 @@
-"""The extensions of a machine at one moment, and which of them another release would not load."""
+"""The extensions of a machine at one moment, and which of them another release would not load.
+
+A release *publishes* extensions, which the machine downloads if a list file enables them. If the
+owner has copied a published image into an extension directory by hand, the machine *adopts* it:
+from then on, it keeps that extension up to date. All other images are the owner's *own*.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +30,8 @@ class ExtensionInventory(NamedTuple):
     """The lists and the images of a machine.
 
     Attributes:
+        system: the fields of the running release's os-release file.
+        lists: the names that the list files enable and disable.
         copies: published builds that were copied by hand, and are waiting to be adopted.
         own: all other images.
     """

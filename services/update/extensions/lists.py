@@ -21,7 +21,10 @@ from services.update.extensions.host import (
 )
 
 ADOPTED = "/var/lib/strake/extensions/adopted.conf"
-"""Adopted extensions are not listed in /etc, where a config may replace the file at each boot."""
+"""Lists the published extensions that the owner copied by hand, and that are now kept up to date.
+
+This list is not in /etc, where a config may replace the file at each boot.
+"""
 OWN = extension_names.OWNER_LIST
 FILES = ("/usr/lib/strake/extensions.conf", ADOPTED, *extension_names.LISTS)
 """In order of increasing precedence."""

@@ -1,4 +1,8 @@
-"""What one command says about the source of its update, and what `status` says about metadata.
+"""The options that override an update's source, and the record of accepted expired metadata.
+
+`strakectl update --from` takes one update from another URL or directory. `--accept-expired` and the
+setting MAX_METADATA_AGE let the machine accept TUF metadata that has expired. When it does, that is
+recorded, so that `strakectl status` can warn that newer releases may be missing.
 
 This module does not load the TUF client, so that status queries stay quick.
 """

@@ -1,4 +1,13 @@
-"""The merged settings, and the limits that turn automatic updates or reboots off."""
+"""The merged update settings, and how they decide a machine's channel and server.
+
+A setting that is not understood is not ignored. It becomes a `RebootRestriction`, which turns
+automatic reboots off, and in some cases the periodic update check too.
+
+`BRANCHES` are the built-in channels, from the least to the most stable. A new machine whose image
+names alpha or beta, and whose owner has chosen neither a channel nor a group, chooses its channel
+at its first check: the most stable one that has carried its release. For example, a machine that is
+installed from the alpha image of 400.0.0 follows stable if 400.0.0 has been promoted there.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +67,8 @@ class Strategy(StrEnum):
 class RebootRestriction:
     """A reason not to reboot automatically. With `stops_updates`, periodic checks stop as well.
 
-    `about_rebuilders` marks a setting that may be meant to demand rebuilders.
+    `about_rebuilders` marks a faulty setting that may have been meant to allow only releases that
+    independent rebuilders have reproduced.
     """
 
     cause: str
@@ -68,7 +78,7 @@ class RebootRestriction:
 
     @classmethod
     def of(cls, error: StrakeError, *, stops_updates: bool = False) -> RebootRestriction:
-        """Return the limit for a setting that is not understood."""
+        """Return the restriction for a setting that is not understood."""
         return cls(error.message, error.hint, stops_updates)
 
     def __str__(self) -> str:
@@ -154,9 +164,10 @@ class Settings:
         return ChannelSource.UNDECIDED
 
     def is_channel_open(self, state: State) -> bool:
-        """Return whether the next check chooses the channel.
+        """Return whether the next update check may still choose the machine's channel.
 
-        A mirror may lag behind a promotion, so only the first installation settles a choice.
+        The first check's choice of alpha or beta is provisional, because a mirror may not show a
+        promotion yet. It becomes final when the machine installs an update, or is given a group.
         """
         source = self.channel_source(state)
         if source is ChannelSource.RELEASE:

@@ -3,6 +3,9 @@
 The image ships locksmithd.service and zincati.service as switches without a process. Masking,
 disabling or stopping one of them, or giving it a condition, has the effect that it has on the
 system that the unit comes from.
+
+For example, `systemctl mask locksmithd.service` turns automatic reboots off, and masking
+zincati.service also stops the periodic update check. Each such finding is a `RebootRestriction`.
 """
 
 from __future__ import annotations
@@ -65,6 +68,7 @@ class UnitSettings:
     Attributes:
         variables: the `Environment=` lines. In systemd, update.conf would override them.
         overrides: the environment files and locksmithd's flags, which override update.conf.
+        limits: the reasons for which automatic reboots, or updates, are off.
     """
 
     variables: list[Source] = field(default_factory=list)
@@ -74,7 +78,7 @@ class UnitSettings:
 
 
 def read(host: SettingsHost) -> UnitSettings:
-    """Read the state and the owner's files of all units. What cannot be read becomes a limit."""
+    """Read the state and the owner's files of all units. An unreadable file stops reboots."""
     found = UnitSettings()
     try:
         found.variables += unit_files.default_environment(host)

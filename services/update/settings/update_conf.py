@@ -1,4 +1,9 @@
-"""The syntax and the keys of update.conf. Each line is KEY=VALUE, and the value may be quoted."""
+"""The syntax and the keys of update.conf. Each line is KEY=VALUE, and the value may be quoted.
+
+An unknown key or a malformed line becomes a `RebootRestriction`, which turns automatic reboots off:
+`REBOOT_STRATGY=off` must not lead to a reboot. If the key resembles one that decides what is
+downloaded, as `GRUOP` does, the periodic update check stops too.
+"""
 
 from __future__ import annotations
 
@@ -117,7 +122,7 @@ def read(name: str, text: str, *, shared: bool = False, lines: Collection[str] =
 def checked(
     name: str, values: Mapping[str, str], *, shared: bool = False, lines: Collection[str] = ()
 ) -> Source:
-    """Keep the known keys, under their current names, and turn the others into limits.
+    """Keep the known keys, under their current names, and make the others restrictions.
 
     A `shared` source, such as a unit's environment, may also hold variables for other purposes.
     `lines` are the image's channels besides the built-in ones.
@@ -172,7 +177,7 @@ def parse_age(text: str) -> datetime.timedelta | None:
         seconds = durations.parse_duration(text, maximum=datetime.timedelta.max.days * 86400)
     except ValueError:
         seconds = 0
-    if seconds < 3600 or text.endswith("m"):  # Whoever writes `m` here means months.
+    if seconds < 3600 or text.endswith("m"):  # An `m` here is probably meant as months.
         raise SettingsError(
             f"{MAX_AGE}={text} is not a valid age",
             "use hours, days or weeks, such as 90d; until then, expiry is strict",

@@ -1,4 +1,9 @@
-"""Groups, with their policies and their current figures."""
+"""Groups, with their policies and their current figures.
+
+A group is a set of machines that follow one channel under one policy. When a newer version replaces
+a group's rollout, the earlier rollout goes on for the machines that cannot have the new version
+yet. An earlier version is *proven* once its rollout has reached 100 %.
+"""
 
 from __future__ import annotations
 
@@ -175,7 +180,8 @@ async def _set_paused(access: Access, app_id: str, group_id: str, since: float |
     access.caller.require(Role.OPERATOR, app_id, group_id)
     async with access.db.write() as conn:
         group = await lock(conn, app_id, group_id)
-        # A repeated pause gets a new time, so that it also holds the orders since the first one.
+        # An operator's order to update one machine overrides an earlier pause. A repeated pause
+        # gets a new time, so that it also holds the machines that were ordered in between.
         update = groups.update().filter_by(app_id=app_id, id=group_id)
         await conn.execute(update.values(paused_at=since))
         if (group.paused_at is None) != (since is None):

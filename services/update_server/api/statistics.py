@@ -1,4 +1,9 @@
-"""Counts of machines: by version, over time, by the cause of a failure and by reason to wait."""
+"""Counts of machines: by version, over time, by the cause of a failure and by reason to wait.
+
+Most counts are read from the table `tallies`, which holds each group's number of machines by state,
+version and reason to wait. They leave out the machines that are *gone*: not seen for longer than
+`--gone-after`.
+"""
 
 from __future__ import annotations
 

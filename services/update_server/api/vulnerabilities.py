@@ -1,4 +1,12 @@
-"""The known vulnerabilities of the machines' releases, from the repository's advisories."""
+"""The known vulnerabilities of the machines' releases, from the repository's advisories.
+
+A machine's *exposure* to a vulnerability is affected, possible, unknown or free. It follows from
+the machine's *build*: the version and the flavor or architecture that it last reported.
+
+An answer must not look better than the facts. So the counts include the machines that have stopped
+checking in, and the *strays* that name a group which does not exist. Whatever cannot be counted,
+such as deleted machines or releases without advisories, is stated in the response's `notes`.
+"""
 
 from __future__ import annotations
 

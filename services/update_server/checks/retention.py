@@ -1,4 +1,14 @@
-"""Retention: machines that are gone leave the figures first, and the database later."""
+"""Retention: age out the machines that no longer check in, and delete old rows.
+
+By default, a machine that has not been seen for a day gets the state `gone`, and no longer counts
+in its group's figures. After 30 days it is deleted, unless its record still matters:
+
+- It is a canary of the current rollout, or tests an update barrier for it.
+- It has updated to the version of a rollout that is below 100 %.
+- An operator has ordered it back to an older version.
+
+Nothing ages out just after an outage of the server, when no machine could have checked in.
+"""
 
 from __future__ import annotations
 
@@ -104,7 +114,10 @@ async def _drop_empty_tallies(db: Database) -> None:
 async def _mark_updating_gone(
     db: Database, group: tuple[str, str], now: float, since: float
 ) -> bool:
-    """These machines may count as silent, which needs the group's lock."""
+    """Mark unseen machines that were updating as silent. Return whether there may be more.
+
+    That can count as a failure in their rollout, so it needs the group's lock.
+    """
     async with db.write() as conn:
         locked = await lock_group(conn, Catalogs(), group, lambda: now)
         found = await machines.lock_unseen(conn, group, BUSY, since, _CHUNK)

@@ -1,4 +1,15 @@
-"""What time does to groups: new rollouts, stages, ramps, silence, and the samples for charts.
+"""The background task that moves rollouts on as time passes.
+
+About once a second, the ticker does this for each group:
+
+1. It starts a rollout if the group follows a channel that has a new version.
+2. It marks updating machines as silent if they have not been heard from within the timeout.
+3. It counts the machines of each rollout into a `Snapshot`, and widens the rollout if the count and
+   the elapsed time allow that. This includes replaced rollouts that some machines still need.
+4. It reports a rollout that has stalled.
+
+It also samples the machine counts for the charts. An outage of the server counts neither as a
+machine's silence nor as a stage's soak time.
 
 Every replica runs a ticker. Each change is made under the group's lock, from what is stored, so it
 does not matter which replica makes it.
@@ -47,6 +58,8 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class _Recent:
+    """A rollout's last count of machines, which is reused until the time `due`."""
+
     snapshot: Snapshot
     due: float
 
@@ -117,10 +130,10 @@ class Ticker:
             seen = GroupState(catalog, group, rollout, files=self._files)
             seen.earlier = await rollouts.latest_of(conn, group, _wanted_earlier(seen, counts))
         counted = []
-        for each in filter(None, (*seen.earlier.values(), rollout)):
-            whole = evidence.of_group(each, counts)
-            if each.state in _COUNTED or evidence.is_wanted(each, whole):
-                counted.append((whole, await self._snapshot(seen, each, whole)))
+        for candidate in filter(None, (*seen.earlier.values(), rollout)):
+            whole = evidence.of_group(candidate, counts)
+            if candidate.state in _COUNTED or evidence.is_wanted(candidate, whole):
+                counted.append((whole, await self._snapshot(seen, candidate, whole)))
         busy = any(count.state in lifecycle.MAY_FALL_SILENT for count in counts)
         silent_since = self._silent_since(group) if busy else None
         before = seen.rollout, dict(seen.earlier)
@@ -159,6 +172,7 @@ class Ticker:
         now: float,
         since: float,
     ) -> None:
+        """Widen the counted rollouts in `state`, and check whether the current one has stalled."""
         state.steady_since = self.steady_since()
         for whole, found in counted:
             rollout = state.rollout_of(found.rollout.version)
@@ -216,5 +230,5 @@ def _wanted_earlier(state: GroupState, counts: list[Count]) -> set[str]:
     """Return the versions of the earlier rollouts that some machine could still get."""
     present = [count for count in counts if count.state != State.GONE]
     running = {count.version for count in present if count.reason not in evidence.EXEMPT}
-    wanted = {version for each in running for version in fallbacks(state, each)}
+    wanted = {version for current in running for version in fallbacks(state, current)}
     return wanted & set(state.group.earlier)

@@ -1,4 +1,11 @@
-"""One transaction for many requests: lock, read, decide in memory, and write the differences.
+"""Handle a batch of machines' requests in one database transaction.
+
+`Batch.run` locks the groups and then the machines that the requests name, and loads their state. It
+applies each request to that state in memory, with `lifecycle.handle`, and writes what changed.
+
+A `Participant` is the record of one machine in one version's rollout. An update's outcome counts in
+the group that granted the update. If a machine has since moved from the group `test` to `prod`, the
+batch needs the lock of `test` too. It raises `MoreGroupsError`, and the caller starts again.
 
 The number of statements depends on the groups in a batch. It depends neither on the number of
 requests nor on the size of the groups.
@@ -242,7 +249,7 @@ class Batch:
         running.update(known.version for known, _ in requests if known)
         for group in locked:
             versions.update(*(fallbacks(group.state, version) for version in running))
-            # A machine's own version matters while it may be a proof, and when it leaves it.
+            # The earlier rollout of the version that a machine runs may still count that machine.
             for known, report in requests:
                 if known and known.version in group.group.earlier:
                     versions.update((known.version, report.version))

@@ -153,10 +153,14 @@ def _release_lock(call: Call) -> None:
 def _find_slot(call: Call, holder: str) -> tuple[str, str]:
     """Return the lock group and the lock ID of a holder's slot. An ID wins over an alias."""
     locks = [lock for lock in call.items("locks") if call["lock"] in (None, lock["name"])]
-    slots = [(lock["name"], one) for lock in locks for one in lock["holders"]]
-    found = [(name, one["id"]) for name, one in slots if holder in (one["id"], one["machine_id"])]
+    slots = [(lock["name"], client) for lock in locks for client in lock["holders"]]
+    found = [
+        (name, client["id"])
+        for name, client in slots
+        if holder in (client["id"], client["machine_id"])
+    ]
     found = [slot for slot in found if slot[0] == _LOCK.default] or found
-    found = found or [(name, one["id"]) for name, one in slots if holder == one["alias"]]
+    found = found or [(name, client["id"]) for name, client in slots if holder == client["alias"]]
     if not found:
         where = f" in the lock group {call['lock']}" if call["lock"] else ""
         raise StrakeError(f"{holder} holds no slot{where}", "see the holders with `lock list`")

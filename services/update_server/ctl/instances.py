@@ -1,4 +1,4 @@
-"""The command `instance`. An instance is the original's name for a machine."""
+"""The command `instance`. An instance is CoreUpdate's name for a machine."""
 
 from __future__ import annotations
 

@@ -101,7 +101,8 @@ def _list(call: Call) -> None:
 
 
 def _create(call: Call, *, paused: bool) -> Record:
-    # A way back has stages only if the group or the command asks for them.
+    # A downgrade does not inherit the last rollout's stages. It has stages only if the group's
+    # policy or the command gives them.
     plan = plans.from_flags(call, inherited=not call["downgrade"])
     new = {"version": call["version"], "plan": plan, "paused": paused}
     rollout: Record = call.client.send("POST", call.in_group("rollouts"), new)
@@ -129,7 +130,8 @@ def _steer(action: str, call: Call) -> None:
 def _set_active(call: Call, *, active: bool) -> None:
     rollout = _find(call)
     action, state = ("resume", "running") if active else ("pause", "paused")
-    if rollout["state"] != state or not active:  # A new pause also holds the latest orders.
+    # Pausing again has an effect: it holds the machines that were ordered to update in between.
+    if rollout["state"] != state or not active:
         rollout = call.client.send("POST", path("rollouts", rollout["id"], action))
     call.report(rollout, "rollout activated" if active else "rollout deactivated")
     if rollout["state"] != state:

@@ -1,7 +1,10 @@
-"""Counting semaphores whose slots have owners.
+"""The reboot locks of the FleetLock protocol: a counting semaphore for each lock group.
 
-A slot expires only if an operator has set that for its group, because a release that breaks
-machines then breaks one after the other.
+A machine takes one of its group's slots before it reboots, and releases it once it is back.
+
+By default, a slot never expires: a machine that a release has broken keeps its slot, and so keeps
+the others from rebooting. An operator can set an expiry for a group, at the risk that such a
+release breaks one machine after another.
 """
 
 from __future__ import annotations

@@ -7,9 +7,12 @@ The *replaced* database is the one that the backup overwrites. If it can be read
 3. Its other changes by operators are undone, and listed.
 4. Its reboot locks are kept. They replace the backup's if it is known to continue the backup.
 
-Unless it does, the operator is told what nobody can know. For example, the backup is from Monday,
-402.0.0 stopped on Tuesday, and the backup is restored on Wednesday. Over the old database, 402.0.0
-stays halted. On a new disk, nothing shows the stop, so the output asks the operator to repeat it.
+It *continues* the backup if it is the same server's, is at least as new, and has lost no history
+in between. Otherwise, the output tells the operator which later changes may have been lost.
+
+For example, the backup is from Monday, the rollout of 402.0.0 stopped on Tuesday, and the backup is
+restored on Wednesday. Over the old database, 402.0.0 stays halted. On a new disk, nothing shows the
+stop, so the output asks the operator to repeat it.
 """
 
 from __future__ import annotations
@@ -48,7 +51,7 @@ class Replaced:
         locks: the rows of `_LOCK_TABLES`.
         changes: the newest audit entries about operators' changes that a restore would undo.
         last_activity: the time of the newest audit entry or request.
-        lost_at: as in `RestoreHistory`.
+        lost_at: when a restore last lost changes that followed its backup, or 0.
     """
 
     tokens: set[str]
@@ -92,7 +95,8 @@ async def apply(
     """Make a backup safe to serve, and return the lines that its operator has to read."""
     backed_up_at = await _last_entry(conn)
     is_continued = replaced is not None and await _continues_backup(conn, replaced)
-    # No server has written an entry for each millisecond, so no lost entry has such an ID.
+    # New audit entries must not reuse the IDs of lost ones. The time in milliseconds is higher
+    # than any ID that a server can have reached.
     first_id = max(int(now * 1000), replaced.last_audit_id + 1 if replaced else 0)
     await restore_history.change(
         conn,
@@ -176,7 +180,7 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
             if rollout and rules.is_paused(rollout):
                 paused.append(f"{rollout.version} in {_name(old)}")
         elif later.app_id in apps and (is_held or of_new_channel):
-            # Whoever creates this group again, it would not have its rules.
+            # If this group were created again later, it would lack its halts and its policy.
             added.append(_name(later))
             paused_at = now if is_paused else later.paused_at
             group = replace(later, rollout_id=None, followed=None, earlier=(), paused_at=paused_at)

@@ -1,4 +1,8 @@
-"""A machine, what it reports, and its timeline."""
+"""A machine, what it reports, and its timeline.
+
+An update begins when the server *grants* it, and passes through the states of `State`. Usually, the
+group's rollout decides that. An operator can also *order* a version for one machine.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,15 @@
-"""A rollout: one version on its way to the machines of one group."""
+"""A rollout: one version on its way to the machines of one group.
+
+A rollout goes through *stages*, each of which covers a larger *share* of the group, such as 10 %. A
+share of 20 machines gives the stage 20 *places*. A machine that has updated, and has been heard
+from after running the version for the stage's *soak* time, is a *proof*. With enough proofs, the
+next stage begins. If a machine of the share cannot update, a *substitute* from outside takes its
+place.
+
+Each *variant* goes through the stages on its own. A variant is a flavor of x86-64, such as metal,
+or another architecture. An *update barrier* is a release that a machine must install on its way to
+a later one.
+"""
 
 from __future__ import annotations
 

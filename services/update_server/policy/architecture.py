@@ -1,6 +1,10 @@
 """Gives a machine only the releases of its architecture, and only the files of its variant.
 
 Packages that an operator uploads have no architecture, and go to every machine of their group.
+
+A *variant* is a flavor of x86-64, such as `default` or `metal`, or another architecture. It is read
+from the *board* that a machine reports. In the functions below, `source` is the repository's
+channel that has signed the version.
 """
 
 from __future__ import annotations

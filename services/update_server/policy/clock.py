@@ -1,7 +1,8 @@
-"""What becomes of times that a clock wrote while it was ahead.
+"""Correct the stored times that are in the future, after the server's clock has been set back.
 
-They become the present. Orders and retries end up just before it, so that a stop, a pause or a
-failure that may have followed them still wins.
+Such a time becomes the present. The time of an operator's order or retry becomes a millisecond
+before the present. These override only an earlier stop, pause or failure, so one that may have
+followed them stays in force.
 """
 
 from __future__ import annotations

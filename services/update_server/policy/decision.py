@@ -1,9 +1,24 @@
-"""The answer to an update check.
+"""Decide the answer to a machine's update check.
 
-`decide` asks three questions in turn: which version is meant for the machine, whether the machine
-may have that version at all, and whether it may have it now. The first "no" is the reason.
-A machine that cannot have the rollout's version is then tried with the group's earlier rollouts.
-It changes nothing, so it also answers why a machine would wait.
+`decide` asks three questions in turn. The first "no" is the reason for which the machine waits.
+
+1. Which version is meant for the machine? Its owner's pin comes first, then an operator's *order*
+   for this one machine, and then the version of its group's rollout.
+2. May it have that version? The version must be signed and not halted, must not have failed on the
+   machine, and the rollout's current stage must include the machine. If an *update barrier* is in
+   between, a release that cannot be skipped, the machine gets that first.
+3. May it have the version now? The group's time windows and limits decide. A machine that is
+   updating holds one of the *slots* that those limits allow.
+
+An order skips the stage, earlier failures, and the third question.
+
+A machine that fails the second question is tried with the group's earlier rollouts. For example,
+402.0.0 has reached 10 % of a group, and 401.0.0 had reached all of it. A machine on 400.0.0 that is
+outside the 10 % gets 401.0.0.
+
+Nothing is changed here, so `decide` also serves to explain why a machine would wait. Throughout,
+`wanted` is the version meant for the machine, `step` is the next one to install on the way there,
+and `source` is the repository's channel that must have signed both.
 """
 
 from __future__ import annotations
@@ -54,7 +69,8 @@ class GroupState:
     Attributes:
         earlier: the latest rollouts of other versions, as far as the machines at hand need them.
         participants: those machines' records, by the rollout's version and the machine's ID.
-        steady_since: the last jump of the server's clock. No time before it is a barrier's soak.
+        steady_since: when the server's clock last jumped. The time for which a machine has tested
+            a barrier counts only from then.
     """
 
     catalog: Catalog
@@ -338,7 +354,8 @@ def _evidence_wait(
         return wait
     if step != rollout.version and not state.is_proven(step, machine):
         return stages.barrier_wait(rollout, machine, step)
-    # If releases come faster than a stage soaks, none of them would ever get a proof.
+    # A machine first finishes the soak time of the release that it runs. Otherwise, if releases
+    # came faster than a stage soaks, no rollout would ever get past its first stage.
     tested = state.earlier.get(machine.version)
     if tested and state.may_widen(tested) and stages.of_machine(rollout, machine).percent < 100:
         source = state.catalog.source(state.group.channel)

@@ -1,4 +1,8 @@
-"""What a group's machines show about a release. It is counted again from their present state.
+"""Judge from the present state of a group's machines whether a rollout's stage has succeeded.
+
+A stage covers a *share* of the group, such as 10 %, and has one *place* for each machine in it.
+Each *variant* (a flavor of x86-64, or another architecture) is judged on its own. Machines are not
+loaded one by one: the database counts those with the same facts together, as an `Alike`.
 
 A *proof* is a machine that has updated to the release, through the server or by hand, and was heard
 from after running it for the stage's soak time. It stays a proof when it is switched off later.
@@ -82,7 +86,8 @@ class Alike(NamedTuple):
     """The number of machines that are alike for a rollout. A deleted one has the state `gone`.
 
     Attributes:
-        has_record: like `succeeded`, `failure` and `strike`, from their `Participant` records.
+        has_record: whether the rollout has counted them before. `succeeded` and `failure` are their
+            outcome in it, and `strike` is their worst failure since its last reset.
         forgiven: whether an operator has since reset the rollout, or deleted the machines.
         granted: whether their last grant was this group's, on the way to the rollout's version.
         installed: whether they have installed their last update, and not been seen to boot it.
@@ -179,7 +184,7 @@ class Parts(dict[Alike, Part]):
 
 
 class Verdict(NamedTuple):
-    """The evidence of one variant, and the free places of its `VariantStage`."""
+    """One variant's evidence, and how many more machines of each kind its stage lets update."""
 
     evidence: Evidence
     running: int
@@ -234,7 +239,7 @@ def part_of(rollout: Rollout, alike: Alike, soak: float, waited: float) -> Part:
     """Return the part of some machines in a stage that has waited for so many seconds."""
     if alike.strike == State.ROLLED_BACK and not alike.succeeded:
         return Part.ROLLED_BACK
-    # The success of one clone says nothing about the clone that failed.
+    # Cloned machines share an ID. One's success says nothing about the clone that failed.
     has_run = alike.ran >= 0 and (alike.succeeded or not alike.failure)
     if has_run and alike.ran >= soak:
         return Part.PROOF

@@ -1,4 +1,12 @@
-"""The stops and cancellations that a group remembers, whatever rollouts follow them."""
+"""The versions that are halted in a group, because their rollout was stopped or cancelled.
+
+A halt outlasts its rollout, and ends only when an operator asks for the version again. An *update
+barrier*, a release that machines must install on their way to a later one, is halted too if
+machines rolled it back.
+
+For example, 403.0.0 requires 402.0.0 first, and the rollout of 403.0.0 stops because machines roll
+back 402.0.0. Both are halted. A later rollout of 404.0.0 does not give 402.0.0 to any machine.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,24 @@
-"""What a request, or silence, does to a machine, to its group's usage and to the rollout."""
+"""Apply a machine's request, or its silence, to the machine's record and to its group's rollout.
+
+`handle` takes a request in four steps:
+
+1. It updates the machine's attributes, such as its group and its address.
+2. It applies the events that the machine reports, and any change of its version.
+3. It infers a rollback that was not reported, such as a reboot into the old version.
+4. It decides the update check. If the decision has a package, that *grants* the update.
+
+An update's outcome counts once, in the rollout of the group that granted it, even if the machine
+has left that group. A `Participant` record holds what a machine has contributed to a rollout. Its
+version is the *goal*: a machine that must install an update barrier first has that barrier as its
+`target`, and the rollout's version as its goal.
+
+For example, web-1 runs 400.0.0, is granted 401.0.0, and reports that it has installed it. If its
+next request comes from 401.0.0, the update is complete. If it comes from a new boot of 400.0.0, the
+update counts as rolled back, which may stop the rollout.
+
+An *order* is an operator's instruction to install a version on one machine. *Clones* are machines
+that share one ID.
+"""
 
 from __future__ import annotations
 
@@ -297,7 +317,7 @@ def _booted_old_version(change: Change, known: MachineRecord, report: Report) ->
 
 
 def _missed_rollback(state: GroupState, machine: MachineRecord, report: Report) -> str | None:
-    """Return a version of the rollout that a machine has rolled back, if that is news.
+    """Return a version of the rollout that a machine has rolled back, unless that is known.
 
     A machine sends the event once, so a restored backup or a deleted record does not have it.
     """
@@ -331,7 +351,7 @@ def _fail(state: GroupState, change: Change, event: Event, outcome: State) -> No
         counts_for.append((change.origin, machine.granted_for))
     else:
         machine.granted_by = machine.granted_for = ""
-    # The machine's present group hands the version out too, whoever gave it to this machine.
+    # The machine's present group hands the version out too, even if another group granted it.
     source = state.catalog.source(state.group.channel)
     if rollout and version in (rollout.version, *state.catalog.barriers(source, rollout.version)):
         counted = any(each is state and goal == rollout.version for each, goal in counts_for)
@@ -528,7 +548,7 @@ def _count(
     new = step(tally.in_this_round(record, rollout))
     if new == old and rolled_back in ("", goal):
         return
-    # A repeated error is no news, whatever its text.
+    # A repeated error does not renew the record's time, whatever its text.
     is_news = (
         old is None or rolled_back or (old.succeeded, old.strike) != (new.succeeded, new.strike)
     )

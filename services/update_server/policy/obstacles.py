@@ -1,4 +1,11 @@
-"""What keeps machines from a running rollout's version. Timers and the status both ask here."""
+"""Find what keeps a whole group from getting a rollout's version, and how to remove that.
+
+Examples are a paused group, a withdrawn release, and files that the repository lacks. The code that
+widens a rollout and the code that describes its status both ask here, so they agree.
+
+A *variant* is a flavor of x86-64, or another architecture. A *ramp* is a rollout whose share of the
+group grows steadily with time.
+"""
 
 from __future__ import annotations
 
@@ -84,7 +91,10 @@ def restriction(state: GroupState, rollout: Rollout, percent: float) -> Obstacle
 
 
 def backlog(found: Evidence) -> str:
-    """Return what a ramp's machines queue for, or "". More would all update at once later."""
+    """Return what the machines that a ramp has reached are queuing for, or "".
+
+    A ramp does not grow meanwhile, because the queued machines would later all update at once.
+    """
     if found.queued:
         return "the group's limits"
     return "machines that put off their reboot" if found.deferred > found.updated else ""

@@ -1,4 +1,18 @@
-"""What a rollout waits for, how an operator can go on, and how long it will take."""
+"""Describe a rollout for its operator: what it waits for, how to go on, and how long it will take.
+
+The status is the first of these that applies:
+
+1. The rollout is not running, as in "paused" or "finished".
+2. It is blocked, so time alone will not move it on. The hint then names a remedy.
+3. It goes on by itself, as in "stage 1 of 3: 4 of 10 machines updated, 9 needed".
+
+The time left is estimated only in the last case, and only if it depends on no operator or window.
+
+A *variant* is a flavor of x86-64, or another architecture, and has its own stage. A *proof* is an
+updated machine that was heard from after the stage's soak time. A *ramp* is a plan whose share of
+the group grows steadily. Throughout, `whole` counts the whole group, and `names` lists some of the
+machines that the rollout waits for.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +54,11 @@ def describe(
     awaited: Sequence[AwaitedMachine],
     now: float,
 ) -> Progress:
-    """Return a rollout's progress. `awaited` has up to one machine more than it names."""
+    """Return a rollout's progress.
+
+    `awaited` are machines that it waits for. If there are more than `MAX_NAMED`, the text adds "and
+    others".
+    """
     names = ", ".join(machine.alias or machine.id for machine in awaited[:MAX_NAMED])
     names += " and others" if len(awaited) > MAX_NAMED else ""
     blocked = _at_rest(state, rollout) or blocker(state, rollout, whole, names)

@@ -1,8 +1,17 @@
-"""What outlasts a rollout when another replaces it: its plan, its halts, its way back, and itself.
+"""What happens to a group when one rollout replaces another.
 
-A replaced rollout goes on, so that frequent releases keep no machine waiting. If 401 is at 10 %
-when 402 appears, 401 still goes through its stages, and a machine gets the newer of the two that
-has a place for it. It ends if an operator may have held it back, or if 402 is its hotfix.
+A replaced rollout goes on, so that frequent releases keep no machine waiting. If 401.0.0 is at 10 %
+when 402.0.0 appears, 401.0.0 still goes through its stages, and a machine gets the newer of the two
+whose stage includes it. `Group.earlier` lists such versions. A replaced rollout ends in these
+cases:
+
+- It was stopped or cancelled, or an operator may have held it back by a pause or a percentage.
+- It is below 100 %, and the new release is its hotfix, or a newer rollout has reached 100 %.
+- It is a downgrade below 100 %, or the group moves to an older version.
+
+A stop or a cancellation *halts* the version in the group, and that outlasts the rollout. A
+downgrade halts the versions that it leaves. The group also remembers the last plan, for the next
+rollout that is given none.
 """
 
 from __future__ import annotations
@@ -25,12 +34,13 @@ _MAX_OPEN = 50
 """The most earlier rollouts that are kept after they have reached 100 %."""
 _MAX_STAGED = 200
 _MAX_UNTRIED = 5
+"""A rollout in which no machine has updated is kept only while it is among this many newest."""
 
 
 def retire(
     group: Group, rollout: Rollout, new: Rollout, earlier: Mapping[str, Rollout], now: float
 ) -> Group:
-    """Return a group whose current rollout is being replaced. `earlier` has its earlier ones."""
+    """Return the group after `new` has replaced `rollout`. `earlier` has the rollouts before."""
     group = rollouts.remember(group, rollout, now, current=False)
     version, versions = rollout.version, set(group.earlier)
     if rollouts.is_paused(rollout):
@@ -46,7 +56,7 @@ def retire(
         if not is_held and not is_abandoned and version not in group.halts:
             versions.add(version)
     known = {**earlier, version: rollout}
-    ordered = [known[each] for each in sorted(versions & known.keys(), key=version_key)]
+    ordered = [known[name] for name in sorted(versions & known.keys(), key=version_key)]
     return replace(group, earlier=_still_useful(ordered, new))
 
 
@@ -63,7 +73,7 @@ def _still_useful(earlier: list[Rollout], new: Rollout) -> tuple[str, ...]:
 
 
 def adopt(catalog: Catalog, group: Group, rollout: Rollout) -> Group:
-    """Return a group whose current rollout this is. The rollouts of newer versions end."""
+    """Return the group with `rollout` as its current one. The rollouts of newer versions end."""
     is_continued = rollout.created_by == rollouts.AUTOMATIC and rollout.plan != group.next_plan
     return replace(
         group,
@@ -135,7 +145,7 @@ def restored(
         return group, None
     rollout = rollouts.under_halt(group, rollout, now)
     if (later.rollout_id or 0) > rollout.id:
-        # What the group has ended since, an operator may have held or taken back.
+        # A rollout that ended after the backup must not resume: an operator may have held it back.
         known = {*group.earlier, rollout.version}
         group = replace(group, earlier=tuple(v for v in later.earlier if v in known))
         if rollout.state in rollouts.SERVING and rollout.version not in later.earlier:

@@ -1,8 +1,11 @@
-"""Which machines a percentage includes.
+"""Which machines a percentage includes, and which are a rollout's canaries.
 
-The order is that of the agent's `choice.in_rollout`. The first 10 % of a rollout are therefore the
-same machines as the first 10 % of a signed percentage. It differs from version to version,
-except that a hotfix keeps the order of the unfinished rollout that it continues.
+A hash of the machine's ID and the version puts all machines in an order, and 10 % means the first
+tenth of the hash's range. The order differs from version to version, except that a hotfix keeps the
+order of the unfinished rollout that it continues.
+
+The update agent computes the same hash, in `choice.in_rollout`. The first 10 % of a rollout are
+therefore the same machines as the first 10 % of a percentage that is signed in the repository.
 """
 
 from __future__ import annotations

@@ -1,11 +1,15 @@
-"""Which machines a stage lets in. Each variant of a rollout is in a stage of its own.
+"""Which machines a rollout's stage lets update.
 
-A stage has as many *places* as its share has machines of the variant, and at least one.
+A stage covers a *share* of the group, such as 25 %. Each *variant* (a flavor of x86-64, or another
+architecture) is in a stage of its own, which has as many *places* as the share has machines of that
+variant, and at least one. The next stage needs *proofs*: updated machines that were heard from
+after the stage's soak time.
 
 1. The machines of the share, and the named canaries, take the places first.
 2. The place of one that does not update goes to a *substitute*, which is any machine that checks.
 3. A machine keeps its place while it updates. After an error, it needs a free one to try again.
-4. An update barrier that no stage has tested goes to one machine first.
+4. An update barrier is a release that cannot be skipped. If no stage has tested it, it goes to one
+   machine first, which the records call its `pilot`.
 
 For example, a 25 % stage has web-2 and web-5. The disk of web-2 is full, so web-7 updates in its
 place. When web-2 asks again, both places are taken, and it waits for the next stage.
@@ -39,7 +43,7 @@ _EVERYONE = Stage(100, success_percent=0, soak=0)
 
 
 def settings(plan: Plan, index: int) -> Stage:
-    """Return a stage of a plan. A ramp is one stage, which needs one proof of one frame."""
+    """Return a stage of a plan. A ramp counts as one stage, whose soak time is one of its steps."""
     if plan.ramp:
         return replace(_EVERYONE, soak=plan.ramp.frame)
     return plan.stages[index] if plan.stages else _EVERYONE
@@ -126,7 +130,10 @@ def admits(rollout: Rollout, machine: MachineRecord, record: Participant | None)
 
 
 def _has_place(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> bool:
-    """A grant without a record is from before `rollout start`, whose plan may be a narrower one."""
+    """Return whether a machine is already updating under this rollout.
+
+    A grant without a record is from before `rollout start`, whose plan may be a narrower one.
+    """
     is_granted = (machine.granted_by, machine.granted_for) == (rollout.group_id, rollout.version)
     if record is None or not is_granted:
         return False

@@ -1,12 +1,17 @@
 """When a rollout has stalled, and what the machines that it waits for are doing.
 
-A rollout *moves* when a machine updates, a stage soaks or a share grows. It has *stalled* while it
-is on hold, or after a day without a move. A wait for the group's next window is no stall, and
-neither is a hold for errors under the default rules, until nothing has moved for an hour.
-A stall lasts until the rollout moves, because a hold for errors ends after an hour by itself.
+A rollout *moves* when a machine updates, a stage's soak time runs, or its share of the group grows.
+It is *on hold* while too many of its updates have failed or ended in silence. It has *stalled* in
+these cases, and stays so until it moves:
 
-Machines that keep checking in, and only put off their reboot, get eight days. That covers a weekly
-window of their own. Other causes, such as a reboot lock or a failed hook, may never end.
+- It is on hold. Under the default thresholds, a hold for errors alone ends by itself after an hour,
+  so it is a stall only once nothing has moved for that long.
+- It has machines left to update, and has not moved for a day. Waiting for the group's next window
+  does not count.
+
+Machines that keep checking in, and only wait for their own reboot window, get eight days instead of
+one, which covers a weekly window. Other causes, such as a reboot lock or a failed hook, may never
+end, so they get one day.
 """
 
 from __future__ import annotations
@@ -43,7 +48,7 @@ def watch(
     if not _has_work(rollout, whole):
         moved_at = None
     else:
-        earlier = (each.moved_at or 0 for each in state.earlier.values())
+        earlier = (replaced.moved_at or 0 for replaced in state.earlier.values())
         moved_at = max((moved_at or now, *earlier))
     is_stalled = moved_at is not None and (
         moved_at < (rollout.stalled_at or 0)

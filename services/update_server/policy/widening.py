@@ -1,7 +1,19 @@
-"""What time and a new count do to a rollout. This is the only place where one widens by itself.
+"""Widen a rollout as time passes and machines update. No other module widens one automatically.
 
-A variant leaves its stage when enough of its machines have updated, the soak time has passed since,
-and as many are proofs. `evidence` says what counts.
+Each *variant* (a flavor of x86-64, or another architecture) goes through the stages on its own. It
+leaves a stage when all of this holds:
+
+1. Enough of its machines have updated.
+2. The stage's soak time has passed since then.
+3. As many machines are *proofs*: they were heard from after running the version for that long.
+
+For example, a stage of ten machines needs nine, and soaks for an hour. The ninth updates at 10:00.
+The next stage begins at 11:00, or later, once nine have checked in an hour after their own update.
+
+A *ramp* has no stages. Its share grows with time, once it has one proof.
+
+A `Snapshot` is a count of the group's machines, from which `evidence.judge` makes a `Verdict` for
+each variant: its proofs, and how many more machines its stage lets update.
 """
 
 from __future__ import annotations

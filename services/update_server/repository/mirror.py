@@ -1,4 +1,12 @@
-"""Keep the operating system's application equal to the repository."""
+"""Copy the repository's releases and channels into the database, and keep them current.
+
+The operating system is one *application* in the database. Its packages and channels are copies of
+the signed releases in the TUF repository, and each new channel gets a group of the same name.
+
+Several replicas share the database, and each reads the repository itself. One whose copy is older
+than what is stored changes nothing. If the repository cannot be read, the stored releases stay, but
+this replica starts no update.
+"""
 
 from __future__ import annotations
 

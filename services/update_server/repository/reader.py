@@ -1,4 +1,10 @@
-"""Read the signed releases of a repository, as a machine would."""
+"""Read the signed releases of a repository, as a machine would.
+
+`read` verifies the TUF metadata, and turns each release into a `Package` with one `Offer` for each
+channel. It also finds out which files can be downloaded, because a mirror may have the metadata
+before the files, and an export may have only some *variants* (flavors and architectures). At a URL,
+it looks only for the files of the newest releases and of update barriers.
+"""
 
 from __future__ import annotations
 

@@ -104,7 +104,10 @@ def message(entry: Mapping[str, Any]) -> str:
     line = " ".join(filter(None, (entry["action"], entry["target"], group, "by", entry["actor"])))
     if entry["action"] == "rollout.stalled":
         details = entry["details"]
-        machines = (f"{one['alias'] or one['id']}: {one['text']}" for one in details["machines"])
+        machines = (
+            f"{machine['alias'] or machine['id']}: {machine['text']}"
+            for machine in details["machines"]
+        )
         line = "\n".join((f"{line}: {details['reason']}", *machines))
     # Chat services treat <...> as a link or a mention, and a machine chooses its own ID.
     return json.dumps({**entry, "text": html.escape(line, quote=False)})

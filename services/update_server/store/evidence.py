@@ -1,4 +1,13 @@
-"""The queries behind `policy.evidence`, and for the machines that a rollout waits for."""
+"""The queries that count a rollout's machines, and that find those for which it waits.
+
+`snapshot` joins each machine with its *record*, the row of `participants` that holds its outcome in
+the rollout. It computes the facts that matter for a stage, such as the machine's state and how long
+it has run the version, and counts the machines with the same facts together as one `Alike`. So a
+group of any size gives few rows, which `policy.evidence` then judges.
+
+The *share* is the part of the group that the current stage covers. A record's *strike* is the
+machine's worst failure since the rollout's last reset.
+"""
 
 from __future__ import annotations
 

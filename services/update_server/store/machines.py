@@ -1,4 +1,8 @@
-"""Machines and their timelines. Every change to a machine also changes the tallies."""
+"""Machines and their timelines. Every change to a machine also changes the tallies.
+
+The table `tallies` holds each group's number of machines by state, version, reason to wait and
+zone, so that counting never has to scan a group. A *timeline* is a machine's list of events.
+"""
 
 from __future__ import annotations
 

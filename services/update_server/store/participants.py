@@ -1,4 +1,9 @@
-"""What each machine has contributed to a group's rollouts."""
+"""The table that holds each machine's outcome in a group's rollout of a version.
+
+A record is created when a machine is granted the version or fails with it, so that it counts once
+however often it tries. The record outlives the machine's own row: deleting a machine, or moving it
+to another group, does not undo its rollback.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""What a database knows of the restores and moves that led to it, or away from it."""
+"""The record of a database's last restore, and of its move to another database.
+
+The server uses it to refuse an outdated copy, and to know what a restored backup may lack.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,8 @@ class RestoreHistory:
         loaded_at: the time of the last restore or move. Of two copies, the later one is current.
         moved_to: the database that has replaced this one, or empty.
         first_audit_id: the lowest ID for new audit entries. A restore has lost some below it.
-        pause_new_groups: whether the repository has yet to be read after a restore that paused.
+        pause_new_groups: whether new channels get paused groups. A restore that pauses the groups
+            sets it, until the repository has been read.
         restored_at: the time of the last restore. Its backup knew requests up to `heard_until`.
         lost_at: the time of the last restore that could not read what followed its backup.
     """

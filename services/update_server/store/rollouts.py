@@ -218,7 +218,7 @@ async def _change(
     if group.rollout_id != rollout_id:
         earlier = await latest_of(conn, group, {unlocked.version} & set(group.earlier))
         hint = f"the current rollout of group {group.id} is {group.rollout_id}"
-        if rollout_id not in (each.id for each in earlier.values()):
+        if rollout_id not in (replaced.id for replaced in earlier.values()):
             raise ConflictError(f"rollout {rollout_id} is no longer in effect", hint)
         if not also_earlier:
             raise ConflictError(

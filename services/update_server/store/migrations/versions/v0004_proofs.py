@@ -1,7 +1,11 @@
-"""Let each variant and each earlier rollout go on alone, and end the stops that had no rollback.
+"""Schema 0004: a stage for each variant, replaced rollouts that go on, and locks that expire.
 
-No rollout changes its stage here. The server gives each variant the stage that its rollout was in,
-or the first one if it was waiting for a test of its own, and starts that stage's soak again.
+A variant is a flavor of x86-64, or another architecture. No rollout changes its stage here. The
+server gives each variant the stage that its rollout was in, or the first one if it was waiting for
+a test of its own, and starts that stage's soak time again.
+
+In this schema, only a rollback stops a rollout. One that was stopped for errors or silence
+therefore runs again, and the server holds it for as long as those failures last.
 
 New columns have defaults, so that replicas of the previous version work until they are restarted.
 """
