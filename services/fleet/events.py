@@ -1,4 +1,8 @@
-"""The input events of the scheduler."""
+"""The input events of the scheduler: changes in the registry, and timers that have fired.
+
+A unit's *holder* is the machine that owns it, and an *assignment* tells a machine to load or run
+it. A *goal* is a rolling update or a rebalancing that an operator has asked for.
+"""
 
 from __future__ import annotations
 
@@ -81,7 +85,7 @@ class HealthTimerFired:
 
 @dataclass(frozen=True, slots=True)
 class GoalSet:
-    """A goal was stated, or its progress was stored."""
+    """A goal was created, or its progress was stored."""
 
     goal: Goal
 
@@ -95,11 +99,15 @@ class GoalGone:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class DeadlinePassed:
-    """The time for one stage of a move or of a goal is up. No two instances are equal."""
+    """The time allowed for one stage of a move or of a goal is up.
+
+    Instances are compared by identity, so that a deadline that has been replaced is ignored.
+    """
 
     subject: str
     """A unit's name, or a goal's ID."""
     stage: object
+    """A value that identifies the step being waited for, such as the ID of a move's target."""
     seconds: float
 
 

@@ -1,8 +1,16 @@
-"""What operators ask the engine to achieve, and what the engine reports about its progress.
+"""The goals that an operator can give the scheduler, and the types that record their progress.
 
-A goal is stored in the registry, so it outlasts the command that stated it and the leader that
-began it. The API only creates goals. From then on, only the engine changes them. The goal of a
-drain is part of its machine; see `model.Drain`.
+A *goal* is a request that takes many steps: an `Update` of units, a `Rebalance`, or the drain of a
+machine. It is stored in etcd, so it outlasts the command that created it and the leader that began
+it. The API only creates goals. From then on, only the scheduler, which fleet calls the engine,
+changes them.
+
+An update or a rebalancing contains its own progress. A drain is stored with its machine, as a
+`model.Drain`, and its progress is a separate `DrainReport`.
+
+For example, `fleetctl start --replace web@1 web@2` creates an `Update` with two `UnitUpdate`s in
+the phase `WAITING`. The engine takes each through `UPDATING` to `UPDATED`, and then sets `done`. If
+`web@1` fails, it goes through `RESTORING` to `RESTORED` instead, and `web@2` is `SKIPPED`.
 """
 
 from __future__ import annotations
@@ -16,6 +24,7 @@ from services.fleet.model import Drain, JobState, Unit
 MAX_UPDATE_BYTES = 1 << 20
 """The limit for what one step of an update writes, which has to fit into one request to etcd."""
 _BYTES_PER_STEP = 200
+"""The estimated size of one `UnitUpdate` without its unit files."""
 
 
 class Progress(StrEnum):
@@ -68,6 +77,7 @@ class Rebalance:
     """None until the engine has planned them."""
     done: bool = False
     revision: int = field(default=0, compare=False)
+    """The etcd revision at which the goal was last written, or 0 for a new goal."""
 
 
 class Phase(StrEnum):
@@ -96,6 +106,7 @@ class Version:
     contents: str
     desired: JobState
     finished: bool = False
+    """Whether a `RunOnce=` unit has already run successfully."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,9 +130,11 @@ class UnitUpdate:
     phase: Phase = Phase.WAITING
     old: Version | None = None
     was_up: bool = False
+    """Whether the unit was launched and healthy on some machine before the update."""
     had_machine: bool = False
+    """Whether it had a live machine before the update, or needed none because it had finished."""
     down_on: tuple[str, ...] = ()
-    """The machines on which a global unit was down, and which say nothing about the new version."""
+    """The IDs of the machines on which a global unit was already down before the update."""
     interruption: str = ""
     """Why its service is down during the update, or an empty string if it stays up."""
     failure: Failure | None = None
@@ -139,6 +152,7 @@ class Update:
     """The seconds within which each unit has to come up, or 0 for the engine's default."""
     done: bool = False
     revision: int = field(default=0, compare=False)
+    """The etcd revision at which the goal was last written, or 0 for a new goal."""
 
     @property
     def current(self) -> UnitUpdate | None:
@@ -148,7 +162,7 @@ class Update:
 
     @property
     def failed(self) -> UnitUpdate | None:
-        """The unit whose failure has turned the update back."""
+        """The unit whose failure has caused the update to be rolled back, if there is one."""
         failed = (unit for unit in self.units if unit.failure)
         return next((unit for unit in failed if unit.phase is not Phase.STILL_DOWN), None)
 
@@ -180,12 +194,15 @@ class MetadataRequest:
 
 
 Intent = Goal | DrainRequest | MetadataRequest
-"""What a command is about to ask for."""
+"""A request that a command has not made yet. The API can preview which units it would interrupt."""
 
 
 @dataclass(frozen=True, slots=True)
 class GoalChange:
-    """A decision that stores a goal's progress, unless the goal has left its `revision`."""
+    """The engine's decision to store a goal's progress.
+
+    The write fails if the stored goal has changed since its `revision`.
+    """
 
     goal: Goal
     unit: Unit | None = None

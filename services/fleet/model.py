@@ -1,6 +1,10 @@
 """The data model shared by all fleet components: units, machines, assignments and unit states.
 
 All types are frozen dataclasses or enums, so instances can be shared safely.
+
+The *registry* is the cluster's state in etcd. The *engine* is the scheduler, and assigns units to
+machines. The *agent* on each machine runs them through systemd, and reports their states. A unit's
+*holder* is the one machine that owns it, even while an old copy still runs on another.
 """
 
 from __future__ import annotations
@@ -178,6 +182,7 @@ class Drain:
     force: bool = False
     """Whether to stop the units that no other machine can take, and jobs that are running."""
     keep_single_writers: bool = False
+    """Whether to leave units with `CutOff=stay` on the machine, with their data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,7 +200,7 @@ class FleetMachine:
     disk_full: bool = False
     """Whether /var is full. The machine then gets only the units that fit nowhere else."""
     kept: tuple[str, ...] = ()
-    """The units that the machine keeps although the registry disagrees; see `agent.continuity`."""
+    """The units that it keeps running although an emptied or restored registry disagrees."""
     drain: Drain | None = None
 
 
@@ -224,7 +229,7 @@ class UnitState:
     ports: tuple[str, ...] = ()
     """The ports at that address, such as `http:80/tcp` and `7000/udp`."""
     last_run: float = 0.0
-    """For a calendar timer, the Unix time up to which each due time has had a completed run."""
+    """For a calendar timer, the Unix time at which its last completed run began."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,7 +245,7 @@ class Assignment:
     exclusive: bool = False
     """Whether the unit file with this hash forbids running two copies at the same time."""
     graceful: bool = False
-    """Whether a release waits for the end of a timer's run, and for clients to turn away."""
+    """Whether the machine first lets a timer's run end, and gives clients time to turn away."""
 
 
 @dataclass(frozen=True, slots=True)

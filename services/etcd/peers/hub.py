@@ -1,4 +1,9 @@
-"""The peer hub, which manages all peer connections and routes messages to and from them."""
+"""The peer hub, which manages all peer connections and routes messages to and from them.
+
+Each member dials every peer, and sends its raft messages through that `Sender`. What peers send
+arrives through a `Receiver`. Snapshots and RPCs have connections of their own. A connection begins
+with a handshake, the `Hello`, which names the cluster, both members and the connection's purpose.
+"""
 
 from __future__ import annotations
 

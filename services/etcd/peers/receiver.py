@@ -1,4 +1,10 @@
-"""Incoming peer connections, from a member or from a joining member that only sends RPCs."""
+"""Incoming peer connections, from a member or from a joining member that only sends RPCs.
+
+A connection begins with a handshake, the `Hello`, which names its purpose: raft messages, a
+snapshot or RPCs. The purpose selects the handler of all later frames. A connection for raft
+messages is also offered to the hub as a *way back*, on which it can send to a peer that it cannot
+dial.
+"""
 
 from __future__ import annotations
 

@@ -3,8 +3,9 @@
 Messages are sent in order or dropped, and raft retransmits as needed. The peer is reported as
 unreachable once per broken connection, so that raft stops streaming entries to it.
 
-While the peer cannot be dialed, for example because its name does not resolve, messages go back
-over the connection that it has dialed. A peer of an older release ignores them there.
+While the peer cannot be dialed, for example because its name does not resolve, messages are sent
+over the connection that the peer has opened to this member, the `way_back`. A peer of an older
+release ignores them there.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
-"""A timer's runs, counted so that the timer can go on from them on another machine.
+"""Track a timer's last completed run, so that the timer can continue from it on another machine.
 
-systemd sets the time of the file `stamp-NAME` whenever a persistent timer starts its job. When such
-a timer is started, it runs the job at once if a due time has passed since then. So fleet makes
-calendar timers persistent, reports the stamp once the run has ended, and sets it before a start.
+systemd sets the modification time of the file `stamp-NAME`, the *stamp*, whenever a persistent
+timer starts its job. When such a timer is started, it runs the job at once if a due time has passed
+since the stamp. So fleet makes calendar timers persistent, reports the stamp to the cluster once
+the run has ended, and sets the stamp to the cluster's value before it starts the timer.
 
 For example, a job that is due every minute starts on A at 12:00:00 and ends at 12:00:20. A then
 reports 12:00:00. The timer stops on A at 12:00:59, and starts on B at 12:01:02 with that stamp, so
@@ -30,16 +31,17 @@ class TimerRuns:
     name: str
     settings: Timer
     last_run: float = 0.0
-    """The start of the last completed run. It is 0 for a timer that does not catch up."""
+    """The start of the last completed run. It is 0 for a timer that makes up for no missed run."""
     is_triggered: bool = False
-    """Whether a run is in progress that is worth waiting for."""
+    """Whether the job is running and is expected to end, so that a move should wait for it."""
     was_interrupted: bool = False
     """Whether the latest run was stopped before its end."""
 
     def resume(self, recorded: float) -> None:
-        """Prepare a start that goes on from the cluster's record, if there is one.
+        """Set the stamp before the timer is started. Raises OSError.
 
-        Raises OSError.
+        `recorded` is the last run that the cluster has stored. If it is 0, the current time is
+        used.
         """
         if not self.settings.catches_up or (self.is_triggered and self.last_run):
             return
@@ -57,9 +59,11 @@ class TimerRuns:
             return 0.0
 
     def on_idle(self, stamp: float, *, is_waiting: bool) -> None:
-        """Count the run that began at `stamp`, since the job is not running.
+        """Count the run that began at `stamp` as completed, now that the job is not running.
 
-        A run that was stopped while the timer `is_waiting` counts too, because someone meant that.
+        A run that was stopped early does not count, so it is repeated. But if the timer itself is
+        still active (`is_waiting`), someone has stopped only the job on purpose, and the run
+        counts.
         """
         self.was_interrupted &= not is_waiting
         if self.last_run and not self.was_interrupted:

@@ -1,4 +1,14 @@
-"""Loading, starting, stopping and unloading of the local units through systemd."""
+"""Loading, starting, stopping and unloading of the local units through systemd.
+
+The agent decides what should happen to each unit, and calls `load`, `start`, `stop` or `unload`.
+These rules apply here:
+
+- A unit is not installed if the machine has its own unit of that name. Its `refusal` says so.
+- Starts and stops are recorded on disk, so that a restarted agent finishes an interrupted one.
+- Stopping a unit also stops its containers.
+- A unit that went down because of a dependency, such as one in `Requires=`, is *revived*: it is
+  started again when that dependency is back.
+"""
 
 from __future__ import annotations
 
@@ -316,7 +326,10 @@ def _entry(unit: Unit, options: tuple[Option, ...]) -> Entry:
 
 
 def _timer(unit: Unit) -> timer_runs.TimerRuns | None:
-    """A global timer never moves, and has its own runs on each machine."""
+    """Return a new record of a timer's runs, or None for other units and for global timers.
+
+    A global timer never moves, and has its own runs on each machine.
+    """
     if not timers.is_timer(unit.name) or unit.requirements.is_global:
         return None
     return timer_runs.TimerRuns(unit.name, timers.read(unit.name, unit.contents))

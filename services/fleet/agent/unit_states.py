@@ -1,4 +1,11 @@
-"""The states of the local units: systemd's status, combined with what fleet knows about them."""
+"""The states of the local units: systemd's status, combined with what fleet knows about them.
+
+A D-Bus signal about a unit queues a refresh. A refresh reads the unit's status from systemd, finds
+the cause of any problem, and publishes the result in `local`, from which the agent reports it.
+
+A unit is *displaced* if its name now belongs to a unit of the machine itself, and *overridden* if a
+drop-in on the machine changes its `ExecStart=`. Either is reported as `Outcome.REFUSED`.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +44,9 @@ class Entry:
     restarts_always: bool = False
     timer: TimerRuns | None = None
     since: float = 0.0
+    """The Unix time at which fleet started the unit, or 0 if it has not, or has stopped it."""
     stop_request: float = 0.0
+    """The time stamp of the last request to stop the unit that has been carried out."""
     run: RunHistory = field(default_factory=RunHistory)
     refusal: str = ""
     """Why the unit file is not installed, or an empty string if it is."""
@@ -53,6 +62,7 @@ class Entry:
     published: int = 0
     """The sequence number of the status that the unit's state is based on."""
     saved: dict[str, Any] = field(default_factory=dict)
+    """What has been written to disk about the unit's run, for the agent's next process."""
 
 
 class UnitStates:
@@ -176,6 +186,7 @@ class UnitStates:
         return ""
 
     async def _follow_runs(self, entry: Entry, timer: TimerRuns, status: UnitStatus) -> None:
+        """Note whether a timer's job is running, and count its run once it has ended."""
         # systemd sets the stamp after it has queued the job, so this order misses no run.
         stamp, name = timer.stamp(), timer.settings.job
         found = (await self._systemd.status([name])).get(name, _NOT_LOADED)

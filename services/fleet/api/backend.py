@@ -1,4 +1,9 @@
-"""The backend interface of the API, and the types that it exchanges."""
+"""The backend interface of the API, and the types that it exchanges.
+
+The routes call a `Backend`, which is either the registry in etcd or a mock in memory. Drains,
+rolling updates and rebalancings are *goals*: the backend only stores them, and the scheduler
+carries them out afterwards.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +36,7 @@ class ScheduledUnit:
     unit: Unit
     current: JobState = JobState.INACTIVE
     machine: str = ""
-    """The holder's machine ID. It is empty for unscheduled and global units."""
+    """The ID of the machine that owns the unit. It is empty for unscheduled and global units."""
     revision: int = field(default=0, compare=False)
     """The unit's modification revision, or 0 if the backend has no revisions."""
 
@@ -134,8 +139,8 @@ class Backend(Protocol):
     ) -> DrainReport:
         """Cordon a machine, have its non-global units moved, and return the first report.
 
-        Unless `force` is set, a unit stays if no other machine fits it. If the report names no
-        request, no further reports follow.
+        Unless `force` is set, a unit stays if no other machine fits it. If the report's `request`
+        is empty, the scheduler is of an older release, and no further reports follow.
         """
 
     async def drain_report(self, machine: str) -> DrainReport | None:
@@ -151,7 +156,7 @@ class Backend(Protocol):
         """Return the updates that are waiting or under way, the earliest first."""
 
     async def interruptions(self, intent: Intent) -> Mapping[str, str]:
-        """Return why a goal would take units down for a moment, by name. Nothing is changed."""
+        """Return why a request would take units down for a moment, by name. Change nothing."""
 
     async def obstacle(self) -> str:
         """Return why drains and updates make no progress now, or an empty string."""
@@ -159,7 +164,11 @@ class Backend(Protocol):
     async def recover(
         self, names: Collection[str], discard: bool, trust_workers: bool = False
     ) -> None:
-        """Write units that machines keep back into the registry, or else `discard` them."""
+        """Submit the units that machines keep running although the registry has lost them.
+
+        With `discard`, the machines obey the registry instead. A unit file that only a worker has
+        is accepted only with `trust_workers`.
+        """
 
     async def etcd_health(self) -> Sequence[MemberHealth]:
         """Check the members of the etcd cluster. This never raises Unavailable."""

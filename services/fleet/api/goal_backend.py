@@ -1,4 +1,14 @@
-"""The part of the API's backend that states goals, and reads what the engine has made of them."""
+"""The part of the API's backend that stores goals in etcd, and reads their progress.
+
+A *goal* is a drain, a rolling update or a rebalancing. The scheduler's leader, which may be on
+another machine, carries it out. For example, `drain` stores the request with the machine's
+overrides, polls until the leader has written its first report, and returns that report.
+
+A leader of an older release ignores goals. A newer engine takes over from it, so it remains only if
+all newer members have `disable_engine`. In that case, this backend plans a drain or a rebalancing
+itself, and stops the units that should move. The older leader then starts them again elsewhere. An
+update is refused with `NoGoals`, and the client replaces the units one at a time.
+"""
 
 from __future__ import annotations
 
@@ -34,18 +44,16 @@ T = TypeVar("T")
 ANSWER_S = 20.0
 """The time within which the engine has to take up a goal. It may first have to be elected."""
 TAKEOVER_S = 1.0
-"""A leader of an older release that is not replaced within this time is taken to stay."""
+"""The time to wait for a newer engine to replace a leader of an older release."""
 NO_LEADER = "no machine is running the scheduler"
 OLDER_LEADER = "the scheduler is of an older release"
 _POLL_S = 0.02
 
 
 class GoalBackend:
-    """Goals in the registry. The methods raise StoreError and Unavailable.
+    """The goals in the registry. The methods raise StoreError and Unavailable.
 
-    An engine that pursues goals takes over from one that does not, so an older leader remains only
-    if all newer members have `disable_engine`. Drains and rebalancing then work as in its release:
-    the units that can move are stopped, and the leader starts them again.
+    `snapshot` returns a new copy of the cluster's state, which previews and dry runs may change.
     """
 
     def __init__(self, registry: Registry, snapshot: Callable[[], Awaitable[ClusterState]]) -> None:
@@ -60,7 +68,7 @@ class GoalBackend:
         return "" if is_mover else OLDER_LEADER
 
     async def interruptions(self, intent: Intent) -> dict[str, str]:
-        """Return why a goal would take units down for a moment, by name. Nothing is changed."""
+        """Return why a request would take units down for a moment, by name. Change nothing."""
         moving = preview(await self._snapshot(), intent)
         if not isinstance(intent, Update) and await self._has_older_leader():
             return dict.fromkeys(moving, OLDER_LEADER)
@@ -99,8 +107,10 @@ class GoalBackend:
         return DrainReport(machine, drain.id, tuple(units))
 
     async def _drain_by_stopping(self, machine: str) -> DrainReport:
-        reports = (each for each in await self._dry_run() if isinstance(each, DrainReport))
-        report = next((each for each in reports if each.machine == machine), None)
+        reports = (
+            decision for decision in await self._dry_run() if isinstance(decision, DrainReport)
+        )
+        report = next((found for found in reports if found.machine == machine), None)
         held = {item.key.partition("/")[2] for item in await self._holders(machine)}
         units = report.units if report else ()
         moving = (unit.name for unit in units if unit.progress is not Progress.STAYING)
@@ -128,9 +138,9 @@ class GoalBackend:
 
     async def _rebalance_by_stopping(self, goal: Rebalance) -> Sequence[PlannedMove]:
         (planned,) = (
-            each.goal.moves or ()
-            for each in await self._dry_run(goal)
-            if isinstance(each, GoalChange) and isinstance(each.goal, Rebalance)
+            decision.goal.moves or ()
+            for decision in await self._dry_run(goal)
+            if isinstance(decision, GoalChange) and isinstance(decision.goal, Rebalance)
         )
         await self._registry.write(
             [Removal(move.name, move.source, move.reason) for move in planned]
@@ -141,7 +151,7 @@ class GoalBackend:
     # Updates
 
     async def update(self, units: Sequence[UnitUpdate], timeout: float) -> Update:
-        """State an update. Raises NoGoals if the engine cannot carry it out."""
+        """Store an update, and return it. Raises NoGoals if the engine cannot carry it out."""
         goal = Update(goal_keys.new_id(), tuple(units), timeout)
         if goal.is_too_large:
             raise NoGoals("the update is too large", "replace the units one at a time")
@@ -182,6 +192,7 @@ class GoalBackend:
         return False
 
     async def _answer(self, read: Callable[[], Awaitable[T | None]]) -> T:
+        """Poll `read` until it returns the leader's response, for at most `ANSWER_S`."""
         loop, pause = asyncio.get_running_loop(), _POLL_S
         end = loop.time() + ANSWER_S
         while (found := await read()) is None:

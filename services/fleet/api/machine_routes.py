@@ -1,4 +1,8 @@
-"""The routes for machines and for the maintenance of the cluster."""
+"""The routes for machines and for the maintenance of the cluster.
+
+A `preview-` route changes nothing. It returns the units that the real request would take down for a
+moment, each with the reason, so that a client can warn first.
+"""
 
 from __future__ import annotations
 

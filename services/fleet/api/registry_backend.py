@@ -1,7 +1,18 @@
-"""The API backend that reads and writes the registry.
+"""The API backend that reads and writes the registry, which is fleet's state in etcd.
 
-Every machine can serve it, whether or not its engine is the leader. It only writes the desired
-state and the goals, which the engine and the agents then act on.
+Every machine can serve it, whether or not it leads the scheduler. It only writes what is wanted:
+the units' desired states, and *goals*, which are drains, rolling updates and rebalancings. The
+scheduler and the machines' agents then act on that.
+
+It reads these keys directly:
+
+    units/NAME            a submitted unit
+    holder/NAME           the ID of the machine that owns the unit
+    placed/MACHINE/NAME   the assignment of a unit to a machine
+    states/MACHINE/NAME   the state that the machine reports for it
+    machines/MACHINE      the registration of a live machine
+    kept/NAME/MACHINE     a unit that the machine keeps running although the registry has lost it
+    engine                the scheduler's leader
 """
 
 from __future__ import annotations
@@ -68,7 +79,7 @@ def _translate_errors() -> Iterator[None]:
 
 
 class RegistryBackend:
-    """A `ClusterState` backed by the registry. Store errors are re-raised as Unavailable."""
+    """A `Backend` that uses the registry. Store errors are re-raised as Unavailable."""
 
     def __init__(self, registry: Registry, health: HealthCheck | None = None) -> None:
         self._registry, self._health = registry, health

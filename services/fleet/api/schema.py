@@ -94,7 +94,10 @@ def state_json(state: UnitState) -> Json:
 
 
 def drain_json(report: DrainReport, obstacle: str = "") -> Json:
-    """Encode a drain's report. `staying` repeats a part of `units`, for earlier releases."""
+    """Encode a drain's report. `obstacle` says why no scheduler is working on the drain.
+
+    `staying` repeats the units that cannot move, for clients of earlier releases.
+    """
     units = [
         {"name": unit.name, "progress": unit.progress, "reason": unit.reason}
         for unit in report.units

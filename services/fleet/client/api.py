@@ -156,10 +156,10 @@ class Client:
         return self.call("POST", f"machines/{machine_id}/drain", request, wait=GOAL_TIMEOUT_S)
 
     def preview(self, path: str, request: Json) -> Json:
-        """Return why a goal would take units down for a moment, by name.
+        """Return why a request would take units down for a moment, by name.
 
         A refusal gives an empty result: an older server has no previews, and any other refusal is
-        better explained by the request that states the goal.
+        better explained by the real request.
         """
         try:
             return dict(self.call("POST", path, request).get("interruptions", {}))

@@ -1,4 +1,9 @@
-"""Following a drain, and draining the local machine before it reboots."""
+"""Following a drain, and draining the local machine before it reboots.
+
+A drain cordons a machine, and has the scheduler move its units to other machines. The server
+reports which units are left. A server of an older release does not, so the client then works that
+out from the lists of units and states.
+"""
 
 from __future__ import annotations
 
@@ -27,12 +32,12 @@ class StillMovingError(FleetError):
 
 
 class MachineDrain:
-    """A drain that has been stated. `units` has those that were last known to be on the machine."""
+    """A drain that has been requested. `units` has those last known to be on the machine."""
 
     def __init__(
         self, client: Client, machine_id: str, *, force: bool, keep_single_writers: bool
     ) -> None:
-        """State the drain. This and `refresh` raise FleetError."""
+        """Request the drain. This and `refresh` raise FleetError."""
         self._client, self._machine_id = client, machine_id
         self._first = client.drain(machine_id, force=force, keep_single_writers=keep_single_writers)
         self._leader = waiting.LeaderWatch()
@@ -53,6 +58,7 @@ class MachineDrain:
         return [unit for unit in self.units if unit["progress"] == Progress.STAYING]
 
     def refresh(self) -> None:
+        """Update `units`. If the first response had no `id`, the server keeps no report to read."""
         if "id" not in self._first:
             self.units = self._work_out()
             return

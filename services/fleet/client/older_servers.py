@@ -1,7 +1,18 @@
-"""Updates and drains with a server or a leader that has no goals, such as fleet 1.0.
+"""Updates and drains for clusters whose scheduler cannot carry them out, such as fleet 1.0's.
 
-Such a server replaces a unit at once, and reports nothing about a drain. So here, and only here,
-the client takes the steps of an update itself, and works out what is left on a machine.
+Such a cluster replaces a unit at once, and reports no progress of a drain. So `remaining` works out
+from the lists of units and states what is left on a drained machine. And `replace` takes the steps
+of a rolling update in the client:
+
+1. The units are replaced one at a time, and each has to come up before the next. Instances that are
+   down go after the others, and inactive units go last.
+2. A unit that fails gets its previous version back, and the remaining units are skipped. The units
+   that were replaced before it keep the new version.
+3. An instance that was down before keeps the new version even if it fails, provided that this
+   version is up in another instance. The update continues, and raises the error at its end.
+
+For example, if the new version works in `web@1` and fails in `web@2`, then `web@1` keeps it,
+`web@2` is rolled back, and `web@3` is not touched.
 """
 
 from __future__ import annotations
@@ -81,7 +92,7 @@ def replace(client: Client, old: Sequence[Json], new: Sequence[Json], wait: Wait
 
 
 def _instances_that_are_down(client: Client, units: Sequence[Json]) -> Collection[str]:
-    """They are replaced last, because they say nothing about the new version."""
+    """Return the names of those template instances among `units` that are up on no machine."""
     states = client.cache.states([unit["name"] for unit in units if "@" in unit["name"]])
     return {name for name, found in states.items() if not any(map(verdicts.is_up, found))}
 

@@ -1,4 +1,9 @@
-"""Submitting new units, and having existing units replaced."""
+"""Submitting new units, and having existing units replaced.
+
+A unit is *scheduled* if its desired state is `loaded` or `launched`. If none of the submitted units
+is, their files are simply stored. Otherwise all that exist already are replaced in one rolling
+update. The scheduler carries that out, or the client itself if the cluster is too old.
+"""
 
 from __future__ import annotations
 
@@ -41,12 +46,13 @@ def submit(
 ) -> dict[str, Outcome]:
     """Write new and changed units, and return the outcome for each. Raises FleetError.
 
-    `command` is a key of `STATES`, and `alone` says that it concerns no other unit.
+    `command` is a key of `STATES`. `alone` says that the user has named only one unit, which can
+    then be created and given its desired state in one request.
     """
     if alone and submissions and submissions[0].existing is None and command != "submit":
         return _create_and_activate(client, submissions[0], STATES[command])
     state = STATES[command]
-    # Units that do not run belong to the update, so that they keep their files if it fails.
+    # Existing units that do not run join the update too, so they keep their files if it fails.
     is_update = any(map(_is_scheduled, submissions))
     replaced = [unit for unit in submissions if is_update and unit.existing is not None]
     stored = [unit for unit in submissions if not is_update or unit.existing is None]

@@ -1,4 +1,9 @@
-"""Stating an update, and showing its progress. The engine carries it out, and rolls it back."""
+"""Ask the cluster for a rolling update of units, and show its progress.
+
+The scheduler carries the update out, and rolls it back if a unit fails, even if the client has
+gone. A command calls `announce` to warn of interruptions, `begin` to request the update, and then
+`follow` to wait for the result.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +27,8 @@ _GOES_ON = "The update goes on without this command, and is rolled back if it fa
 def unsettled_units(client: Client) -> Collection[str]:
     """Return the units that an unfinished update may still replace or roll back.
 
-    What the registry holds for such a unit is not final. To end with a certain version, a command
-    has to state an update even if the unit has that version now. Call this before reading the unit.
+    The stored version of such a unit is not final. A command that wants a certain version has to
+    request an update even if the unit has that version now. Call this before reading the unit.
     """
     try:
         updates = client.call("GET", "updates").get("updates", ())
@@ -43,7 +48,7 @@ def announce(client: Client, units: Sequence[Json]) -> Collection[str]:
 
 
 def begin(client: Client, units: Sequence[Json], wait: Wait) -> Json | None:
-    """State an update of units, and return it. Return None if the cluster cannot carry it out."""
+    """Request an update of units, and return it. Return None if the cluster cannot carry it out."""
     request = {"units": units, "timeout": max(0, wait.attempts) * waiting.ATTEMPT_S}
     try:
         return client.call("POST", "updates", request)
@@ -54,7 +59,10 @@ def begin(client: Client, units: Sequence[Json], wait: Wait) -> Json | None:
 
 
 def follow(client: Client, update: Json, announced: Collection[str]) -> None:
-    """Report the progress of an update until it has ended. Raises FleetError if it has failed."""
+    """Report the progress of an update until it has ended. Raises FleetError if it has failed.
+
+    `announced` has the units whose interruption the user has already been warned of.
+    """
     shown: dict[str, str] = {}
     leader = waiting.LeaderWatch()
     try:

@@ -1,4 +1,14 @@
-"""Waiting for units to reach a state, and reporting why they do not."""
+"""Waiting for units to reach a state, and reporting why they do not.
+
+Time is counted in *attempts* of two seconds, the unit of `--block-attempts`. There are three waits:
+
+- `for_current` waits for fleet's own state of a unit: `inactive`, `loaded` or `launched`.
+- `for_goals` waits for the result in systemd, such as a service that stays up.
+- `for_stopped` waits until no machine runs the unit.
+
+A wait fails early if only an operator could end it, for example when a unit with `CutOff=stay` is
+on a machine that is down.
+"""
 
 from __future__ import annotations
 
@@ -71,13 +81,13 @@ class Deadline:
 
 
 class LeaderWatch:
-    """The end of a wait for a goal that no leader pursues."""
+    """A check that ends the wait for a drain or an update while no scheduler can work on it."""
 
     def __init__(self) -> None:
         self._pursued_at = time.monotonic()
 
     def check(self, progress: Json) -> None:
-        """Take the server's latest response. Raises FleetError if the obstacle has lasted."""
+        """Raise FleetError if the server's responses have named an `obstacle` for too long."""
         if not progress.get("obstacle"):
             self._pursued_at = time.monotonic()
         elif time.monotonic() > self._pursued_at + _LEADERLESS_ATTEMPTS * ATTEMPT_S:
@@ -152,7 +162,7 @@ def explain(client: Client, name: str) -> None:
 
 
 def check_not_kept(machines: Collection[Json], names: Collection[str]) -> None:
-    """Raise FleetError if a machine keeps one of the units against the registry."""
+    """Raise FleetError if a machine keeps one of the units running after a loss of the registry."""
     for machine in machines:
         for name in machine.get("kept", ()):
             if name in names:

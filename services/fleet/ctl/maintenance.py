@@ -1,4 +1,9 @@
-"""The maintenance commands: cordon, uncordon, rebalance and recover."""
+"""The maintenance commands: cordon, uncordon, rebalance and recover.
+
+When etcd has been emptied or restored from a backup, the machines *keep* the units that it would
+make them stop. `recover` lists those units. With `--keep` it writes them back into the registry,
+and with `--discard` it lets the registry's state apply.
+"""
 
 from __future__ import annotations
 

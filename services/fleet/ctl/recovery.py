@@ -1,6 +1,14 @@
-"""`fleetctl backup restore` and `drill`, `member recover` and `member rejoin`, which need no API.
+"""The commands that bring a cluster back. They run on a machine, and do not use fleet's API.
 
-Each first checks that it takes no working cluster's quorum, and changes nothing before that.
+    backup restore   starts a new cluster from a backup, or joins the member that has done so
+    backup drill     restores a backup into a temporary etcd, and changes nothing else
+    member recover   starts a new cluster from a surviving member's data, after a loss of quorum
+    member rejoin    sets this member's data aside, and joins the running members again
+
+No command changes anything until it has checked that no working cluster would lose its quorum.
+
+A *seed*, which is called `found` here, has the cluster's settings, its members' addresses and its
+CA with the key. It comes from the backup, from this member's own files, or from a member's config.
 """
 
 from __future__ import annotations
@@ -30,7 +38,7 @@ from services.lib.machine.identity import MEMBER_SEED, PATHS
 from services.lib.systemd import systemctl
 
 _QUORUM_CHECKS, _QUORUM_PAUSE_S = 3, 2.0
-"""An election is not the loss of the quorum."""
+"""The quorum is checked several times, so that an election is not taken for its loss."""
 _DRILL = "to test the backup without any risk, use `fleetctl backup drill`"
 
 

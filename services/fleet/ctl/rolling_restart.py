@@ -1,7 +1,11 @@
-"""`fleetctl rolling-restart`, which restarts units in place and keeps their services up.
+"""`fleetctl rolling-restart`, which restarts units in place, one at a time.
 
-Units that are down go first, because a restart may bring them back. If one fails again, the others
-still follow, but not the last healthy copy of its service, which might fail in the same way.
+Units that are down go first, because a restart may bring them back. If one of them fails again, the
+command continues, but skips the last healthy instance of that template, which might fail in the
+same way. The failure of a unit that was up ends the command.
+
+For example, `web@1` and `web@2` are up, and `web@3` is down. If `web@3` fails again, `web@1` is
+still restarted, because `web@2` serves meanwhile. Without `web@2`, it would be skipped.
 """
 
 from __future__ import annotations

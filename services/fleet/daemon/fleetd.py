@@ -1,4 +1,9 @@
-"""The fleetd process: its settings, and the tasks of the agent, the engine and the API."""
+"""The fleetd process: its settings, and the tasks of the agent, the engine and the API.
+
+The agent runs this machine's units, and the engine is the scheduler. A worker of a secure cluster
+runs no engine, and forwards API requests to a member. fleetd also hosts the *features*, such as the
+CA, DNS and backups. Each is supervised, so that its failure affects nothing else.
+"""
 
 from __future__ import annotations
 
@@ -193,7 +198,7 @@ class Daemon:
             gate = serving.shared_gate(hosted.users, lambda: self._access, self._identity.paths)
             api = WorkerApi(hosted.members, lambda: self._access, hosted.metrics, routes, gate)
             return serving.serve_until_cancelled(api, listeners, self.settings.api_tls)
-        from services.fleet.daemon import control_plane  # A worker saves its memory.
+        from services.fleet.daemon import control_plane  # Imported late, to save a worker memory.
 
         return control_plane.run(
             hosted, agent, etcd_members, lambda: self._access, routes, listeners

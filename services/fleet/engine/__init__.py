@@ -8,14 +8,15 @@
         ...
     explain(cluster, "web@1.service")
 
-The engine is the only part of fleet that moves units. The API states `services.fleet.goals`.
+The engine is the only part of fleet that moves units. The API only stores *goals*, which are
+drains, rolling updates and rebalancings, and `pursue` carries them out.
 
 The parts, from top to bottom:
 
     leader         runs leader election and connects the core to the registry
-    preview        tells what a goal would interrupt, before it is stated
-    mover          pursues the goals, with the next three
-    updates        replaces units one at a time, and goes back if one fails
+    preview        predicts which units a goal would interrupt
+    mover          advances the goals, using the next three
+    updates        replaces units one at a time, and rolls back if one fails
     drains, rebalancing
                    empty a machine; spread the units evenly
     scheduler      turns the `services.fleet.events` into decisions

@@ -1,7 +1,19 @@
-"""Emptying a drained machine, and saying what is left on it and why.
+"""Move the units off a drained machine, and report which units are left on it and why.
 
-The goal holds until the machine is uncordoned. So a unit that fits nowhere else moves as soon as
-another machine has capacity.
+The engine calls `advance` after each batch of events, until the machine is uncordoned. So a unit
+that fits nowhere else moves as soon as another machine has capacity. Global units are not moved.
+
+Units that `MachineOf=` ties together are a *group*, and move together. Each unit that is still on
+the machine is reported in one of three ways:
+
+- `MOVING`: its new copy is starting on another machine, or its old copy is stopping.
+- `WAITING`: an update or another move has to end first, such as that of a *sibling*, which is
+  another instance of the same template.
+- `STAYING`: it cannot move, for example because no other machine fits it or its new copy has
+  failed. In those two cases, a drain with `force` stops the unit instead.
+
+For example, machine A has `web@1`, `web@2`, and `db` with `MachineID=A`. The first pass starts
+`web@1` on B, lets `web@2` wait for it, and reports that `db` stays. A later pass moves `web@2`.
 """
 
 from __future__ import annotations
@@ -35,7 +47,11 @@ def advance(scheduler: Scheduler, host: MachineRecord, drain: Drain) -> DrainRep
 
 
 class _Draining:
-    """One pass over a machine's units. A group that waits reserves its place for the pass."""
+    """One pass over a machine's units.
+
+    A group that has to wait reserves its capacity on the target until the end of the pass, so that
+    the next group is not planned into the same capacity.
+    """
 
     def __init__(
         self, scheduler: Scheduler, host: MachineRecord, drain: Drain, reservations: Reservations
@@ -44,7 +60,11 @@ class _Draining:
         self._host, self._drain, self._reservations = host, drain, reservations
 
     def advance(self, job: Job) -> list[RemainingUnit]:
-        """Advance a unit, together with its group if that has not begun to leave."""
+        """Begin to move a unit's group if that is possible, and return the progress.
+
+        A unit that has already begun to leave is reported without its group. `job.holder` is the
+        machine that owns the unit, which is the new machine once a move has begun.
+        """
         if not self._host.alive:
             return _all([job], Progress.STAYING, "the machine is down")
         if not job.is_wanted_on(self._host):
@@ -100,9 +120,10 @@ class _Draining:
         return ""
 
     def _without_target(self, group: list[Job], reason: str) -> list[RemainingUnit]:
+        """Report on a group that no other machine can take, or stop it if the drain is forced."""
         for job in group:
-            # A sibling that leaves another machine may make room there. And as this machine may be
-            # about to stop, the service should first be up elsewhere.
+            # A sibling that leaves another machine may free capacity there. And as this machine may
+            # be about to stop, the service should first be up elsewhere.
             is_last = self._cluster.is_last_healthy_copy(job, self._host)
             sibling = moves.awaited_sibling(self._cluster, job, until_up=is_last)
             if sibling and self._host.machine.id not in sibling.assignments:
@@ -118,6 +139,7 @@ class _Draining:
         return RemainingUnit(job.unit.name, Progress.MOVING, "it is stopping")
 
     def _stopping(self, job: Job) -> RemainingUnit:
+        """Report on a unit that this machine has been told to stop."""
         name, state = job.unit.name, job.states.get(self._host.machine.id)
         if state is not None and state.cause.startswith(CANNOT_STOP):
             return RemainingUnit(name, Progress.STAYING, state.cause)
@@ -129,7 +151,7 @@ class _Draining:
         return RemainingUnit(name, Progress.MOVING, f"{name} is still running")
 
     def _old_copy(self, job: Job) -> RemainingUnit:
-        """Judge a copy that runs here until the holder's copy is healthy."""
+        """Report on a copy that keeps running here until the new machine's copy is healthy."""
         name, holder = job.unit.name, job.holder
         if holder is None:
             return RemainingUnit(name, Progress.MOVING, "it waits for a machine")

@@ -1,4 +1,7 @@
-"""What a reported state says about a copy of a unit: whether it serves, or how it has failed."""
+"""Tell from a reported state whether a unit is healthy on a machine, or how it has failed there.
+
+A *copy* is one unit on one machine.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ def cause(state: UnitState) -> str:
 
 
 def is_serving(state: UnitState | None) -> bool:
-    """Return whether a copy is up and healthy, so that stopping it takes something away."""
+    """Return whether a copy is up and healthy. `health` and `outcome` are empty in that case."""
     return state is not None and state.active in UP and not (state.health or state.outcome)
 
 

@@ -3,8 +3,8 @@
 A new leader rebuilds its state from the registry. Each decision is guarded by the leader key, so a
 former leader cannot commit anything.
 
-A leader of a release without goals would leave drains and updates undone, so this engine takes over
-from it, as fleet 1.0's took over from older versions.
+A leader of an older release would not carry out the drains and updates that the API stores. It is
+recognized by not having copied its key to the key `MOVER`, and this engine replaces it at once.
 """
 
 from __future__ import annotations

@@ -10,6 +10,12 @@ For `Spread=`, there is one heap of machines per metadata value, and one heap of
 The instances of a template prefer different machines. A lookup passes over the machines that have
 an instance, and settles for the one with the fewest if no other is left. Explicit settings come
 first: it never leaves the `Spread=` value or the affinity score that it would otherwise choose.
+
+A *scheduling class* stands for all units with the same constraints and preferences. A *ranking* is
+one of the heaps, and to *offer* a machine is to put it back into them with its current load.
+
+For example, A has the load 1 and runs `web@1`, and B has the load 5. `api.service` goes to A, the
+top of the heap. `web@2` passes over A and goes to B, unless B does not fit it.
 """
 
 from __future__ import annotations
@@ -25,7 +31,10 @@ AFFINITY_WEIGHT = 10
 MAX_RANKED_ENTRIES = 2_000_000
 """The limit on entries in all rankings, about 300 MB. The least recently used are evicted."""
 MAX_PASSED_OVER = 32
-"""A lookup passes over at most this many machines. A template on so many survives any of them."""
+"""A lookup passes over at most this many machines that have an instance of the template.
+
+A template that already runs on so many machines gains little from one more.
+"""
 
 Key = tuple[SchedulingClass, frozenset[int], str]
 """The scheduling class, the common ports and the `Spread=` metadata key."""

@@ -1,7 +1,7 @@
-"""The pursuit of all goals: updates, drains and rebalancing.
+"""Advance all goals, which are the updates, drains and rebalancings that operators have asked for.
 
-It looks only at the current state, and not at how that came about. A new leader therefore goes on
-where the last one stopped.
+Each step depends only on the cluster's current state, and not on the events that led to it. A new
+leader therefore continues where the last one stopped.
 """
 
 from __future__ import annotations

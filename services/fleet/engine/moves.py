@@ -1,21 +1,24 @@
-"""How a running unit gets to another machine. Drains, rebalancing and updates all move units so.
+"""Plan how a running unit moves to another machine, for drains, rebalancing and updates.
+
+A `Job` is the engine's record of any unit, and its *holder* is the machine that owns the unit.
 
 The rules:
 
 1. Units that `MachineOf=` ties together form a *group*. A group moves as a whole, and only to a
    machine that fits all of it.
 2. A unit starts on the new machine first, and its old copy runs until the whole group is healthy
-   there. If that fails, the group goes back; see `scheduler`.
-3. A unit stops first if it must not run twice, or if it is down anyway. Single writers, jobs,
-   timers and what they start must not run twice. What follows such a unit stops first too.
-4. One instance of a template moves at a time.
+   there. If the new copy fails, the scheduler returns the group to the old machine.
+3. A unit stops first if it is down anyway, or if it must not run twice. The latter applies to units
+   with `CutOff=stop`, `CutOff=stay` or `RunOnce=`, and to timers and the units that they start. A
+   unit that names such a unit in `MachineOf=` stops first too.
+4. The instances of one template, which are called *siblings*, move one at a time.
 
 For example, `web@1.service`, its sidekick `announce@1.service`, and `report.timer` with
 `MachineOf=web@1.service` leave machine A. The two services start on B while A still serves. Once
 both are healthy, A stops all three, and the timer starts on B. `web@2.service` waits for that.
 
 A move needs no record of its own: it is a unit whose holder is B, and which still has an assignment
-on A. So any leader can finish it, including one of a release that has no goals.
+on A. So any leader can finish it, even one of an older release.
 """
 
 from __future__ import annotations
@@ -98,7 +101,7 @@ def awaited_sibling(cluster: ClusterState, job: Job, *, until_up: bool = False) 
 
 
 def is_moving(cluster: ClusterState, job: Job) -> bool:
-    """Return whether a unit has a copy that is stopping, or that will once the next is up."""
+    """Return whether an old copy of a unit is stopping, or waits for the new copy to be healthy."""
     if job.holder is None or not job.holder.alive or not job.should_be_scheduled:
         return False
     if any(_is_stopping(job, host) for host in cluster.hosts_of(job)):
@@ -115,7 +118,10 @@ def old_hosts(cluster: ClusterState, job: Job) -> list[MachineRecord]:
 
 
 def failure_of(job: Job, host: MachineRecord, *, strict: bool = False) -> Failure | None:
-    """Return how the current version of a unit has failed on a machine, or None."""
+    """Return how the current version of a unit has failed on a machine, or None.
+
+    With `strict`, a single automatic restart counts as a failure.
+    """
     state = job.states.get(host.machine.id)
     if state is None or state.hash != job.unit.hash:
         return None
@@ -190,6 +196,7 @@ def _stopping_first(cluster: ClusterState, group: list[Job], source: MachineReco
 def _find_target(
     cluster: ClusterState, group: list[Job], source: MachineRecord, wanted: MachineRecord | None
 ) -> MachineRecord | str:
+    """Return a machine that fits the whole group, or the reason why there is none."""
     pins = dict(_pins(cluster, group))
     if source in pins or None in pins or len(pins) > 1:
         return pins.get(source) or next(iter(pins.values()))

@@ -1,7 +1,10 @@
-"""What a goal would interrupt, so that a command can say so before it states the goal.
+"""Predict which units a drain, an update, a rebalancing or a change of metadata would interrupt.
 
-This runs the engine's own rules on a private snapshot, which it may change. It returns the
-units that would move, each with the reason why it would be down meanwhile, or with an empty string.
+Commands use this to warn before they make the request. The prediction runs the engine's own rules
+on `view`, a snapshot of the cluster. It changes that snapshot, so the caller must not reuse it.
+
+For example, a drain may give `{"web.service": "", "db.service": "it must not run twice"}`. Both
+units would move, but only `db.service` would be down meanwhile.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from services.fleet.goals import DrainRequest, Intent, MetadataRequest, Progress
 
 
 def preview(view: ClusterState, intent: Intent) -> dict[str, str]:
-    """Return the units that a goal would move, each with its interruption."""
+    """Return each unit that would move, with the reason why it would be down meanwhile, or ""."""
     if isinstance(intent, DrainRequest):
         return _of_drain(view, intent)
     if isinstance(intent, MetadataRequest):

@@ -1,4 +1,17 @@
-"""Spreading units evenly: first the instances of each template, then the number per machine."""
+"""Plan and carry out `fleetctl rebalance`, which spreads the units evenly over the machines.
+
+The plan is made once, and stored in the `Rebalance` goal. It has two parts:
+
+1. An instance that shares its machine with others of its template moves to a machine with fewer.
+2. A machine with more units than the average, rounded up, gives units to machines that have at
+   least two fewer. Such a move never undoes the first part.
+
+Units with `MachineID=` or `CutOff=stay`, and those that `MachineOf=` ties together, do not move.
+Cordoned machines neither give nor take units.
+
+For example, A has `web@1`, `web@2`, `api` and `cache`, and B is empty. The first part moves `web@1`
+to B. A then has three units and the average is two, so the second part moves `api` too.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +30,10 @@ MAX_MOVES = 2000
 
 
 def advance(scheduler: Scheduler, goal: Rebalance) -> GoalChange | None:
-    """Plan the moves, or begin those that can begin now. One that has become impossible is left."""
+    """Plan the moves, or begin those whose turn has come. Return the goal's change, if it has one.
+
+    A planned move that has become impossible is skipped.
+    """
     cluster = scheduler.cluster
     if goal.moves is None:
         with cluster.reservations() as reservations:
@@ -27,7 +43,7 @@ def advance(scheduler: Scheduler, goal: Rebalance) -> GoalChange | None:
 
 
 def preview(cluster: ClusterState) -> dict[str, str]:
-    """Return the units that a rebalancing would move, each with its interruption."""
+    """Return each unit that would move, with the reason why it would be down meanwhile, or ""."""
     with cluster.reservations() as reservations:
         planner = _Planner(cluster, reservations)
         return {move.name: planner.interruptions.get(move.name, "") for move in planner.plan()}
@@ -63,7 +79,7 @@ def _advance_move(scheduler: Scheduler, planned: PlannedMove) -> bool:
 
 
 class _Planner:
-    """A plan in the making. The reservations show the cluster as it will be after the moves."""
+    """The planning of the moves. Each one is reserved, so that later ones see its effect."""
 
     def __init__(self, cluster: ClusterState, reservations: Reservations) -> None:
         self._cluster, self._reservations = cluster, reservations
@@ -103,6 +119,7 @@ class _Planner:
         return tuple(self._moves.values())[:MAX_MOVES]
 
     def _is_free(self, job: Job) -> bool:
+        """Return whether a unit may move: nothing ties it to its machine, and it has one copy."""
         requirements = job.unit.requirements
         has_followers = bool(self._cluster.followers.get(job.unit.name))
         is_tied = requirements.machine or requirements.machine_of or has_followers

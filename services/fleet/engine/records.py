@@ -1,4 +1,9 @@
-"""The engine's bookkeeping records: `MachineRecord` for a machine, and `Job` for a unit."""
+"""The scheduler's records: `MachineRecord` for a machine, or host, and `Job` for a unit.
+
+An *assignment* tells one machine to load or run a unit. A unit that is moving has two, and a global
+unit has one for each machine that it fits. A machine *releases* its assignment when it has been
+told to, and has stopped the unit.
+"""
 
 from __future__ import annotations
 
@@ -83,7 +88,7 @@ class MachineRecord:
     instances: dict[str, int] = field(default_factory=dict)
     """For each template, the number of its instances on this host."""
     interruptions: dict[str, str] = field(default_factory=dict)
-    """What its current drain has announced; see `DrainReport`."""
+    """For each unit that the machine's current drain takes down during its move, the reason."""
 
     def instances_of(self, job: Job) -> int:
         """Return the number of instances of a unit's template here, which may include the unit."""
@@ -172,6 +177,7 @@ class Job:
     revision: int = 0
     """The modification revision of the stored unit."""
     holder: MachineRecord | None = None
+    """The machine that owns the unit. During a move, it is the new one. A global unit has none."""
     assignments: dict[str, Assignment] = field(default_factory=dict)
     """The current assignments, by machine ID."""
     states: dict[str, UnitState] = field(default_factory=dict)
@@ -186,10 +192,11 @@ class Job:
     pending_key: object = None
     """The key of the pending queue that contains this job, or None."""
     reason: str = ""
+    """Why the unit got its latest assignment, in the words that users are shown."""
     destination: MachineRecord | None = None
-    """The machine for which the unit is being stopped."""
+    """The machine on which the unit is to start once it has stopped on its current one."""
     failed_moves: dict[str, str] = field(default_factory=dict)
-    """Why the unit has come back from each machine, since it was last asked to move."""
+    """Why a move to each machine has failed, by machine ID. A new request to move clears it."""
 
     @property
     def should_be_scheduled(self) -> bool:
@@ -221,7 +228,7 @@ class Job:
         return self.is_wanted_on(host) and is_serving(self.states.get(host.machine.id))
 
     def is_running_on(self, host: MachineRecord) -> bool:
-        """Return whether the unit has processes on a machine, whoever has started it."""
+        """Return whether the unit has processes on a machine, even if fleet did not start it."""
         state = self.states.get(host.machine.id)
         if state is None or state.sub == "exited":
             return False

@@ -1,21 +1,31 @@
 """The scheduler's state machine, which turns one event into placement and removal decisions.
 
+A `Job` is the engine's record of a unit. An *assignment* tells one machine to load or run the unit.
+During a move, two machines have one, and the *holder* is the one that owns the unit. A *goal* is a
+drain, an update or a rebalancing that an operator has asked for.
+
 The rules, in order of priority:
 
 1. A healthy unit is not moved, unless a goal or its own requirements demand it. A new leader that
    reads a converged registry makes no decisions.
-2. A unit has one holder. That changes when the holder has released it or has gone down, or when
-   the unit starts elsewhere first; see `moves`. Its old copy then runs until the new one is
-   healthy, and becomes the holder again if the new one fails.
+2. A unit has one holder. That changes when the holder has stopped and released the unit or has gone
+   down, or when a move starts the unit on another machine first. The old copy then runs until the
+   new one is healthy, and its machine becomes the holder again if the new one fails.
 3. The units of a machine that goes down are rescheduled at once, except with `CutOff.STAY`. With
    `CutOff.KEEP`, the old assignment remains until the unit runs elsewhere, so a machine that
    returns before then keeps running the unit without interruption.
-4. Units with `MachineOf=` follow the unit that they name.
+4. Units with `MachineOf=` follow the unit that they name. Together they are a *group*.
 5. A new version of a unit starts on another feasible machine, and the old version runs until the
-   new one is healthy. Exclusive and pinned units are updated in place.
+   new one is healthy. Pinned units, and *exclusive* ones, which must not run twice, are updated in
+   place.
 6. A unit with `After=` is only loaded until its dependencies have started or failed. Once it has
    been launched, its dependencies no longer affect it.
-7. A unit that a machine has kept through a loss of the registry is placed on that machine.
+7. If a machine has kept a unit running while the registry was lost, the unit is placed there.
+
+For example, `web.service` runs on A, and a `UnitSet` brings a new version. That gives a `Placement`
+on B, which becomes the holder. B reports the unit as active with a `StateSet`, which sets a timer.
+If the unit is still up at the `HealthTimerFired`, that gives a `Removal` from A. A stops its copy,
+and `UnitReleased` ends its assignment.
 """
 
 from __future__ import annotations
@@ -285,9 +295,9 @@ class Scheduler:
         if job.unit.requirements.machine_of and self.rejoin_peers(job):
             return
         if reason := self.eviction_reason(job, host):
-            # An update goes back if the new version fits nowhere, so the old one need not stop.
-            is_on_trial = is_outdated and job.unit.name in self.cluster.updating
-            if not (is_on_trial and isinstance(moves.plan(self.cluster, job, host), str)):
+            # A new version that fits nowhere is rolled back, so the old one need not stop.
+            is_updating = is_outdated and job.unit.name in self.cluster.updating
+            if not (is_updating and isinstance(moves.plan(self.cluster, job, host), str)):
                 self.evict(job, host, reason)
             return
         if assignment != self.assignment_for(job, machine_id)[0]:
@@ -298,7 +308,11 @@ class Scheduler:
     # Moves
 
     def begin(self, move: Move, reason: str) -> None:
-        """Begin a move. Units that stop first wait for the others, which may yet come back."""
+        """Begin a move: place the units that start first, and stop those that stop first.
+
+        If some units start first, a unit with `MachineOf=` is not stopped yet, because the move may
+        still fail and be undone.
+        """
         source = move.source.machine.id[:SHORT_ID_LENGTH]
         for job in move.starting_first:
             self.place(job, move.target, f"it has moved from {source}: {reason}")
@@ -310,7 +324,7 @@ class Scheduler:
                 self.unassign(job, move.source, reason, graceful=True)
 
     def evict(self, job: Job, host: MachineRecord, reason: str) -> None:
-        """Take a unit off a machine on which it may not stay. If possible, it starts first."""
+        """Take a unit off a machine on which it may not stay. If possible, start a copy first."""
         if job.holder is host and job.is_serving(host):
             move = moves.plan(self.cluster, job, host)
             if isinstance(move, Move) and job in move.starting_first:
@@ -372,9 +386,11 @@ class Scheduler:
     def end_overlap(self, job: Job, host: MachineRecord) -> None:
         """Stop a group's old copies once the new ones are healthy, or go back if one has failed."""
         machine_id = host.machine.id
-        group = [each for each in moves.group_of(self.cluster, job) if len(each.assignments) > 1]
-        launched = [each for each in group if each.unit.desired is JobState.LAUNCHED]
-        unproven = [each for each in launched if not self.check_healthy(each, machine_id)]
+        group = [
+            member for member in moves.group_of(self.cluster, job) if len(member.assignments) > 1
+        ]
+        launched = [member for member in group if member.unit.desired is JobState.LAUNCHED]
+        unproven = [member for member in launched if not self.check_healthy(member, machine_id)]
         if unproven:
             self.go_back_on_failure(group, unproven, host)
         else:
@@ -410,7 +426,7 @@ class Scheduler:
             failure = moves.failure_of(job, host)
             if not (is_overdue or (failure and job.is_serving(old))):
                 continue
-            if not any(each.is_serving(host) and not each.is_serving(old) for each in group):
+            if not any(member.is_serving(host) and not member.is_serving(old) for member in group):
                 failure = failure or Failure("did not come up in time", machine_id)
                 reason = f"the new copy of {moves.describe(job.unit.name, failure)}"
                 self.go_back(group, host, old, reason)
@@ -422,7 +438,8 @@ class Scheduler:
     def go_back(
         self, group: list[Job], host: MachineRecord, old: MachineRecord, reason: str
     ) -> None:
-        for member in [each for each in group if each.is_wanted_on(old)]:
+        """Make `old` the holder of a group again, and stop the new copies on `host`."""
+        for member in [job for job in group if job.is_wanted_on(old)]:
             member.failed_moves[host.machine.id] = reason
             self.place(member, old, f"it kept running there, because {reason}")
             self.unassign(member, host, reason)
@@ -622,7 +639,11 @@ class Scheduler:
     def unassign(
         self, job: Job, host: MachineRecord, reason: str, *, graceful: bool = False
     ) -> None:
-        """Remove a unit from a machine. A graceful removal can later be hastened."""
+        """Remove a unit from a machine.
+
+        A `graceful` removal lets a timer's run end and clients turn away first. A later call
+        without `graceful` cuts that wait short.
+        """
         machine_id, is_holder = host.machine.id, job.holder is host
         if host.alive:
             before = job.assignments[machine_id]

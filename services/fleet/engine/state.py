@@ -1,4 +1,12 @@
-"""The engine's in-memory cluster state and its indexes. Only the engine modifies it."""
+"""The scheduler's in-memory view of the cluster, with its indexes. Only the engine modifies it.
+
+A *job* is the record of a unit, and a *host* is that of a machine. An *assignment* tells a host to
+load or run a unit, and the unit's *holder* is the host that owns it. Each assignment counts the
+unit's resources, ports and conflicts on its host, so choosing a host needs no scan of the units.
+
+There is no clock here. A timeout is an event in `timers` or `new_deadlines`, which the caller
+delivers when its time is up.
+"""
 
 from __future__ import annotations
 
@@ -118,10 +126,14 @@ class ClusterState:
         if not job.is_serving(host):
             return False
         copies = (
-            (each, place) for each in (job, *self.siblings(job)) for place in self.hosts_of(each)
+            (instance, place)
+            for instance in (job, *self.siblings(job))
+            for place in self.hosts_of(instance)
         )
         return not any(
-            each.is_serving(place) for each, place in copies if (each, place) != (job, host)
+            instance.is_serving(place)
+            for instance, place in copies
+            if (instance, place) != (job, host)
         )
 
     def _index_references(self, job: Job) -> None:
@@ -234,7 +246,12 @@ class ClusterState:
         self.index_updates()
 
     def is_overdue(self, subject: str, stage: object, seconds: float) -> bool:
-        """Return whether `seconds` have passed since this was first asked about a stage."""
+        """Return whether `subject`, a unit's name or a goal's ID, has been in `stage` for too long.
+
+        The first call for a stage sets a deadline of `seconds`, and returns False. Calls return
+        True once that deadline has been given to `pass_deadline`. Another stage starts a new
+        deadline.
+        """
         deadline = self._deadlines.get(subject)
         if deadline is None or deadline.stage != stage:
             self._overdue.discard(subject)
@@ -298,7 +315,7 @@ class ClusterState:
 
     @contextmanager
     def reservations(self) -> Iterator[Reservations]:
-        """Yield a way to count units where they are going to be. It is all undone afterwards."""
+        """Yield `Reservations` for planning moves, and undo all of them when the block ends."""
         reservations = Reservations(self)
         try:
             yield reservations
@@ -456,7 +473,7 @@ class ClusterState:
 
 
 class Reservations:
-    """Temporary changes to what counts on each host. The assignments themselves do not change."""
+    """Planned moves, which count in the hosts' load and constraints but change no assignment."""
 
     def __init__(self, cluster: ClusterState) -> None:
         self._cluster = cluster

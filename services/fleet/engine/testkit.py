@@ -58,7 +58,9 @@ class Harness:
         for event in events:
             new += step(self.cluster, event)
         pursued = pursue(self.cluster)
-        self.reports |= {each.machine: each for each in pursued if isinstance(each, DrainReport)}
+        self.reports |= {
+            report.machine: report for report in pursued if isinstance(report, DrainReport)
+        }
         new += [decision for decision in pursued if isinstance(decision, Decision)]
         self.decisions += new
         if self.cluster.timers:

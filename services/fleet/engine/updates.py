@@ -1,23 +1,29 @@
-"""Replacing units with new versions, one at a time, and going back if one fails.
+"""Carry out a rolling update: replace units one at a time, and roll back if one fails.
+
+The update and its progress are stored in etcd, and are called the *goal*. A `Job` is the engine's
+record of a unit, and its *holder* is the machine that owns the unit.
 
 The rules:
 
 1. When a unit's turn comes, its new version is stored, and the scheduler starts it. The same
    transaction saves the old version in the goal, so that any later leader can restore it.
-2. The instances of a template go together. Those that are down go last, because they say nothing
-   about the new version. The template's own file follows them.
+2. All instances of a template are updated before the next template. Instances that are down go
+   last, because their failure would say nothing about the new version. The template's own file is
+   replaced after its instances.
 3. If a unit fails, it and the updated instances of its template get their old versions back, and
-   the remaining units are skipped. An instance that was down before, or a machine on which a global
-   unit was down before, does not count once the new version works elsewhere.
-4. Updates of one template take turns. A later one ends an earlier one that is still trying another
-   version of one of its units. A unit that has the new version by its turn is only checked.
+   the remaining units are skipped.
+4. A failure causes no rollback if the instance was down before, and the new version already works
+   in another instance. The same goes for a global unit on a machine where it was down before.
+5. Two updates of one template do not run at the same time. If a waiting update has yet another
+   version of the unit that is being updated, the running update is rolled back to make way for it.
+6. A unit that already has the new version when its turn comes is only checked.
 
 For example, `api@1` and `api@2` are updated, and the new `api@2` never gets healthy. Its old copy
 has kept running, so restoring it only stops the new one. `api@1` is then replaced with its old
 version, and `api@.service` is never changed.
 
-Each function returns the next change of the goal. The engine acts on that change only once it has
-come back from the registry, so a change that loses a race is simply decided again.
+`advance` returns the next change of the goal. The engine acts on that change only once it has read
+it back from etcd, so a change that loses a race is simply decided again.
 """
 
 from __future__ import annotations
@@ -49,7 +55,7 @@ def advance(scheduler: Scheduler, goal: Update) -> GoalChange | None:
 
 
 def preview(scheduler: Scheduler, goal: Update) -> dict[str, str]:
-    """Return the units that an update would replace, each with its interruption."""
+    """Return each unit of an update with the reason why it would be down meanwhile, or ""."""
     updating, jobs = _Updating(scheduler, goal), scheduler.cluster.jobs
     return {
         unit.name: updating.interruption(job, _with(job.unit, unit.new))
@@ -59,6 +65,8 @@ def preview(scheduler: Scheduler, goal: Update) -> dict[str, str]:
 
 
 class _Updating:
+    """One step of an update. Its methods return the next change of the goal, or None to wait."""
+
     def __init__(self, scheduler: Scheduler, goal: Update) -> None:
         self._scheduler, self._cluster, self._goal = scheduler, scheduler.cluster, goal
 
@@ -92,13 +100,19 @@ class _Updating:
         return self._finish()
 
     def _awaits_move(self, job: Job) -> bool:
-        """A unit that is between two versions is not waited for: the update may be its repair."""
+        """Return whether the update has to wait for a move of the unit's group or of a sibling.
+
+        The group is the units that `MachineOf=` ties together, and a sibling is another instance of
+        the template. If the unit runs in two versions, its own move is not waited for, because this
+        update may be what repairs it.
+        """
         group = moves.group_of(self._cluster, job)
-        if job.has_one_version and any(moves.is_moving(self._cluster, each) for each in group):
+        if job.has_one_version and any(moves.is_moving(self._cluster, member) for member in group):
             return True
-        return any(moves.awaited_sibling(self._cluster, each) for each in group)
+        return any(moves.awaited_sibling(self._cluster, member) for member in group)
 
     def _rank(self, unit: UnitUpdate) -> tuple[bool, bool]:
+        """Sort the healthy instances first, then those that are down, and then the template."""
         job = self._cluster.jobs.get(unit.name)
         return "@." in unit.name, job is None or not self._serving_hosts(job)
 
@@ -155,7 +169,10 @@ class _Updating:
         return self._change(restoring, job, unit.old)
 
     def _separate_instances(self) -> bool:
-        """Part the instances that starting first has put together. Return whether one is moving."""
+        """Move apart the updated instances that share a machine. Return whether one is moving.
+
+        They can come to share one because each new version starts on another machine.
+        """
         names = (unit.name for unit in self._goal.units if unit.phase is Phase.UPDATED)
         jobs = [job for job in map(self._cluster.jobs.get, names) if job and job.template]
         jobs = [job for job in jobs if job.is_placed]
@@ -202,6 +219,7 @@ class _Updating:
         return self._change(replace(unit, phase=Phase.RESTORED)) if verdict else None
 
     def _on_failure(self, unit: UnitUpdate, job: Job, failure: Failure) -> GoalChange:
+        """Restore a unit that has failed, unless it had no machine before or rule 4 excuses it."""
         if not unit.had_machine and not self._live_hosts(job):
             return self._change(replace(unit, phase=Phase.UNSCHEDULED, failure=None))
         if job.unit.requirements.is_global:
@@ -214,7 +232,7 @@ class _Updating:
         return self._restore(unit, job)
 
     def _is_superseded(self, unit: UnitUpdate) -> bool:
-        later = (each for goal in self._other_updates() for each in goal.units)
+        later = (other for goal in self._other_updates() for other in goal.units)
         waiting = (other for other in later if other.phase is Phase.WAITING)
         return any(other.name == unit.name and other.new != unit.new for other in waiting)
 

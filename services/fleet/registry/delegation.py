@@ -82,6 +82,7 @@ def _release(change: Change, name: str, machine: str, stored: Mapping[str, Item]
 
 
 def _finish(change: Change, name: str, machine: str, stored: Mapping[str, Item]) -> Change | None:
+    """Approve storing a timer's last run, or the end of a `RunOnce=` unit."""
     item, revision = stored.get(f"units/{name}"), _guarded_revision(change)
     if item is None or item.revision != revision:
         return None

@@ -24,8 +24,8 @@ async def campaign(
     A leader notices late that it has been replaced, so `lead` must add the guard that it receives
     to its transactions. Raises StoreError.
 
-    With `marker`, the leader copies its key to that one. A leader that has not done so is of an
-    older release, and is replaced at once.
+    `marker` names a second key, to which the leader writes the same value as to `key`. A leader
+    that has not done so is of an older release, and is replaced without waiting.
     """
     items, revision = await store.read(key)
     is_vacant, older_lease = Guard(key, exists=False), 0

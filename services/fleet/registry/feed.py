@@ -1,4 +1,18 @@
-"""The engine's event feed: a snapshot of the registry, followed by events from etcd watches."""
+"""The scheduler's input: a snapshot of fleet's keys in etcd, followed by their changes, as events.
+
+Each kind of key gives these events:
+
+    units/NAME            a submitted unit: `UnitSet`, `UnitGone`
+    machines/MACHINE      a live machine's registration: `MachineSet`, `MachineGone`
+    changed/MACHINE       an operator's overrides, such as a cordon: merged into `MachineSet`
+    goals/ID              a rolling update or a rebalancing: `GoalSet`, `GoalGone`
+    states/MACHINE/NAME   the state that a machine reports for a unit: `StateSet`
+    placed/MACHINE/NAME   the assignment of a unit to a machine: `UnitReleased` when it is deleted
+    holder/NAME           the machine that owns a unit: it is not watched
+
+The scheduler writes the last two kinds itself. So their values are read only for the snapshot and
+after a failed write, and then give one `AssignmentsObserved` for each unit.
+"""
 
 from __future__ import annotations
 

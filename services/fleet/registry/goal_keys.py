@@ -1,10 +1,14 @@
-"""The keys of goals and of their progress, and their JSON encoding.
+"""The etcd keys of goals and of their progress, and their JSON encoding.
+
+A *goal* is a rolling update, a rebalancing or a drain, which the scheduler carries out in steps.
 
     goals/ID          an `Update` or a `Rebalance`, with its progress
-    drained/MACHINE   a `DrainReport`
-    mover             a copy of `engine`, which only a leader that pursues goals writes
+    drained/MACHINE   a `DrainReport`, which lists the units that are left on a drained machine
+    engine            the machine ID and lease of the scheduler's leader
+    mover             a copy of `engine`, by which a leader shows that it carries out goals
 
-Releases without goals ignore these keys. The decoders raise one of `feed.DECODE_ERRORS`.
+Older releases know only `engine`, and ignore the other keys. For a malformed value, the decoders
+raise one of `feed.DECODE_ERRORS`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""High-level registry operations on units, machines and scheduling decisions."""
+"""High-level registry operations on units, machines and scheduling decisions.
+
+The *registry* is fleet's state in etcd. Most methods build a `Change`, which is a transaction, and
+commit it. Its `Guard`s are the conditions under which it applies. A change of an existing unit or
+machine is a compare-and-swap, which is repeated if another writer was faster.
+"""
 
 from __future__ import annotations
 
@@ -199,7 +204,7 @@ class Registry:
         cordoned: bool | None = None,
         drain: Drain | None = None,
     ) -> None:
-        """Override a machine's metadata or cordon flag, or state a drain.
+        """Override a machine's metadata or cordon flag, or request a drain.
 
         An empty metadata value hides the key. A drain lasts until the machine is uncordoned.
         """
@@ -269,7 +274,8 @@ class Registry:
         """Commit scheduling decisions. Return the stored assignments of units whose commit failed.
 
         `guards` are added to every transaction, for example to verify that the engine is still the
-        leader. A decision about a goal fails only after a change, of which the feed tells.
+        leader. A failed write of an update's or a rebalancing's progress is not returned. It fails
+        only because a key has changed, and the engine gets that change from its feed.
         """
         transactions = list(map(transaction, decisions))
         if guards:

@@ -54,7 +54,10 @@ class Engine:
 
     def _process(self, events: Sequence[Event]) -> None:
         cluster = self.cluster
-        decisions = [*(each for event in events for each in step(cluster, event)), *pursue(cluster)]
+        decisions = [
+            *(found for event in events for found in step(cluster, event)),
+            *pursue(cluster),
+        ]
         if decisions:
             self._unwritten.append(decisions)
             self._world.send(lambda: self._write(self._unwritten.popleft()))

@@ -1,18 +1,20 @@
-"""Random histories of ordinary maintenance: deployments, drains, reboots and rebalancing.
+"""A randomized test of maintenance in the simulator: deployments, drains, reboots, rebalancing.
 
-Commands only state their goal and leave, and leaders and agents are killed at any moment.
+`History(seed).play(steps)` takes random steps on a cluster of three to five machines, and returns
+the rules that were broken. A step stores a request, or *goal*, in the registry as the API would,
+and the real scheduler carries it out. Meanwhile, leaders and agents are killed at random moments.
 
-What never happens:
+These things must never happen:
 
 - A service loses its last healthy copy, or has more than one extra copy.
-- A single writer runs twice, a timer's run is cut short, or a due time has two runs.
+- A unit with `CutOff=stop` runs twice, a timer's run is cut short, or a due time has two runs.
 - A drain reports success while a copy is left.
 
-What does happen, in a bounded time:
+These things must happen within a bounded time:
 
 - A drain ends with no unit left. If every other machine is broken, it names the unit and the cause.
 - A good version reaches all instances. After a bad one, all instances have a good one.
-- Each due time has a completed run.
+- Each time at which a timer is due has a completed run.
 - After a rebalancing, the instances of a template are on different machines.
 """
 
@@ -130,7 +132,10 @@ class History:
         self.effects["cancelled drain"] += bool(machine.local)
 
     def _drain_among_broken_machines(self) -> None:
-        """The single replica cannot start on one other machine, or on any."""
+        """Drain the machine of `shop@1`, after making it or its sidekick fail on other machines.
+
+        If it fails on only one, the drain must succeed. If on all, the drain must report that.
+        """
         world = self.world
         self._await_updates()
         world.run(60)
@@ -183,7 +188,7 @@ class History:
         self.world.after(1.0, machine.start_agent)
         self.effects["agent restart"] += 1
 
-    # Stating goals, as the API does
+    # Storing goals, as the API does
 
     def _submit_all(self) -> None:
         for service in SERVICES:

@@ -1,4 +1,12 @@
-"""A simulated machine whose units have health checks, can be broken, and can be timers."""
+"""The simulated machines of the maintenance test, and the observer that checks their services.
+
+`WorkloadMachine` adds three things to the simulator's plain machine: health checks that pass after
+a random delay, programs that fail, and timers that are due every minute. A timer has a *stamp*, the
+start of its last run, and runs its job whenever a due time has passed since then.
+
+`Observer` records a violation if a service loses its last healthy copy, or if several of its
+instances move at once. A *copy* is one unit on one machine.
+"""
 
 from __future__ import annotations
 
@@ -19,10 +27,11 @@ NEVER_HEALTHY, CRASHES = "/bin/unhealthy", "/bin/false"
 """The programs of broken versions."""
 WARM_UP_S, RUN_S = (0.5, 8.0), (0.1, 25.0)
 _GIVES_UP_S = 30.0
+"""The time after which a unit that never gets healthy is reported as unhealthy."""
 
 
 class Observer(World):
-    """The world as a service's clients and a job's owner see it."""
+    """The simulated world, with a record of the healthy services and of the timers' runs."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
@@ -31,9 +40,9 @@ class Observer(World):
         self.copies: dict[str, int] = {}
         """For each service that must stay up, the number of its instances."""
         self.broken: set[tuple[str, str]] = set()
-        """The services that cannot start on a machine."""
+        """The pairs of a service and the ID of a machine on which it cannot start."""
         self.runs: dict[str, list[int]] = defaultdict(list)
-        """For each job, the numbers of the due times that have had a completed run."""
+        """For each job, the due times that have had a completed run, in units of `PERIOD_S`."""
 
     def started(self, name: str, machine: str) -> None:
         super().started(name, machine)
@@ -87,6 +96,7 @@ class WorkloadMachine(SimulatedMachine):
         super().stop(name, deadline, done)
 
     def before_report(self, state: UnitState) -> None:
+        """Store a timer's last run with its unit in the registry, as the real agent does."""
         item = self._world.keys.get(f"units/{state.name}")
         if item and state.last_run:
             unit = decode_unit(state.name, item.value or b"")

@@ -1,4 +1,10 @@
-"""What a timer's settings say about the job that it starts, and about runs that it has missed."""
+"""Read the settings of a systemd timer that matter when fleet moves it to another machine.
+
+A run can fall due after the timer has stopped on one machine, and before it starts on the next. The
+timer *catches up* if the new machine then makes up for that run. That needs `OnCalendar=`. It also
+needs `Persistent=true`, which fleet adds unless the file sets `Persistent=` itself or has an
+interval such as `OnBootSec=`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A restore that only proves a backup: its data runs in a temporary etcd, and nothing acts on it.
+"""A restore drill: test a backup by restoring it into a temporary etcd, and reading it back.
 
 That etcd listens on the loopback interface alone, and no fleetd uses it. So a drill starts no unit,
 uploads nothing and contacts no other machine. The functions raise StrakeError or OSError.
@@ -42,7 +42,10 @@ class Contents:
 
 
 def run(snapshot: Path, found: MemberSeed, prefix: str, work: Path) -> Contents:
-    """Restore a snapshot below `work`, and read it with certificates from the backup's CA."""
+    """Restore a snapshot below `work`, and read it with certificates from the backup's CA.
+
+    `found` has the cluster's settings and CA, and `prefix` is the prefix of fleet's keys.
+    """
     paths, data = Paths(work / "identity"), work / "data"
     member.prepare(found, LOOPBACK, _MACHINE_ID, time.time(), paths)
     client_url, peer_url = (member_url(LOOPBACK, port) for port in _free_ports())

@@ -1,4 +1,14 @@
-"""Prepares a restored registry for the machines that have kept running, so that no unit stops."""
+"""Prepare fleet's keys in a restored etcd, so that no unit stops on the machines that still run.
+
+Before fleet starts, `prepare` does the following:
+
+1. If asked to, it pauses the scheduled backups, so that a rehearsal deletes no real backup.
+2. If this member has a new address, the workers are *stranded*: they cannot reach it yet. Their
+   registrations get a lease of `grace` seconds, so that their units are not started elsewhere.
+3. It deletes the keys under `seen/`. An agent that misses its key knows that the registry was
+   replaced, and keeps running the units that the backup lacks.
+4. It tells service discovery of the restore, so that those units can keep their DNS names.
+"""
 
 from __future__ import annotations
 
@@ -17,9 +27,10 @@ _NAMES_S = 86400
 
 @dataclass(frozen=True, slots=True)
 class RestoredCluster:
-    """What the registry has said about the cluster."""
+    """What the restored data says about the cluster, for the advice that the command prints."""
 
     trust: Trust
+    """The cluster's CAs and its members' addresses, as of the backup."""
     other_members: tuple[str, ...]
     """The addresses of the earlier members, apart from this machine."""
     stranded: tuple[str, ...]
@@ -31,7 +42,7 @@ class RestoredCluster:
 async def prepare(
     store: Store, machine_id: str, address: str, grace: int, *, pause_backups: bool
 ) -> RestoredCluster:
-    """`grace` is the time in seconds for which stranded workers count as up. Raises StoreError."""
+    """Take the steps above for the member `machine_id` at `address`. Raises StoreError."""
     if pause_backups and (schedule := (await status.read(store)).schedule):
         await store.commit([Change((), ((status.PAUSED, schedule.encode()),), (status.SCHEDULE,))])
     state = await records.read(store)

@@ -1,7 +1,16 @@
-"""Making this machine the only member of a cluster with given data, or a further member of it.
+"""Restore a cluster from a snapshot on this machine, or join a cluster that has been restored.
 
 A restored cluster always starts with one member and a new cluster ID, so no earlier member can take
 part with its old data. The others join as learners. Nothing is deleted: earlier data is set aside.
+
+A *seed*, which the functions take as `found`, has the cluster's settings, its members' addresses
+and its CA with the key. It comes from the backup, or from this machine. A *marker* is a small file
+that tells the machine's setup services what has happened, such as that a join is under way.
+
+For example, with `--members 10.0.1.1,10.0.1.2`, the first machine calls `restore`. That writes new
+certificates and etcd's data, starts etcd, prepares fleet's keys, and starts fleet. The second
+machine calls `join`, and gets the data from the first.
+
 The functions block, need root, and raise StrakeError or OSError.
 """
 
@@ -70,7 +79,7 @@ def choose_ca(manifest: Manifest, local: MemberSeed | None, origin: str) -> Memb
 
 
 def look_around(found: MemberSeed, hosts: Sequence[str], address: str) -> Survey:
-    """Ask other hosts with certificates from a seed, without touching this machine's state."""
+    """Ask other hosts for their etcd's state, with temporary certificates from a seed's CA."""
     with tempfile.TemporaryDirectory(dir="/run") as directory:
         paths = Paths(Path(directory))
         member.prepare(found, address, read_machine_id(), time.time(), paths)

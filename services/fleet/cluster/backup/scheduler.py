@@ -1,7 +1,15 @@
-"""Makes the scheduled backups. Every member does, and the first to take a lock makes the next.
+"""Make the scheduled backups. This runs on every member, and one of them makes each backup.
 
-A full etcd takes neither the lock nor the record, and that is when the owner is about to delete
-keys. The member that leads etcd then makes the backups alone, and records them later.
+1. Each member checks every 10 seconds whether a backup is due. The first to take a lock in etcd
+   makes it in a child process, and records the `Attempt` in etcd. The others then find none due.
+2. A full etcd refuses both the lock and the record. A backup matters most then, because the owner
+   is about to delete keys. So the member that leads etcd makes the backups without the lock.
+3. A member keeps the records that it could not write in memory, and writes them later, unless
+   another member has recorded a newer attempt.
+
+For example, with a backup every six hours, etcd fills up at 05:00. Its leader makes the backup of
+06:00, and only that member's `report` shows it. When space is freed at 07:00, the record is
+written, and all members expect the next backup at 12:00.
 """
 
 from __future__ import annotations
@@ -39,9 +47,9 @@ class OwnEtcd(NamedTuple):
 
 
 class Scheduler:
-    """One member's part. `lease` returns the lease of its registration, or None if it has none.
+    """One member's scheduler of backups. The methods may raise StoreError.
 
-    The methods may raise StoreError.
+    `lease` returns the lease of the member's registration in fleet, or None if it has none.
     """
 
     def __init__(

@@ -1,12 +1,14 @@
-"""What a cluster stores about its backups, under the registry's prefix. Workers cannot read it.
+"""The records of a cluster's backups, and the rules for when one is due and what is a problem.
 
-backup/schedule    `Schedule`
-backup/paused      the `Schedule` of a restored cluster, until it is told to resume
-backup/last        the last `Attempt`
-backup/last-good   the last `Attempt` that succeeded
-backup/scheduled   the last scheduled `Attempt`
-backup/stored      `Stored`
-backup/running     the address of the member that is making a scheduled backup, with its lease
+The keys are under the registry's prefix, and workers cannot read them:
+
+    backup/schedule    the `Schedule`
+    backup/paused      the `Schedule` of a restored cluster, until it is told to resume
+    backup/last        the last `Attempt`
+    backup/last-good   the last `Attempt` that succeeded
+    backup/scheduled   the last scheduled `Attempt`
+    backup/stored      `Stored`: the names of the scheduled backups at the destination
+    backup/running     the address of the member that is making a scheduled backup, with its lease
 """
 
 from __future__ import annotations
@@ -75,7 +77,7 @@ class Attempt(Record):
 
 @dataclass(frozen=True, slots=True)
 class Outcome(Record):
-    """What a `job` reports."""
+    """The result of the child process that makes one scheduled backup."""
 
     name: str = ""
     ca: str = ""
@@ -145,7 +147,10 @@ def recording(attempt: Attempt) -> Change:
 
 
 def due(report: Report, issuer: str, now: float) -> float | None:
-    """Return when the next scheduled backup is due, or None without a schedule."""
+    """Return when the next scheduled backup is due, or None without a schedule.
+
+    `issuer` is the fingerprint of the signing CA. If the last backup has another, one is due now.
+    """
     schedule, last = report.schedule, report.scheduled
     if schedule is None:
         return None

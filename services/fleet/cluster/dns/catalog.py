@@ -1,22 +1,22 @@
-"""Which DNS records the registry's machines, assignments and states call for. There is no I/O.
+"""Derive the DNS records of units from the registry's machines, assignments and states. No I/O.
 
 A *copy* is one unit on one machine. A machine reports its copies itself, and an intruder on a
-worker could claim any name that way. So a report is not enough:
+worker could claim any name that way. So a report alone gives no record:
 
 1. A copy has a record while its machine is registered and reports it as healthy, and the engine has
    assigned the unit to that machine.
-2. A registry that was emptied or restored lacks assignments, and the machines *keep* such units
-   running. A kept copy goes on having a record if it had one before the loss.
-3. After a restore, no member may remember the earlier records. The first list of kept units from
-   each machine is then trusted, except for units that are assigned to another machine.
+2. A registry that was emptied or restored lacks assignments. The machines *keep* such units
+   running, and list them in their registration. A kept copy has a record if it had one before.
+3. After a restore, it is possible that no member remembers the earlier records. The first list of
+   kept units from each machine is then trusted, except for units assigned to another machine.
 4. A unit that a machine has dropped from its list of kept units cannot come back by rule 2 or 3.
-5. Different names can give the same DNS label. `dns_names.owner` chooses which assigned unit
-   gets it, and the others get a label with a suffix.
+5. Different *spellings* of a name, such as `My_Db` and `my-db`, can give the same DNS label. One of
+   the assigned units gets that label, and the others get it with a suffix.
 
 For example, `web@1.service` moves from A to B. B is assigned the unit, but its copy gets the record
 `1.web` only when its health check passes. A and B then both have one. When the engine tells A to
 release the unit, A's record goes, although A still reports its copy as healthy. If etcd is now
-emptied, B lists the unit as kept, and its record stays. Were C to list it too, C would get none.
+emptied, B lists the unit as kept, and its record stays. If C lists it too, C gets no record.
 """
 
 from __future__ import annotations
@@ -52,7 +52,11 @@ class _Machine(NamedTuple):
 
 
 class Catalog:
-    """What the publisher knows. `changed` collects the copies whose record may have changed."""
+    """The machines, assignments and states from which the DNS records are derived.
+
+    The caller passes each changed key to `apply`. `changed` then has the copies whose `record` may
+    have changed.
+    """
 
     def __init__(self, had_record: Iterable[Copy] = ()) -> None:
         """`had_record` has the copies with records before the registry was lost; see rule 2."""

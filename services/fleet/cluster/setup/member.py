@@ -190,7 +190,7 @@ def _find_place(seed: MemberSeed, paths: Paths) -> tuple[str, tuple[str, ...], b
     founders = discovery.members(seed.discovery)[:size]
     service = urlsplit(seed.discovery).hostname or ""
     address = interfaces.listed(founders) or interfaces.choose(seed.subnet, founders, service)
-    if len(founders) < size:  # No cluster has started, whoever has registered this address.
+    if len(founders) < size:  # No cluster has started, even if this address is registered.
         markers.REGISTERED.set(paths, address)
         if address not in founders:
             discovery.register(seed.discovery, address)
