@@ -270,8 +270,10 @@ def _part_before_update(rollout: Rollout, alike: Alike, waited: float) -> Part:
     return Part.EXPECTED if is_invited and not alike.is_silent else Part.SPARE
 
 
-def judge(rollout: Rollout, own: VariantStage, machines: Sequence[Alike], waited: float) -> Verdict:
-    """Weigh the machines of one variant, in a stage that has waited for so many seconds."""
+def judge(rollout: Rollout, own: VariantStage, machines: Sequence[Alike], now: float) -> Verdict:
+    """Weigh the machines of one variant in its stage."""
+    waited = 0 if own.since is None else now - own.since
+    still_for = 0 if rollout.moved_at is None else now - rollout.moved_at
     soak = stages.settings(rollout.plan, own.stage).soak
     parts = Parts({alike: part_of(rollout, alike, soak, waited) for alike in machines})
     for alike in _vanished(rollout, machines):
@@ -282,7 +284,7 @@ def judge(rollout: Rollout, own: VariantStage, machines: Sequence[Alike], waited
     if has_canaries:
         parts = canaries
     found = _weigh(rollout.plan, own, parts)
-    free = _free_places(rollout.plan, own, parts, found, waited)
+    free = _free_places(rollout.plan, own, parts, found, waited=waited, still_for=still_for)
     running = _machines(a for a in parts if a.ran >= 0 and same_version(a.version, rollout.version))
     return Verdict(found, running, has_canaries, *free)
 
@@ -328,13 +330,22 @@ def _weigh(plan: Plan, own: VariantStage, parts: Parts) -> Evidence:
 
 
 def _free_places(
-    plan: Plan, own: VariantStage, parts: Parts, found: Evidence, waited: float
+    plan: Plan, own: VariantStage, parts: Parts, found: Evidence, *, waited: float, still_for: float
 ) -> tuple[int | None, int, int]:
-    """Return how many more machines of the share, substitutes and retries a stage takes."""
+    """Return how many more machines of the share, substitutes and retries a stage takes.
+
+    Args:
+        waited: the seconds for which this stage has waited.
+        still_for: the seconds since the group last moved, perhaps in an earlier release's rollout.
+    """
     share = parts.only(lambda alike: alike.in_share)
     size, taken = share.count(*_IN_PLAY), parts.count(*_HAS_PLACE)
     has_outsiders = taken > share.count(*_HAS_PLACE)
-    late = parts.only(lambda a: a.reason == Reason.MACHINE and min(a.age, waited) >= DAY)
+    late = parts.only(lambda alike: alike.reason == Reason.MACHINE)
+    # In a group that already stands still, another day's wait could outlast the group's window.
+    # A machine that never reboots would then take the place again with each release.
+    if still_for < DAY:
+        late = late.only(lambda alike: min(alike.age, waited) >= DAY)
     may_replace = own.percent > 0 and not parts.count(Part.MISSING, Part.ROLLED_BACK)
     if may_replace and late.count(Part.UPDATING):
         taken -= 1  # All of them may be waiting for the same window, so only one is replaced early.

@@ -38,6 +38,16 @@ def test_weekly_releases_and_a_weekly_window_leave_no_machine_out(behavior, poli
     assert not fleet.lacking(NEW)
 
 
+@pytest.mark.parametrize("days_between", [1, 7])
+def test_a_machine_that_asks_first_and_never_reboots_does_not_take_each_window(days_between):
+    stubborn = Host("stubborn", may_reboot=never, is_unlucky=True)
+    fleet = Fleet([stubborn, *hosts(2)], CAREFUL, 2 * HOUR, windows=SATURDAY_NIGHT)
+    for _ in range(35 // days_between):
+        fleet.run(days_between * DAY)
+        fleet.publish()
+    assert not fleet.lacking(NEW)
+
+
 def test_releases_that_come_faster_than_the_soak_still_arrive():
     plan = Plan((Stage(0, soak=4 * HOUR), Stage(100)), canaries=("m0",))
     fleet = Fleet(hosts(4), plan, step=1800)

@@ -144,6 +144,7 @@ class Fleet:
                 self._boot(host)
             elif not own_wait:
                 self._send(host, Event(EventKind.DEFERRED))
+                self.world.wait(1, 1)
 
     def _boot(self, host: Host) -> None:
         host.version, host.staged = host.staged, ""

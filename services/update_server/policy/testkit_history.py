@@ -415,6 +415,9 @@ class History:
 
     def _follow(self) -> None:
         before = self.world.rollout
+        for version, replaced in self.world.state.earlier.items():
+            if replaced.percent >= 100 and version in self.memory.unfinished:
+                self.memory.unfinished[version] = None  # It went on, and has no stage left.
         self.world.follow()
         if self.world.rollout.version != before.version:
             self._replaced(before)

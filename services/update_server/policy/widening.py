@@ -65,8 +65,7 @@ def tick(
     verdicts = {}
     for variant, own in rollout.by_variant.items():
         if snapshot.is_complete and own.percent < 100 and variant in machines:
-            waited = 0 if own.since is None else now - own.since
-            verdicts[variant] = evidence.judge(rollout, own, machines[variant], waited)
+            verdicts[variant] = evidence.judge(rollout, own, machines[variant], now)
     members, updated = whole.members, whole.updated
     if rollout.percent < 100:
         members = sum(verdict.evidence.members for verdict in verdicts.values())
