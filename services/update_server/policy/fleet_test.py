@@ -48,6 +48,17 @@ def test_a_machine_that_asks_first_and_never_reboots_does_not_take_each_window(d
     assert not fleet.lacking(NEW)
 
 
+def test_daily_releases_pass_the_stage_of_a_canary_that_is_switched_off():
+    canary = Host("canary", is_on=never, is_unlucky=True)
+    laptops = hosts(5, is_on=on_workdays, may_reboot=never)
+    plan = Plan((Stage(0, soak=4 * HOUR), Stage(100)), canaries=("canary",))
+    fleet = Fleet([canary, *laptops], plan, 2 * HOUR)
+    for _ in range(10):
+        fleet.run(DAY)
+        fleet.publish()
+    assert not fleet.lacking(NEW)
+
+
 def test_releases_that_come_faster_than_the_soak_still_arrive():
     plan = Plan((Stage(0, soak=4 * HOUR), Stage(100)), canaries=("m0",))
     fleet = Fleet(hosts(4), plan, step=1800)

@@ -180,7 +180,9 @@ def _cannot_start(
         return True
     if rollout.stage == 0 and not verdicts[variant].has_canaries:
         # The canaries are of another variant, or have gone on to a newer release.
-        have_left = rollout.ended_at is not None and not rollout.percent
+        # A replaced rollout goes on without them only if their substitute has updated.
+        is_replaced = rollout.ended_at is not None
+        have_left = is_replaced and not rollout.percent and not rollout.succeeded
         if have_left or any(verdict.has_canaries for verdict in verdicts.values()):
             return True
     source = state.catalog.source(state.group.channel)
