@@ -142,9 +142,11 @@ class Fleet:
         if host.staged and not decision.wait:
             if host.may_reboot(now):
                 self._boot(host)
-            elif not own_wait:
+                return
+            if not own_wait:
                 self._send(host, Event(EventKind.DEFERRED))
-                self.world.wait(1, 1)
+            if self.world.state.group.policy.windows:
+                self.world.wait(1, 1)  # The server counts again before a window of one step closes.
 
     def _boot(self, host: Host) -> None:
         host.version, host.staged = host.staged, ""
