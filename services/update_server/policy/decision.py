@@ -222,6 +222,7 @@ def _decide_version(
         or _failure_wait(state.group, machine, report, version, retry_before, now)
         or _earlier_rollback(machine, state.participants.get((wanted, machine.id)), retry_before)
         or _halt(state.group, rollout, wanted, version)
+        or _later_barrier_halt(state, source, wanted, version)
         or _turn_wait(state, rollout, machine, report, wanted, version, now)
         or no_files
     ):
@@ -453,6 +454,14 @@ def _halt(
         reason, text = _AT_REST[rollout.state]
         return Wait(reason, f"the rollout of {wanted} {text.format(note=rollout.note)}")
     return halts.wait(group, wanted, step, since)
+
+
+def _later_barrier_halt(state: GroupState, source: str, wanted: str, step: str) -> Wait | None:
+    """Return the halt of a barrier after `step`. No machine starts on a way that it cannot end."""
+    for barrier in state.catalog.barriers(source, wanted):
+        if above(barrier, step) and (wait := halts.wait(state.group, wanted, barrier)):
+            return wait
+    return None
 
 
 def _share_wait(

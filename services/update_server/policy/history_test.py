@@ -27,6 +27,10 @@ def test_a_change_of_version_that_a_restored_backup_has_missed_is_no_rollback(se
     History(seed, Counter()).run(50)
 
 
+def test_no_machine_tries_a_barrier_if_a_later_one_is_halted():
+    History(783419053, Counter()).run(50)
+
+
 def test_no_machine_tries_a_barrier_if_a_later_one_lacks_its_architecture():
     History(104444510, Counter()).run(50)
 

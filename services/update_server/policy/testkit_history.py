@@ -389,6 +389,9 @@ class History:
         self._follow()
         for host in self.hosts:
             host.troubled = True
+            # These clients list no rollbacks, so a change that the server forgot can look like one.
+            if (known := self.world.machines.get(host.id)) and known.version != host.version:
+                self.rolled_back.add(known.version)
         self.memory.exposed.clear()
         return True
 
