@@ -13,6 +13,8 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from services.lib.disk import gpt, partition_types
@@ -73,12 +75,15 @@ def build(step: guest.Step) -> None:
         elif spec.content == "ext4":
             target.make_ext4()
     guest.progress("compress the disk")
-    sparse.compress(disk, step.out / "disk.raw.zst")
-    for name, source in _COPIED_INPUTS:
-        copy(step.inputs[name] / source, step.out / source)
-    if (initrd := step.inputs["kernel"] / "initrd").exists():
-        copy(initrd, step.out / "initrd")
-    metadata = describe(step.out, disk, table, uki, slot)
+    with ThreadPoolExecutor() as pool:
+        compressed = pool.submit(sparse.compress, disk, step.out / "disk.raw.zst", step.jobs)
+        for name, source in _COPIED_INPUTS:
+            shutil.copyfile(step.inputs[name] / source, step.out / source)
+        if (initrd := step.inputs["kernel"] / "initrd").exists():
+            shutil.copyfile(initrd, step.out / "initrd")
+        raw = sparse.digest(disk)
+        compressed.result()
+    metadata = describe(step.out, raw, table, uki, slot)
     if "architecture" in uki:
         metadata["architecture"] = uki["architecture"]
     (step.out / "image.json").write_text(json.dumps(metadata, indent=1, sort_keys=True) + "\n")
@@ -165,20 +170,14 @@ def write_partition(source: Path, disk: Path, partition: gpt.Partition) -> None:
             position, left = position + sent, left - sent
 
 
-def copy(source: Path, target: Path) -> None:
-    """Copy the content of a file, without its metadata."""
-    target.write_bytes(source.read_bytes())
-
-
 def describe(
     out: Path,
-    disk: Path,
+    raw: sparse.Digest,
     table: gpt.Table,
     uki: dict[str, object],
     slot: dict[str, object],
 ) -> dict[str, object]:
     """Return the content of image.json: the release, the partitions and the digests of outputs."""
-    raw = sparse.digest(disk)
     files = {
         path.name: {"bytes": path.stat().st_size, "sha256": sha256(path)}
         for path in sorted(out.iterdir())

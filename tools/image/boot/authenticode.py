@@ -115,11 +115,9 @@ def _without_signature(image: bytes) -> bytes:
 
 def _checksum(image: bytearray, at: int) -> int:
     """Return the PE checksum: the 16-bit one's complement sum plus the file length."""
-    padded = bytes(image[:at]) + bytes(4) + bytes(image[at + 4 :]) + bytes(len(image) % 2)
-    total: int = sum(struct.unpack(f"<{len(padded) // 2}H", padded))
-    while total >> 16:
-        total = (total & 0xFFFF) + (total >> 16)
-    return total + len(image)
+    # 0x10000 is 1 modulo 0xFFFF, so the file as one number has the remainder of its words' sum.
+    number = int.from_bytes(image[:at] + bytes(4) + image[at + 4 :], "little")
+    return (number % 0xFFFF or 0xFFFF) + len(image)
 
 
 def _signed_data(digest: bytes, certificate: bytes, sign: Signer) -> bytes:

@@ -9,11 +9,14 @@ from __future__ import annotations
 import errno
 import hashlib
 import os
-from collections.abc import Iterator
+import subprocess
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from itertools import groupby
 from pathlib import Path
+from typing import BinaryIO
 
-from services.lib.proc import run
+from services.lib.proc import FIXED_ENV, ProgramFailed, run
 
 CHUNK = 4 << 20
 LEVEL = 2
@@ -64,23 +67,23 @@ def digest(path: Path) -> Digest:
     return Digest(path.stat().st_size, total.hexdigest())
 
 
-def compress(path: Path, target: Path, level: int = LEVEL) -> None:
-    """Compress `path` to `target` with zstd."""
-    zeros = _frame(_ZEROS, level)
-    pending = bytearray()
-    with target.open("wb") as out:
-        for chunk in chunks(path):
-            if chunk is not None:
-                pending += chunk
-                continue
-            if pending:
-                out.write(_frame(bytes(pending), level))
-                pending.clear()
-            out.write(zeros)
-        if pending:
-            out.write(_frame(bytes(pending), level))
+def compress(path: Path, target: Path, jobs: int = 1) -> None:
+    """Compress `path` to `target` with zstd. The result does not depend on `jobs`."""
+    # With any -T, zstd cuts its input into the same pieces. Only --single-thread differs.
+    argv = ["zstd", "-q", f"-{LEVEL}", f"-T{max(1, jobs)}", "-c", "--no-check"]
+    zeros = run(argv, stdin=_ZEROS).stdout
+    with target.open("wb", buffering=0) as out:
+        for is_hole, group in groupby(chunks(path), lambda chunk: chunk is None):
+            if is_hole:
+                out.writelines(zeros for _ in group)
+            else:
+                _write_frame(argv, filter(None, group), out)
 
 
-def _frame(data: bytes, level: int) -> bytes:
-    # Use a fixed number of threads, so that the frames are reproducible.
-    return run(["zstd", "-q", f"-{level}", "-T1", "-c", "--no-check"], stdin=data).stdout
+def _write_frame(argv: list[str], data: Iterable[bytes], out: BinaryIO) -> None:
+    """Stream the data through zstd, since it may be hundreds of megabytes."""
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=out, env=FIXED_ENV) as zstd:
+        assert zstd.stdin is not None
+        zstd.stdin.writelines(data)
+    if zstd.returncode != 0:
+        raise ProgramFailed(argv, zstd.returncode, "")
