@@ -18,6 +18,7 @@ The parts, from top to bottom:
     launch                   prepares a machine's directory, disk, SSH key and firmware, and starts
                              it
     console, prompt          attach a terminal to the serial console; wait for the login prompt
+    kept                     the disks that a machine keeps, and their move to another image
     tpm                      an emulated TPM, with swtpm
     state                    the names and locks of running machines
     machine                  runs and controls one QEMU process

@@ -37,6 +37,8 @@ class Image:
     slot: Path | None
     cmdline: str
     architecture: Architecture = architectures.DEFAULT
+    brand: str = ""
+    """The brand's ID, or "" if it is not known."""
 
     @classmethod
     def load(cls, directory: Path) -> Image:
@@ -56,6 +58,7 @@ class Image:
             slot=_optional_file(directory, "root.slot"),
             cmdline=_cmdline(description) if description else "",
             architecture=_architecture(directory / "image.json"),
+            brand=_brand(description) if description else "",
         )
 
     def direct(self) -> DirectBoot:
@@ -132,6 +135,11 @@ def _cmdline(path: Path) -> str:
         ) from error
 
 
+def _brand(path: Path) -> str:
+    name = json.loads(path.read_text(encoding="utf-8")).get("name", "")
+    return str(name).rpartition("_")[0]
+
+
 def _architecture(path: Path) -> Architecture:
     """Return the architecture in image.json. An image that names none is for x86-64."""
     if not path.is_file():
@@ -147,7 +155,8 @@ def _architecture(path: Path) -> Architecture:
 
 
 def _prune(cache: Path) -> None:
-    """Delete all but the most recently used disks. Running VMs keep their deleted disks open."""
-    newest = sorted(cache.glob("*.raw"), key=lambda path: path.stat().st_mtime, reverse=True)
+    """Delete all but the most recently used disks, and those that `kept.hold` has linked."""
+    unheld = (path for path in cache.glob("*.raw") if path.stat().st_nlink == 1)
+    newest = sorted(unheld, key=lambda path: path.stat().st_mtime, reverse=True)
     for old in newest[_CACHED_DISKS:]:
         old.unlink()

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from services.lib.release import architectures
-from tools.vm import arm64, ssh, tpm
+from tools.vm import arm64, kept, ssh, tpm
 from tools.vm.accel import AccelChoice, choose
 from tools.vm.errors import VmError
 from tools.vm.firmware import uefi
@@ -48,7 +48,7 @@ class Options:
     disk_size: int | None = None
     """The size of the virtual disk, if it should be larger than the image."""
     keep: bool = False
-    """Reuse the disk from the machine's last run, if that run used the same image."""
+    """Reuse the disk from the machine's last run, or its data if the image has changed."""
     secure_boot: Path | None = None
     """Enable Secure Boot and trust only this certificate."""
     tpm: bool = False
@@ -146,20 +146,30 @@ def _disk(
     notify: Callable[[str], None],
 ) -> Disk:
     raw = raw_disk(image, base_dir / IMAGES, programs)
-    target = directory / f"disk-{raw.stem[:16]}.qcow2"
+    target = kept.path(directory, raw)
+    system = f"{image.brand}-{image.architecture}" if image.brand else ""
+    last = kept.latest(directory, system) if options.keep else None
+    if last is not None and not target.exists():
+        notify("the image has changed: moving the data of the previous run to it")
+        kept.carry_over(last, raw, target, programs)
+        kept.hold(target, raw, system)
+        kept.discard(last)
     if options.keep and target.exists():
         if options.disk_size is not None:
             notify("ignoring the disk size: an existing disk is not resized")
+        kept.hold(target, raw, system)
         return Disk(target)
     others = list(directory.glob("disk-*.qcow2"))
     if options.keep:
         suffix = "; the other image's disk is preserved for --keep" if others else ""
-        notify(f"creating a new disk: there is no saved disk for this image{suffix}")
+        notify(f"creating a new disk: there is no saved disk for this system{suffix}")
     else:
         for old in others:
-            old.unlink()
+            kept.discard(old)
     size = None if options.disk_size is None else options.disk_size * MIB
-    return overlay(raw, target, programs, size)
+    disk = overlay(raw, target, programs, size)
+    kept.hold(target, raw, system)
+    return disk
 
 
 def _spec(

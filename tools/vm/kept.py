@@ -1,0 +1,144 @@
+"""The disks that a machine keeps between runs, and the move of their data to another image.
+
+    disk-IMAGE.qcow2        what the machine has written, over the image's raw disk in the cache
+    disk-IMAGE.SYSTEM.raw   a hard link to that raw disk, so that the cache does not drop it
+
+SYSTEM names the brand and the architecture. Data moves only between images of one system.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import tempfile
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from services.lib import files
+from services.lib.disk import gpt
+from tools.vm.errors import VmError
+from tools.vm.image import MIB, overlay
+from tools.vm.programs import Programs
+from tools.vm.state import IMAGES
+
+_ESP, _LAST_SLOT = "ESP", "ROOT-B"
+
+
+def path(directory: Path, raw: Path) -> Path:
+    """Return the path of the machine's disk for an image's raw disk."""
+    return directory / f"disk-{raw.stem[:16]}.qcow2"
+
+
+def hold(disk: Path, raw: Path, system: str) -> None:
+    """Keep the raw disk in the cache for as long as `disk` exists."""
+    if system and raw.parent.name == IMAGES:
+        with suppress(OSError):  # It is held already, or the file system has no hard links.
+            disk.with_suffix(f".{system}.raw").hardlink_to(raw)
+
+
+def latest(directory: Path, system: str) -> Path | None:
+    """Return the disk of a system that was used last."""
+    links = directory.glob(f"disk-*.{system}.raw")
+    disks = (directory / f"{link.name.partition('.')[0]}.qcow2" for link in links)
+    found = [disk for disk in disks if disk.exists()]
+    return max(found, key=os.path.getmtime) if found else None
+
+
+def discard(disk: Path) -> None:
+    """Delete a disk, and release its raw disk."""
+    for file in (disk, *disk.parent.glob(f"{disk.stem}.*.raw")):
+        file.unlink(missing_ok=True)
+
+
+def carry_over(old: Path, raw: Path, target: Path, programs: Programs) -> None:
+    """Create `target` with the system of `raw`, and all else of the disk `old`, which is unchanged.
+
+    Raises:
+        VmError: a disk cannot be read or written.
+    """
+    size = json.loads(programs.run("qemu-img", "info", "--output=json", old).text)["virtual-size"]
+    with tempfile.TemporaryDirectory(dir=target.parent, prefix="moving-") as scratch:
+        work, draft = Path(scratch), Path(scratch, "disk.qcow2")
+        _export(programs, old, 0, MIB, work / "start")
+        try:
+            before = gpt.decode((work / "start").read_bytes(), size // gpt.SECTOR)
+            with raw.open("rb") as image:
+                start = image.read(MIB)
+            new = gpt.decode(start, raw.stat().st_size // gpt.SECTOR)
+            table, source, offset = merged(before, new)
+        except (gpt.GptError, LookupError) as error:
+            hint = "boot without --keep for a new disk"
+            raise VmError(f"cannot keep the data of {old}: {error}", hint) from error
+        overlay(raw, draft, programs, table.sectors * gpt.SECTOR)
+        _copy(programs, _window(old, source, size - source), _window(draft, offset, size - source))
+        head, tail = gpt.encode(table)
+        # The first sector holds the code for a BIOS, before the protective MBR.
+        for at, data in (
+            (0, start[:446] + head[446:]),
+            (table.sectors * gpt.SECTOR - len(tail), tail),
+        ):
+            (work / "part").write_bytes(data)
+            _import(programs, work / "part", draft, at)
+        esp, new_esp = _labelled(before, _ESP), _labelled(new, _ESP)
+        _export(programs, old, esp.offset, esp.bytes, work / "esp")
+        _replace_boot_files(programs, work / "esp", f"{raw}@@{new_esp.offset}", work / "files")
+        _import(programs, work / "esp", draft, new_esp.offset)
+        draft.replace(target)
+    files.sync_directory(target.parent)
+
+
+def merged(old: gpt.Table, new: gpt.Table) -> tuple[gpt.Table, int, int]:
+    """Return the table with the slots of `new`, and the partitions that follow those of `old`.
+
+    Also return the offsets at which these partitions begin, on the old disk and on the new one.
+    Raises LookupError if a table lacks a partition of the system.
+    """
+    if _labelled(old, _ESP).bytes != _labelled(new, _ESP).bytes:
+        raise LookupError("the size of the ESP has changed")
+    source, offset = (_labelled(table, _LAST_SLOT).last + 1 for table in (old, new))
+    shift = offset - source
+    system = [part for part in new.partitions if part.last < offset]
+    data = [
+        replace(part, first=part.first + shift, last=part.last + shift)
+        for part in old.partitions
+        if part.first >= source
+    ]
+    sectors = max(new.sectors, old.sectors + shift)
+    table = replace(new, sectors=sectors, partitions=(*system, *data))
+    return table, source * gpt.SECTOR, offset * gpt.SECTOR
+
+
+def _labelled(table: gpt.Table, label: str) -> gpt.Partition:
+    for part in table.partitions:
+        if part.label == label:
+            return part
+    raise LookupError(f"there is no partition {label}")
+
+
+def _replace_boot_files(programs: Programs, esp: Path, image: str, scratch: Path) -> None:
+    """Give an ESP the loaders and the UKI of an image. The owner's files stay, such as add-ons."""
+    scratch.mkdir()
+    programs.run("mcopy", "-s", "-i", image, "::/EFI", "::/loader", scratch)
+    programs.run("mdeltree", "-i", esp, "::/EFI/Linux")
+    programs.run("mcopy", "-s", "-o", "-i", esp, scratch / "EFI", scratch / "loader", "::/")
+
+
+def _window(disk: Path, offset: int, size: int) -> str:
+    """Return QEMU's name for a part of a qcow2 disk."""
+    file = {"driver": "qcow2", "file": {"driver": "file", "filename": str(disk)}}
+    return "json:" + json.dumps({"driver": "raw", "offset": offset, "size": size, "file": file})
+
+
+def _export(programs: Programs, disk: Path, offset: int, size: int, file: Path) -> None:
+    programs.run("qemu-img", "convert", "-O", "raw", _window(disk, offset, size), file)
+
+
+def _import(programs: Programs, file: Path, disk: Path, offset: int) -> None:
+    _copy(programs, str(file), _window(disk, offset, file.stat().st_size))
+
+
+def _copy(programs: Programs, source: str, target: str) -> None:
+    programs.run(
+        "qemu-img", "convert", "-n", "-t", "writeback", "-f", "raw", "-O", "raw", source, target
+    )
