@@ -75,6 +75,17 @@ IMAGE_OUTPUTS = (
     "uki.json",
 )
 
+DEVELOPMENT_OUTPUTS = ("root.slot", "slot.json", "strake.efi", "uki.json")
+
+LAYER_OUTPUTS = (
+    "covered.json",
+    "excerpt.json",
+    "excerpt.tar",
+    "layer.json",
+    "layer.tar",
+    "tree.json",
+)
+
 LIVE_OUTPUTS = ("live.efi", "uki.json")
 
 CERTIFICATE_OUTPUTS = (
@@ -442,7 +453,7 @@ def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
         # A cut adds signatures twice, and each time the tree would be built again.
         exclude_inputs=["brand/keys/secure-boot.json"],
         params=params,
-        outputs=sorted({*outputs, "layer.json", "layer.tar", "tree.json"} - {"root.tar"}),
+        outputs=sorted({*outputs, *LAYER_OUTPUTS} - {"root.tar"}),
     )
     strake_step(  # noqa: F821
         name=name,
@@ -540,11 +551,11 @@ def disk_steps(
     """Define the steps from a root tree to a bootable disk, and the optional downloads.
 
     The targets are `slot` (the root file system with its dm-verity hash tree), `uki` (the signed
-    unified kernel image), the disk, the extensions with Docker Engine, the web console and the host
-    for Kubernetes, and `toolbox` (a container image with debugging tools). `image`, `docker`,
-    `cockpit` and `kubernetes` name the targets of the disk and the extensions. The other arguments
-    are target addresses. Without `budget`, which is for the default brand, the slot may fill its
-    partition.
+    unified kernel image), `development` (both, for `./strake push`), the disk, the extensions with
+    Docker Engine, the web console and the host for Kubernetes, and `toolbox` (a container image
+    with debugging tools). `image`, `docker`, `cockpit` and `kubernetes` name the targets of the
+    disk and the extensions. The other arguments are target addresses. Without `budget`, which is
+    for the default brand, the slot may fill its partition.
     """
     strake_step(  # noqa: F821
         name="slot",
@@ -561,6 +572,22 @@ def disk_steps(
         debs=["os/packages:shim"],
         dependencies=[":slot", kernel, brand, "release:version", "os/image:cmdline.toml"],
         outputs=["strake.efi", "systemd-boot.efi", "uki.json"],
+    )
+    strake_step(  # noqa: F821
+        name="development",
+        program="tools.image.development_step",
+        tools="os/packages:mkimage",
+        debs=["os/packages:shim"],
+        dependencies=[
+            base,
+            f"{tree}-layer",
+            kernel,
+            brand,
+            "release:version",
+            "os/image:cmdline.toml",
+            "os/image:layout.toml",
+        ],
+        outputs=list(DEVELOPMENT_OUTPUTS),
     )
     strake_step(  # noqa: F821
         name=image,

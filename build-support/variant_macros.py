@@ -109,11 +109,19 @@ def metal_steps(
         ["root.slot", "slot.json"],
         budget=brand == "os/brands/strake:brand",
     )
+    uki_inputs = [kernel, *release, "os/image:cmdline.toml", "os/metal:arguments.toml"]
     step(
         "uki",
         "tools.image.uki_step",
-        [slot, kernel, *release, "os/image:cmdline.toml", "os/metal:arguments.toml"],
+        [slot, *uki_inputs],
         ["strake.efi", "systemd-boot.efi", "uki.json"],
+        debs=boot_debs or ["os/packages:shim"],
+    )
+    step(
+        "development",
+        "tools.image.development_step",
+        [base, f"{tree}-layer", layout, *uki_inputs],
+        list(DEVELOPMENT_OUTPUTS),
         debs=boot_debs or ["os/packages:shim"],
     )
     step(

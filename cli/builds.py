@@ -27,7 +27,9 @@ from tools.workspace import cache_dir, repo_root, store_dir
 
 IMAGE = "os/image:strake"
 
-_NEEDS_KERNEL = re.compile(r"os/image:(strake|uki)|os/image/formats:.+|os/.+:(image|kernel)")
+_NEEDS_KERNEL = re.compile(
+    r"os/image:(strake|uki)|os/image/formats:.+|os/.+:(development|image|kernel)"
+)
 _KERNEL_CPU_MINUTES, _OTHER_MINUTES = 60, 5
 
 
@@ -89,11 +91,12 @@ def product_target(address: str) -> str:
     return brand_target(root, load_brand(root / BRANDS / os.environ["STRAKE_BRAND"]), address)
 
 
-def run_build(*targets: str, run: str = "") -> pants.BuildResult:
+def run_build(*targets: str, run: str = "", unnamed: Iterable[str] = ()) -> pants.BuildResult:
     """Build targets, and print progress and a one-line summary to standard error.
 
     Args:
         run: a name for a build that runs the same steps every time; see `Progress`.
+        unnamed: more targets to build, which the summary leaves out.
 
     Raises:
         BuildError: a step failed. The error carries the step's message.
@@ -107,7 +110,8 @@ def run_build(*targets: str, run: str = "") -> pants.BuildResult:
         click.echo(notice, err=True)
     durations = Durations(cache_dir() / f"durations{'-remote' if endpoint else ''}.json")
     with Progress(durations, run=run, targets=targets) as progress:
-        built = pants.package(targets, repo_root(), store_dir(), progress.report, options=options)
+        addresses = (*targets, *unnamed)
+        built = pants.package(addresses, repo_root(), store_dir(), progress.report, options=options)
     steps = "up to date" if progress.steps_run == 0 else f"{progress.steps_run} steps ran"
     if endpoint and progress.steps_run:
         steps += f" on {endpoint.url}"

@@ -71,7 +71,7 @@ def test_a_name_in_use_fails_before_the_build(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
-    monkeypatch.setattr(boot, "run_build", None)
+    monkeypatch.setattr(boot, "build_disk", None)
     with claim(tmp_path / "strake" / "vm", "mine"):
         result = CliRunner().invoke(strake, ["boot", "--name", "mine"])
     assert isinstance(result.exception, VmError)

@@ -1,6 +1,8 @@
-"""Prepare QEMU and wait for a virtual machine, with a progress display."""
+"""Prepare QEMU and wait for a virtual machine, with a progress display; name a remote one."""
 
 from __future__ import annotations
+
+import click
 
 from cli.progress.builds import spinner
 from services.lib.release import architectures
@@ -13,12 +15,22 @@ from tools.vm.tree import materialised
 
 _SSH_TIMEOUT_S = 180.0
 """An emulated machine on a busy host can take this long to boot."""
+_KEEPALIVE = ("-oConnectTimeout=30", "-oServerAliveInterval=10", "-oServerAliveCountMax=6")
 
 
-def vm_programs(guest: Architecture = architectures.DEFAULT) -> Programs:
+def vm_programs(guest: Architecture = architectures.DEFAULT, *, quiet: bool = False) -> Programs:
     """Return QEMU and the other VM programs from the locked tools tree."""
+    if quiet:
+        return Programs(materialised(guest))
     with spinner("preparing QEMU and its tools"):
         return Programs(materialised(guest))
+
+
+def ssh_destination(host: str) -> tuple[str, ...]:
+    """Return the arguments of ssh for the value of `--host`. Raises click.BadParameter."""
+    if not host or host.startswith("-") or not host.isprintable() or " " in host:
+        raise click.BadParameter(f"{host!r} is not an SSH destination", param_hint="--host")
+    return (*_KEEPALIVE, host)
 
 
 def wait_for_ssh(machine: VmState) -> None:

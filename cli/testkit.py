@@ -98,7 +98,7 @@ def stub_slow_operations(monkeypatch: pytest.MonkeyPatch) -> None:
     results: dict[str, object] = {
         "system.boot._run_interactive": None,
         "system.boot.vm_programs": Programs(Path("/")),
-        "system.boot.run_build": BuildResult(()),
+        "system.boot.build_disk": Path("dist"),
         "system.brand.find_traces": ScanResult(),
         "system.brand.lock_packages": Lock(0, (), (), {}),
         "system.brand.run_build": None,

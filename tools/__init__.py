@@ -5,6 +5,7 @@ The parts, from top to bottom:
     reproduce               checks that builds are reproducible
     lint                    lints shell scripts and JavaScript, for `./pants lint`:
                             `python -m tools.lint FILE...`
+    push                    brings the work tree to a running machine
     formats                 the steps that convert the disk image for clouds and hypervisors
     buildsystem             drives Pants for the command line
     install                 installs a brand's packages with dpkg, and turns the result into a layer

@@ -4,6 +4,7 @@ The layers, from top to bottom:
 
     client               the state of updates, for `strakectl status` and the list of problems
     ctl, locksmithctl    `strakectl`, `update_engine_client`, `rpm-ostree` and `locksmithctl`
+    push                 what `./strake push` sends to a machine and runs there; no image has it
     agent                the service: checks, the update server's orders, and the reboot
     install, locksmith   stage one release; take and release the cluster's reboot lock
     history              earlier releases that stay on the machine

@@ -114,6 +114,8 @@ python_tests(
     tags=["e2e"],
     runtime_package_dependencies=[
         "os/image:cockpit-sysext",
+        "os/image:development",
+        "os/image:metal-development",
         "os/image:metal-ec2",
         "os/image:metal-iso",
         "os/image:metal-papers",
@@ -132,7 +134,7 @@ python_tests(
         f"os/image:arm64-{name}"
         for name in (
             *("cockpit", "docker", "kubernetes", "toolbox"),
-            *("ec2", "iso", "qcow2"),
+            *("development", "ec2", "iso", "qcow2"),
             *("parts-sbom", "sbom", "tree"),
         )
     ],

@@ -6,6 +6,7 @@ import tarfile
 import pytest
 
 from services.lib.disk import gpt, partition_types
+from services.lib.release import development
 from services.lib.release.architectures import ARM64
 from tests.plugins.outputs import built
 
@@ -58,3 +59,8 @@ def test_the_toolbox_names_its_architecture():
 def test_each_format_is_built(format_, file, expected):
     with output(f"-{format_}", file).open("rb") as content:
         assert expected in content.read(1 << 16)
+
+
+def test_a_development_image_is_marked():
+    uki = json.loads((built("os/image:arm64-development", "uki.json") / "uki.json").read_bytes())
+    assert development.is_image(uki["cmdline"])

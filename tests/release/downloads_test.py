@@ -7,6 +7,7 @@ import tarfile
 
 import pytest
 
+from services.lib.release import development
 from tests.plugins.outputs import built
 
 
@@ -68,3 +69,9 @@ def test_the_metal_flavor_has_its_formats(format_, file, offset, expected):
     with (built(f"os/image:metal-{format_}", file) / file).open("rb") as content:
         content.seek(offset)
         assert content.read(len(expected)) == expected
+
+
+@pytest.mark.parametrize("target", ["os/image:development", "os/image:metal-development"])
+def test_a_development_image_is_marked(target):
+    uki = json.loads((built(target, "uki.json") / "uki.json").read_bytes())
+    assert development.is_image(uki["cmdline"])

@@ -46,8 +46,8 @@ login prompt by 0.9 s under emulation.
 """
 
 
-def build(step: guest.Step) -> None:
-    """Build root.slot and slot.json."""
+def build(step: guest.Step, *, salt: bytes = b"") -> None:
+    """Build root.slot and slot.json. By default, the dm-verity salt comes from the layout."""
     step = flavor.with_plain_inputs(step)
     disk_layout = layout.load(step.inputs["layout.toml"])
     if flavor.of(step) == flavors.METAL:
@@ -64,7 +64,7 @@ def build(step: guest.Step) -> None:
     tarball.write(with_labels(tree), labelled, step.epoch)
     make_erofs(labelled, slot, disk_layout.seed, step.epoch, step.jobs)
     erofs_bytes = slot.stat().st_size
-    salt = derive.digest(disk_layout.seed, "verity salt")
+    salt = salt or derive.digest(disk_layout.seed, "verity salt")
     hash_info = verity.append(slot, salt, derive.uuid(disk_layout.seed, "verity"))
     size = slot.stat().st_size
     _check_size(size, disk_layout, has_budget=step.params.get("budget", True))

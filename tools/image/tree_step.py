@@ -15,7 +15,7 @@ Parameters: `images` maps the names of carried container images to their inputs;
 them are in the input `carried`. `unchecked` is for the tree that a Containerfile will complete.
 
 Outputs: layer.tar and layer.json (see `stack`), tree.json (the origin, owner, mode and hash of
-every path) and elf.json.
+every path), elf.json, and the files of `excerpt`.
 """
 
 from __future__ import annotations
@@ -50,6 +50,7 @@ from tools.image.rootfs import (
     certificates,
     config,
     etc_snapshot,
+    excerpt,
     first_boot,
     installed,
     licences,
@@ -85,6 +86,7 @@ def build(step: guest.Step) -> None:
     guest.progress(f"apply the overlay to {len(tree)} paths from packages")
     merge.drop(tree, rules.remove)
     apply.apply_tree_config(tree, rules)
+    packaged = {*base.members, *tree}
     brand = load_brand(step.inputs["brand"])
     overlay = from_directory(step.inputs["overlay"], "overlay")
     apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
@@ -128,6 +130,7 @@ def build(step: guest.Step) -> None:
         )
     guest.progress(f"write {len(tree)} paths")
     stack.write(tree, base, step.out, step.epoch)
+    excerpt.write(tree, packaged.union(packages.nodes if packages else ()), step.out, step.epoch)
 
 
 def _check(

@@ -41,7 +41,7 @@ POLICY = "the TPM policy"
 """The name of the policy in the list of missing signatures."""
 
 
-def build(step: guest.Step) -> None:
+def build(step: guest.Step, more_arguments: tuple[str, ...] = ()) -> None:
     """Build and sign the UKI and the boot loader, and write uki.json."""
     step = flavor.with_plain_inputs(step)  # The input `metal-slot` is now called `slot`.
     brand, version = load_for_image(step.inputs["brand"], step.inputs["version"])
@@ -55,7 +55,7 @@ def build(step: guest.Step) -> None:
     )
     if brand.slot_mib != DEFAULT_SLOT_MIB:  # for coreos-install, which partitions the disk
         arguments += (f"strake.slot={brand.slot_mib}",)
-    arguments += brand.kernel_arguments
+    arguments += (*brand.kernel_arguments, *more_arguments)
     line = cmdline.fill(arguments, slot, str(version), brand.hostname)
     kernel = step.inputs["kernel"] / "bzImage"
     if is_x86:

@@ -3,7 +3,7 @@ python_sources()
 python_tests(
     name="tests",
     overrides={
-        ("cluster_test.py", "config_test.py", "installer_test.py"): {
+        ("cluster_test.py", "config_test.py", "installer_test.py", "push_test.py"): {
             "dependencies": [
                 "//:build-tool",
                 "os/brands/strake:brand",

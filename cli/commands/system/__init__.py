@@ -4,6 +4,7 @@ The parts, from top to bottom:
 
     console         opens a machine's web console in the browser
     boot            `boot` and `ssh`, which run the image in a virtual machine and log in to it
+    push            brings the work tree to a running machine
     cluster         creates a secure cluster
     installer       makes an ISO that installs unattended
     config, image_inventory

@@ -11,7 +11,6 @@ from pathlib import Path
 import click
 
 from cli import remote
-from cli.builds import image_dir, image_target, run_build
 from cli.machines import vm_programs, wait_for_ssh
 from cli.options.image_variant import (
     architecture_option,
@@ -25,9 +24,10 @@ from cli.options.image_variant import (
 from cli.options.quantities import Mebibytes
 from cli.paths import CallerPath
 from cli.progress.builds import log
+from cli.work_tree_images import build_disk
 from services.lib.cli.table import table_lines
 from services.lib.proc import Output, run
-from services.lib.release import architectures, flavors
+from services.lib.release import architectures, flavors, variants
 from services.lib.release.architectures import Architecture
 from tests.harness.mocks.clouds import Instance
 from tests.harness.mocks.clouds.guest import GUESTS, mock_cloud
@@ -91,7 +91,7 @@ _TOOLS = ("pybuild", "mkimage", "vm")
     help="Simulate this cloud. The machine can reach only a mock of its metadata service.",
 )
 @click.option("--tpm", is_flag=True, help="Attach an emulated TPM 2.0, for disk encryption.")
-@click.option("--keep", is_flag=True, help="Reuse the disk and the TPM of the previous run.")
+@click.option("--keep", is_flag=True, help="Keep the data and the TPM of the previous run.")
 @click.option("--check", is_flag=True, help="Boot headless, print a report, and exit.")
 @click.option("--json", "as_json", is_flag=True, help="With --check: print the report as JSON.")
 @click.option("--netdev", default="", hidden=True, help="For tests: the value of QEMU's -netdev.")
@@ -133,7 +133,8 @@ def boot(
     flavor compiles a kernel, which takes about an hour of CPU time.
 
     With --check, the exit status is 1 if the machine is not healthy. Each run starts from a fresh
-    disk, unless you pass --keep.
+    disk, unless you pass --keep, which keeps /etc and /var even if the image has changed. To see a
+    change without leaving the machine, use `./strake push`.
     """
     if as_json and not check:
         raise click.UsageError("--json requires --check")
@@ -165,9 +166,9 @@ def boot(
     if architecture == architectures.ARM64:
         check_arm64(options)
     if image is None:
-        target = image_target(brand, flavor_of(brand, flavor), architecture)
+        variant = variants.of(architecture, flavor_of(brand, flavor))
         with head_start.unpacking(() if remote.configured() else _TOOLS):
-            image = image_dir(run_build(target).artifacts)
+            image = build_disk(brand, variant)
     directory, programs = image, vm_programs(architecture)
     with contextlib.ExitStack() as stack:
         if cloud:

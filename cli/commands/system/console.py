@@ -15,7 +15,7 @@ from pathlib import Path
 import click
 
 from cli.builds import IMAGE, image_target, run_build
-from cli.machines import vm_programs, wait_for_ssh
+from cli.machines import ssh_destination, vm_programs, wait_for_ssh
 from cli.options.image_variant import brand_option
 from cli.progress.builds import spinner
 from services.console.tunnel import NotEnabledError, SshTarget, Tunnel, TunnelError, connected
@@ -24,7 +24,6 @@ from tools.vm.launch import vm_dir
 from tools.vm.state import DEFAULT_NAME, running
 
 _TARGET = "os/image:cockpit-sysext"
-_KEEPALIVE = ("-oConnectTimeout=30", "-oServerAliveInterval=10", "-oServerAliveCountMax=6")
 _RECONNECT_S = 900.0
 _RETRY_S = 3.0
 _COPY = """
@@ -104,9 +103,7 @@ def console(
 
 
 def _remote(host: str) -> SshTarget:
-    if not host or host.startswith("-") or not host.isprintable() or " " in host:
-        raise click.BadParameter(f"{host!r} is not an SSH destination", param_hint="--host")
-    return SshTarget(host, ("ssh",), (*_KEEPALIVE, host))
+    return SshTarget(host, ("ssh",), ssh_destination(host))
 
 
 def _local(name: str) -> SshTarget:

@@ -62,6 +62,7 @@ def _usual_check(name: str) -> table.Check:
         try_machine.arm64,
         try_builds.appliance,
         try_builds.product_images,
+        try_builds.push,
         try_builds.modules,
         try_builds.hotfix,
         try_builds.remote,

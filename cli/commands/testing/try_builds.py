@@ -50,6 +50,20 @@ def product_images() -> None:
 
 
 @click.command()
+def push() -> None:
+    """Push a product's changes to one machine, which holds a database row throughout.
+
+    The product is based on the current commit, and is cut once. Its machine gets a changed unit,
+    an image with another Debian package, and an image that cannot boot. It returns to its channel,
+    and then boots a changed image with --keep. The exit status is 1 if any step fails.
+    """
+    from tests.release.builds.push import run
+
+    with scenario() as context:
+        run(context)
+
+
+@click.command()
 def modules() -> None:
     """Build a brand with kernel modules of its own, and load them under Secure Boot.
 

@@ -38,6 +38,7 @@ _FIXED = (
     "|strake/|",
     "strake.added",
     r"|strake\.",
+    "strake.development=",
     "strake.entry=",
     "strake.flavor=",
     "strake.slot=",

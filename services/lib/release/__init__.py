@@ -2,6 +2,7 @@
 
 The parts, from top to bottom:
 
+    development       the marks of a machine that `./strake push` has modified
     debian_changelog  extracts versions, and the CVEs that each version fixes, from a Debian
                       changelog
     variants          the variants of a release: its bootable systems, each one flavor for one

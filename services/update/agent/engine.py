@@ -190,7 +190,8 @@ class Engine:
                 self.recorder.change(rolled_back_to=outcome.staged)
             self._take_over()
             outcome = self._record_staged(installer, outcome)
-            self.recorder.change(failed=self.recorder.state.failed | {installer.running}, pin=None)
+            rejected = set() if installer.is_development else {installer.running}
+            self.recorder.change(failed=self.recorder.state.failed | rejected, pin=None)
         return outcome
 
     def reset(self) -> None:
@@ -283,6 +284,9 @@ class Engine:
             return True
 
     def _attempt(self, installer: Installer, request: UpdateRequest, *, periodic: bool) -> Outcome:
+        if installer.is_development:  # An update server would take it for its release.
+            self._take_over()
+            return installer.attempt(request)
         if self._link is not None:
             now = self._env.now()
             return follower.attempt(self._link, installer, request, now, periodic=periodic)

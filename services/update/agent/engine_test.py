@@ -337,3 +337,12 @@ def test_the_owner_and_the_server_can_slow_checks_down() -> None:
     assert [is_due(checked, NOW + minutes(at), 6000) for at in (99, 100)] == [False, True]
     busy = checked.after_failure(ServerBusyError("503", retry_after_s=36_000), NOW)
     assert [is_due(busy, NOW + minutes(at)) for at in (599, 600)] == [False, True]
+
+
+def test_leaving_a_development_image_does_not_reject_its_version(world: World) -> None:
+    world.machine.offered = TWO
+    world.engine().update()
+    world.reboot()
+    world.machine.is_development = True
+    assert world.engine().roll_back().staged == ONE
+    assert world.state.failed == frozenset()

@@ -47,6 +47,11 @@ class ThisMachine:
         return self.machine.version
 
     @property
+    def is_development(self) -> bool:
+        """Whether a development image runs, and not the release with that version."""
+        return self.machine.is_development
+
+    @property
     def boot_unconfirmed(self) -> bool:
         """Whether the running version has not been marked good yet."""
         return self.machine.boot_unconfirmed
@@ -102,7 +107,8 @@ class ThisMachine:
         return attempt.preview(self.machine, request, repository, self.extensions, keeper)
 
     def _keeper(self, request: UpdateRequest) -> Keeper | None:
-        if self.history is None:
+        # Releases are kept as deltas from the running one, which must be a release itself.
+        if self.history is None or self.is_development:
             return None
         limit = request.settings.keep_releases
         return Keeper(self.history, self.machine, limit, request.state, self.extensions)

@@ -19,6 +19,10 @@ class Installer(Protocol):
     @property
     def running(self) -> Version: ...
     @property
+    def is_development(self) -> bool:
+        """Whether a development image runs, and not the release with that version."""
+
+    @property
     def boot_unconfirmed(self) -> bool:
         """Whether the running version has not been marked good yet."""
 

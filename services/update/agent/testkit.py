@@ -26,6 +26,7 @@ class FakeMachine:
     boot_unconfirmed: bool = False
     error: Exception | None = None
     requests: list[tuple[Version | None, str]] = field(default_factory=list)
+    is_development: bool = False
 
     def boot_result(self, version: Version) -> Result:
         """A version that still boots next was not tried. Any other has failed."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from services.lib.machine.problems import Problem
+from services.lib.release import development
 from services.update.ctl.show import Snapshot
 from services.update.machine import support
 from services.update.machine.boot import utc_now
@@ -16,6 +17,8 @@ _STATUS = "see: strakectl status"
 def problems(snapshot: Snapshot) -> Iterator[Problem]:
     """Yield the reasons why the machine does not get to the release that it should run."""
     state, reboot = snapshot.state, snapshot.reboot
+    if snapshot.modified:
+        yield Problem("modified", *development.describe(snapshot.modified))
     for error in filter(None, (*snapshot.errors, snapshot.settings.demand.error)):
         yield Problem("update-settings", f"updates stand still: {error.message}", error.hint)
     if failure := snapshot.failure:

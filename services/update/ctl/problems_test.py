@@ -21,6 +21,7 @@ STAGED = State().after_staging(NEW, OLD, "boot", NOW)
     ("changes", "kinds"),
     [
         ({"state": State(pin=OLD)}, []),
+        ({"modified": "files"}, ["modified"]),
         ({"state": STAGED, "reboot": Report(pending=True, at=NOW)}, []),
         ({"state": STAGED, "reboot": Report(pending=True, held=True)}, []),
         ({"state": STAGED, "reboot": Report(pending=True)}, ["reboot-needed"]),

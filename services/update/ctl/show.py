@@ -11,7 +11,7 @@ from pathlib import Path
 
 from services.lib.errors import StrakeError
 from services.lib.machine import image_policy
-from services.lib.release import architectures, flavors
+from services.lib.release import architectures, development, flavors
 from services.lib.release.version import Version, parse_version
 from services.lib.systemd import systemctl
 from services.lib.text.redaction import without_secrets
@@ -48,6 +48,10 @@ _RESULTS = {
     Result.FAILED: "failed, rolled back to {previous}",
     Result.DROPPED: "cancelled or replaced before it was booted",
 }
+_MODIFIED = {
+    development.IMAGE: "a development image, not this release",
+    development.FILES: "by pushed files, until the next reboot",
+}
 _PASSED_OVER = "never started: the machine booted something else"
 
 
@@ -68,6 +72,8 @@ class Snapshot:
     server_state: ServerState = field(default_factory=ServerState)
     flavor: str = flavors.DEFAULT
     support_end: datetime.date | None = None
+    modified: str = ""
+    """What `./strake push` has changed; see `development.modification`."""
 
     @property
     def notes(self) -> list[str]:
@@ -141,6 +147,7 @@ def read_snapshot(active_units: frozenset[str] = frozenset()) -> Snapshot:
         server_state.load(),
         flavors.running(),
         support.end(),
+        development.modification(),
     )
 
 
@@ -181,6 +188,7 @@ def as_json(snapshot: Snapshot, now: datetime.datetime) -> dict[str, object]:
     retry_after = _retry_after(state, now)
     return {
         "version": snapshot.version,
+        "modified": snapshot.modified or None,
         "base_date": base.DATE,
         "flavor": snapshot.flavor,
         "architecture": architectures.running().name,
@@ -222,6 +230,7 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
     state = snapshot.state
     template = _OPERATIONS[snapshot.status.operation]
     yield "version", snapshot.version
+    yield "modified", _MODIFIED.get(snapshot.modified, "")
     yield "base", base.DATE
     yield "flavor", "" if snapshot.flavor == flavors.DEFAULT else snapshot.flavor
     yield "channel", _channel(snapshot)

@@ -65,10 +65,10 @@ class InactiveRelease:
 
 
 def inactive_release(machine: BootDisk) -> InactiveRelease | None:
-    """Return the release in the inactive slot, or None if the slot is empty or unfinished."""
+    """Return the release in the inactive slot, or None if the slot holds no complete release."""
     disk = machine.read_disk_state()
     entry, kernel = disk.entry(disk.inactive.partition), machine.image(disk.inactive.partition)
-    if entry is None or kernel is None:
+    if entry is None or kernel is None or entry.is_development:
         return None
     with kernel.open("rb") as image:
         verity = VerityParams.from_command_line(uki.command_line(image))

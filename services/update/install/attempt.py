@@ -178,7 +178,7 @@ def _check_channel(
         offered = session.channel(request.channel, machine.version, wanted)
         next_boot_version = machine.next_boot_version
         cancel = next_boot_version is not None and (
-            requested == machine.version
+            (requested == machine.version and not machine.is_development)
             or (
                 next_boot_version > machine.version
                 and (
@@ -201,6 +201,7 @@ def _check_channel(
             next_boot_version,
             request.settings.wariness,
             request.grant,
+            machine.is_development,
         )
         choice, awaited = rebuilt.choose_reproduced(offered, criteria, lacks)
         held = obstacle(choice.offer.version) if choice.offer else None

@@ -44,6 +44,8 @@ class ReleaseCriteria:
         wariness: Zincati's `rollout_wariness`, from 0 (first) to 1 (last). It replaces the
             machine's own place in a phased rollout.
         grant: the update server's decision. It replaces the search for the newest release.
+        is_development: whether a development image runs. It only has the number of `running`, so
+            every release is an update for it, even an older one.
     """
 
     running: Version
@@ -54,6 +56,7 @@ class ReleaseCriteria:
     next_boot_version: Version | None = None
     wariness: float | None = None
     grant: Grant | None = None
+    is_development: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +76,7 @@ def choose(channel: Channel, criteria: ReleaseCriteria) -> ReleaseChoice:
     target = criteria.requested or criteria.pin
     if target is not None:
         by = "requested" if criteria.requested else "pinned"
-        if target == criteria.running:
+        if target == criteria.running and not criteria.is_development:
             return ReleaseChoice(None, f"{target} is running, as {by}")
         if target == criteria.next_boot_version:
             return ReleaseChoice(None, f"{target} is staged, reboot required")
@@ -86,7 +89,11 @@ def choose(channel: Channel, criteria: ReleaseCriteria) -> ReleaseChoice:
         return ReleaseChoice(
             None, f"rollback to {criteria.next_boot_version} is staged, reboot required"
         )
-    newer = [offer for offer in channel.offers if offer.version > criteria.running]
+    newer = [
+        offer
+        for offer in channel.offers
+        if offer.version > criteria.running or criteria.is_development
+    ]
     why = _no_update_reason(channel, criteria.running)
     for offer in newer:
         if offer.version in criteria.failed:

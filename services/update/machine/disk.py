@@ -12,7 +12,7 @@ from uuid import UUID
 
 from services.lib import files
 from services.lib.disk.live_gpt import PartitionTable
-from services.lib.release import flavors
+from services.lib.release import development, flavors
 from services.lib.release.running_version import booted_version
 from services.lib.release.version import Version, VersionError, parse_version
 from services.lib.secureboot.firmware import Firmware
@@ -69,6 +69,7 @@ class BootDisk:
         self.running = VerityParams.from_command_line(command_line)
         self.version = version_of(command_line)
         self.flavor = flavors.of_command_line(command_line)
+        self.is_development = development.is_image(command_line)
         self.has_bios = is_bios_boot(command_line)
         self.esp, self.firmware = paths.esp, paths.firmware
         self.read_disk_state()
@@ -209,7 +210,8 @@ def read_entries(esp: Path) -> Iterator[slots.Entry]:
         with suppress(IntegrityError, VersionError, OSError), path.open("rb") as image:
             line = uki.command_line(image)
             partition = VerityParams.from_command_line(line).partition
-            yield slots.Entry(path.name, version_of(line), partition, path.stat().st_size)
+            size, is_development = path.stat().st_size, development.is_image(line)
+            yield slots.Entry(path.name, version_of(line), partition, size, is_development)
 
 
 def this_machine(command_line: Path = Path("/proc/cmdline"), esp: Path = ESP) -> BootDisk:

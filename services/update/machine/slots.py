@@ -51,6 +51,7 @@ class Entry:
     version: Version
     partition: UUID
     size: int = 0
+    is_development: bool = False
 
     @property
     def stem(self) -> str:

@@ -21,7 +21,7 @@ from urllib.parse import unquote, urlsplit
 from services.lib.errors import StrakeError
 from services.lib.machine import reboot_windows
 from services.lib.oci import reference
-from services.lib.release import rebuilders
+from services.lib.release import development, rebuilders
 from services.lib.release.version import BRANCHES
 from services.update.settings import demand, model, units, update_conf, zincati
 from services.update.settings.host import SettingsHost
@@ -65,7 +65,7 @@ def load(host: SettingsHost = _THIS_HOST) -> Settings:
     lines = frozenset(_servers(defaults)) - {*BRANCHES}
     ordered = [*_files(host, lines), *from_units.overrides]
     unordered = [*from_units.variables, *_zincati_keys(fragments)]
-    limits = [*from_units.limits, *fragments.limits]
+    limits = [*_modified(host), *from_units.limits, *fragments.limits]
     limits += (limit for source in (*ordered, *unordered) for limit in source.limits)
     owner = _merged(ordered, unordered, limits)
     limits += (
@@ -90,6 +90,11 @@ def load(host: SettingsHost = _THIS_HOST) -> Settings:
     if group_is_not_a_channel(settings):
         settings, explicit = replace(settings, channel=defaults.get("GROUP", "").lower()), False
     return replace(settings, channel_is_explicit=explicit, demand=demanded, notes=notes)
+
+
+def _modified(host: SettingsHost) -> Iterator[RebootRestriction]:
+    if kind := development.modification(host.root):
+        yield RebootRestriction(*development.describe(kind), stops_updates=True)
 
 
 def _exposed(host: SettingsHost, sources: Sequence[Source]) -> Iterator[str]:

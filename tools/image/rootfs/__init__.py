@@ -3,6 +3,7 @@
 The parts, from top to bottom:
 
     tree_checks, unit_checks, ordering    checks of the finished tree
+    excerpt                               what `./strake push` needs to know of it
     installed                             the layer that dpkg made of a brand's packages
     first_boot, state_files               what a machine makes or gets outside the image
     removals                              the parts that a brand leaves out

@@ -1,0 +1,173 @@
+"""Lay files over /usr and /etc until the next reboot, and restart the units that use them.
+
+The files of /usr become a system extension in /run, in which a whiteout stands for a deleted file.
+The files of /etc come as the extension's /usr/lib/strake/etc.tar, and are merged as after an
+update. The next boot has the slot's own archive again, and merges that.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import importlib.util
+import json
+import marshal
+import os
+import stat
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from services.lib import proc
+from services.lib.errors import StrakeError
+from services.lib.release import development
+from services.lib.systemd import systemctl
+from services.update.push import facts
+from services.update.push.server import Read
+
+Entry = Mapping[str, Any]
+"""The fields of `tools.push.plan.Entry`."""
+
+_ROOT = Path("/")
+_WORK = "run/strake/push"
+_EXTENSION = f"run/extensions/{development.EXTENSION}"
+_UNCHECKED_HASH = (1).to_bytes(4, "little")
+
+
+def apply(
+    read: Read,
+    entries: Sequence[Entry],
+    digests: Mapping[str, str],
+    stop: Sequence[str],
+    commands: Sequence[Sequence[str]],
+) -> list[str]:
+    """Stop units, replace the pushed files, and run commands. Return the output of /etc's merge.
+
+    Raises:
+        StrakeError: a step failed. The next push repeats it.
+    """
+    (_ROOT / _WORK).mkdir(parents=True, exist_ok=True)
+    with (_ROOT / _WORK / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        before = facts.pushed()
+        changed = [path for path in {*before, *digests} if before.get(path) != digests.get(path)]
+        draft = assemble(read, entries)
+        _record({**before, **dict.fromkeys(changed, "")})
+        if stop:
+            systemctl.run("stop", "--", *stop, check=False)
+        _load(draft if entries else None)
+        merged = ""
+        if any(path.startswith("etc/") for path in changed):
+            merged = proc.run(["strakectl", "etc", "merge"]).text
+        for command in commands:
+            proc.run(command)
+        _record(digests)
+    return merged.splitlines()
+
+
+def restart(_: Read, units: Sequence[str], links: Mapping[str, str]) -> dict[str, str | None]:
+    """Restart units, and start those whose link in /etc the owner has not refused.
+
+    Return None for each unit that has started, and the end of its log for each other one.
+    """
+    chosen = sorted({*units, *(unit for link, unit in links.items() if os.path.lexists(link))})
+    if not chosen:
+        return {}
+    systemctl.run("reset-failed", "--", *chosen, check=False)  # This also resets the start limit.
+    done = systemctl.run("restart", "--", *chosen, check=False)
+    if done.returncode == 0:
+        return dict.fromkeys(chosen)
+    refusals = done.stderr.decode(errors="replace")
+    is_named = any(unit in refusals for unit in chosen)
+    return {unit: _log(unit) if unit in refusals or not is_named else None for unit in chosen}
+
+
+def _log(unit: str) -> str:
+    argv = ["journalctl", "--boot", "--lines=8", "--output=cat", f"--unit={unit}"]
+    return proc.run(argv, check=False).text
+
+
+def assemble(read: Read, entries: Sequence[Entry], root: Path = _ROOT) -> Path:
+    """Create the extension beside the one in use, and return it. Parents come first in `entries`.
+
+    Raises:
+        StrakeError: a module does not compile, or /run is full.
+    """
+    draft, store = root / _WORK / "draft", root / _WORK / "files"
+    _remove(draft)
+    store.mkdir(mode=0o700, parents=True, exist_ok=True)
+    for unused in {*os.listdir(store)} - {entry["digest"] for entry in entries}:
+        (store / unused).unlink()
+    for entry in entries:
+        path, stored = draft / entry["path"], store / entry["digest"]
+        if entry["kind"] == "directory":
+            path.mkdir()
+            _set_attributes(path, entry)
+        elif entry["kind"] == "whiteout":
+            os.mknod(path, stat.S_IFCHR, 0)
+            _set_attributes(path, entry)
+        else:
+            if not stored.exists():
+                _store(read, entry, store / "part")
+                (store / "part").rename(stored)
+            os.link(stored, path)
+    return draft
+
+
+def _store(read: Read, entry: Entry, file: Path) -> None:
+    try:
+        with file.open("wb") as stream:
+            if source := entry["source"]:
+                stream.write(_bytecode(b"".join(read(source)), f"/{source}"))
+            else:
+                stream.writelines(read(entry["path"]))
+    except OSError as error:
+        if error.errno != errno.ENOSPC:
+            raise
+        file.unlink()
+        raise StrakeError(f"/run has no space for /{entry['path']}", "push with --image") from error
+    _set_attributes(file, entry)
+
+
+def _bytecode(source: bytes, path: str) -> bytes:
+    """The image's bytecode is never compared with its source, so it must be replaced too."""
+    try:
+        code = compile(source, path, "exec", dont_inherit=True)
+    except (SyntaxError, ValueError) as error:
+        raise StrakeError(f"{path} does not compile: {error}") from error
+    header = importlib.util.MAGIC_NUMBER + _UNCHECKED_HASH + importlib.util.source_hash(source)
+    return header + marshal.dumps(code)
+
+
+def _set_attributes(path: Path, entry: Entry) -> None:
+    os.chown(path, entry["uid"], entry["gid"])
+    path.chmod(entry["mode"])
+    if entry["label"]:
+        os.setxattr(path, "security.selinux", entry["label"].encode())
+
+
+def _load(draft: Path | None) -> None:
+    """Put `draft` in the place of the extension. The overlay uses the old one until the refresh."""
+    extension, old = _ROOT / _EXTENSION, _ROOT / _WORK / "old"
+    _remove(old)
+    extension.parent.mkdir(exist_ok=True)
+    if extension.exists():
+        extension.rename(old)
+    if draft is not None:
+        draft.rename(extension)
+    proc.run(["systemd-sysext", "refresh", "--no-reload"])
+    _remove(old)
+    if (_ROOT / development.RELEASE_FILE).exists() != (draft is not None):
+        raise StrakeError("systemd-sysext has not merged the files", "see: systemd-sysext status")
+
+
+def _record(digests: Mapping[str, str]) -> None:
+    (_ROOT / facts.PUSHED).write_text(json.dumps(digests))
+
+
+def _remove(top: Path) -> None:
+    """Like `shutil.rmtree`, whose import takes a third of a second under emulation."""
+    for folder, _, names in os.walk(top, topdown=False):
+        for name in names:
+            os.unlink(f"{folder}/{name}")
+        os.rmdir(folder)

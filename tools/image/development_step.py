@@ -1,0 +1,48 @@
+"""Build step that creates the slot and the UKI of a development image, for `./strake push`.
+
+Inputs: those of `slot_step` and `uki_step`, except `slot`. Outputs: those of both.
+
+It differs from a release's image in two ways. Its kernel command line marks it. Its dm-verity salt
+depends on what goes into the UKI, so that a new kernel or argument gives a new root hash: a machine
+tells its two slots apart by that.
+
+It is compressed like a release. Plain lz4 would be faster, but would share no blocks with one, so
+the first push and the return to the channel would each transfer the whole slot.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from dataclasses import replace
+from pathlib import Path
+
+from services.lib.files import sha256
+from services.lib.release import development
+from tools.image import flavor, slot_step, uki_step
+from tools.sandbox import guest
+
+_CODE = Path(__file__).parent
+
+
+def build(step: guest.Step) -> None:
+    """Build root.slot and strake.efi, with their metadata."""
+    step = flavor.with_plain_inputs(step)
+    step = replace(step, params={**step.params, "budget": False})
+    slot_step.build(step, salt=salt_of(step))
+    uki_step.build(replace(step, inputs={**step.inputs, "slot": step.out}), (development.ARGUMENT,))
+
+
+def salt_of(step: guest.Step) -> bytes:
+    """Return a digest of all that the UKI is made from, apart from the root tree."""
+    digest = hashlib.sha256(json.dumps(step.packages, sort_keys=True).encode())
+    inputs = (path for name, path in step.inputs.items() if name not in ("base", "tree-layer"))
+    for top in (*sorted(inputs), _CODE):
+        for path in (top, *sorted(top.rglob("*"))):
+            if path.is_file():
+                digest.update(sha256(path).encode())
+    return digest.digest()
+
+
+if __name__ == "__main__":
+    guest.main(build)

@@ -1,0 +1,67 @@
+"""What is known of a built image: its sources and its files. The cache has them by root hash."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import tempfile
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from services.lib.files import remove_tree
+from tools.image.rootfs import excerpt
+from tools.image.tree.nodes import Node
+from tools.push.sources import Digests
+
+_SOURCES, _TREE = "sources.json", "tree.json"
+_KEPT = 20
+
+
+@dataclass(frozen=True, slots=True)
+class Baseline:
+    """An image.
+
+    Attributes:
+        rows: the row of tree.json for each path.
+        excerpt, covered: see `tools.image.rootfs.excerpt`.
+    """
+
+    sources: Digests
+    rows: Mapping[str, Mapping[str, Any]]
+    excerpt: Mapping[str, Node]
+    covered: frozenset[str] = frozenset()
+
+
+def record(cache: Path, root_hash: str, sources: Digests, layer: Path) -> None:
+    """Store the baseline of an image, and delete those that were used longest ago.
+
+    Args:
+        layer: the outputs of the image's `tree_step`.
+    """
+    cache.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=cache, prefix=".") as scratch:
+        draft = Path(scratch, root_hash)
+        draft.mkdir()
+        for name in (_TREE, *excerpt.FILES):
+            shutil.copyfile(layer / name, draft / name)
+        (draft / _SOURCES).write_text(json.dumps(sources))
+        shutil.rmtree(cache / root_hash, ignore_errors=True)
+        draft.rename(cache / root_hash)
+    for old in sorted(cache.glob("[!.]*"), key=os.path.getmtime)[:-_KEPT]:
+        remove_tree(old)
+
+
+def load(cache: Path, root_hash: str) -> Baseline | None:
+    """Return the baseline of an image, or None if the cache has no usable one."""
+    directory = cache / root_hash
+    try:
+        sources = json.loads((directory / _SOURCES).read_bytes())
+        rows = {row["path"]: row for row in json.loads((directory / _TREE).read_bytes())}
+        found = Baseline(sources, rows, *excerpt.load(directory))
+        os.utime(directory)
+    except (OSError, ValueError):
+        return None
+    return found

@@ -1,0 +1,207 @@
+"""The three operations on a development machine: push files, push an image, and go back."""
+
+from __future__ import annotations
+
+import base64
+import json
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from services.lib.files import sha256
+from services.lib.text.controls import printable
+from services.lib.text.plural import counted
+from services.lib.text.sizes import megabytes
+from tools.push import blocks, plan, restarts
+from tools.push.baseline import Baseline
+from tools.push.errors import Disconnected, PushError
+from tools.push.facts import Facts, Unit
+from tools.push.imports import ImportGraph
+from tools.push.session import Session
+from tools.push.sources import Digests, Sources
+
+_REBOOT_S = 20 * 60
+"""An image that hangs has 15 minutes before the machine falls back."""
+_RETRY_S = 2.0
+_MAX_LISTED = 8
+
+
+@dataclass(frozen=True, slots=True)
+class DevelopmentMachine:
+    """A machine to push to. Its methods raise PushError.
+
+    Attributes:
+        say: prints a line for the user.
+        await_ssh: returns when a connection is worth trying, and raises if the machine is gone.
+    """
+
+    session: Session
+    say: Callable[[str], None]
+    await_ssh: Callable[[], None] = lambda: None
+
+    def facts(self) -> Facts:
+        """Ask the machine about itself."""
+        return Facts(**self.session.call("facts:machine"))
+
+    def push_files(
+        self, facts: Facts, sources: Sources, baseline: Baseline, also: Sequence[str] = ()
+    ) -> None:
+        """Lay the changed files over the running image, and restart their units and `also`.
+
+        Raises:
+            NeedsImage: that is not enough. The machine is unchanged.
+        """
+        now = sources.digests()
+        wanted = plan.make(sources, now, baseline, facts.extensions)
+        digests, before = wanted.digests, facts.pushed
+        changed = sorted(
+            path for path in {*before, *digests} if before.get(path) != digests.get(path)
+        )
+        if not changed:
+            self.say(f"{self.session.name} has the files of the work tree already")
+            self._restart(also, {})
+            return
+        tree = {path for path in {*baseline.rows, *digests} if wanted.changes.get(path, True)}
+        running = [Unit(*fields) for fields in self.session.call("facts:units")]
+        graph = ImportGraph(now, sources.read)
+        actions = restarts.decide(changed, tree, running, _scripts(sources, now), graph)
+        merged = self.session.call(
+            "layer:apply",
+            wanted.blobs,
+            entries=[entry._asdict() for entry in wanted.entries],
+            digests=digests,
+            stop=actions.stop,
+            commands=actions.commands,
+        )
+        for path in changed[:_MAX_LISTED]:
+            verb = "pushed" if path in digests else "restored"
+            self.say(f"{verb if path in tree else 'removed'} /{path}")
+        if len(changed) > _MAX_LISTED:
+            self.say(f"and {counted(len(changed) - _MAX_LISTED, 'more file')}")
+        for line in merged:
+            if not line.startswith(("updated ", "removed ")):
+                self.say(f"note: {printable(line)}")
+        if wanted.is_interpreted and "etcd.service" in actions.restart:
+            self.say("note: etcd runs from source, at half speed, until you push an image")
+        if actions.stop:
+            self.say(f"stopped {', '.join(actions.stop)}")
+        if not self._restart([*actions.restart, *also], actions.start) and not actions.stop:
+            self.say("restarted nothing: no running unit is known to use that; see --restart")
+
+    def _restart(self, units: Sequence[str], start: Mapping[str, str]) -> bool:
+        """Return whether there was a unit to start."""
+        logs = (
+            self.session.call("layer:restart", units=units, links=start) if units or start else {}
+        )
+        good = {unit for unit, log in logs.items() if log is None}
+        for verb, names in (("restarted", good & {*units}), ("started", good - {*units})):
+            if names:
+                self.say(f"{verb} {', '.join(sorted(names))}")
+        if failed := sorted(logs.keys() - good):
+            self._quote([line for unit in failed for line in logs[unit].splitlines()])
+            raise PushError(f"{', '.join(failed)} did not start", "fix the cause, and push again")
+        return bool(logs)
+
+    def push_image(self, facts: Facts, image: Path, extensions: Mapping[str, Path]) -> None:
+        """Install a development image with its extensions, reboot, and wait until it is healthy.
+
+        Args:
+            image: the outputs of `tools.image.development_step`.
+        """
+        uki = json.loads((image / "uki.json").read_text())
+        is_running = uki["root_hash"] == facts.root_hash
+        if not is_running:
+            salt, leaves = map(base64.b64decode, self.session.call("image:running_blocks"))
+            runs, missing = blocks.compare(image / "root.slot", salt, leaves)
+            blobs = {"uki": (image / "strake.efi").read_bytes(), "blocks": missing}
+            size = megabytes(sum(map(len, blobs.values())))
+            self.say(f"writing the inactive slot of {self.session.name}, with {size} to send")
+            self.session.call("image:install", blobs, name=uki["name"], runs=runs)
+        replaced = extensions and self.session.call(
+            "image:put_extensions",
+            {f"{name}.raw": file.read_bytes() for name, file in extensions.items()},
+            version=uki["release"],
+            digests={name: sha256(file) for name, file in extensions.items()},
+        )
+        if is_running and not replaced and not facts.pushed:
+            self.say(f"{self.session.name} runs this image already")
+            return
+        after, is_healthy = self._reboot(facts)
+        has_booted = after.root_hash == uki["root_hash"] and is_healthy
+        if replaced:
+            self.session.call(
+                "image:settle_extensions", version=uki["release"], has_booted=has_booted
+            )
+        if not has_booted:
+            if is_running:
+                raise PushError(f"{self.session.name} is not healthy", "see: strakectl health")
+            raise self._fell_back(facts, "the new image")
+        self.say(f"{self.session.name} runs the new image, and is healthy")
+
+    def reset(self, facts: Facts) -> None:
+        """Remove the pushed files, and replace a development image with the channel's release."""
+        if not facts.is_modified:
+            self.say(f"{self.session.name} is not modified")
+            return
+        if facts.is_development:
+            if facts.pushed:  # They may have broken the update agent.
+                self.session.call("layer:apply", entries=[], digests={}, stop=[], commands=[])
+            self.say(f"updating {self.session.name} from its channel")
+            self.say(printable(self.session.call("image:update")))
+        after, is_healthy = self._reboot(facts)
+        if after.is_development:
+            raise self._fell_back(facts, "the release")
+        if not is_healthy:
+            raise PushError(f"{self.session.name} is not healthy", "see: strakectl health")
+        self.say(f"{self.session.name} runs {after.version}, and follows its channel again")
+
+    def _reboot(self, before: Facts) -> tuple[Facts, bool]:
+        """Reboot, and return the facts and the health of the boot that lasts."""
+        self.say(f"rebooting {self.session.name}")
+        with suppress(Disconnected):
+            self.session.call("facts:reboot")
+        deadline = time.monotonic() + _REBOOT_S
+        while True:
+            self.session.close()
+            time.sleep(_RETRY_S)
+            try:
+                self.await_ssh()
+                facts = self.facts()
+                if facts.boot_id != before.boot_id:
+                    is_healthy = self.session.call("facts:finish_boot")
+                    # An unhealthy image in the other slot is about to reboot by itself.
+                    if is_healthy or facts.root_hash == before.root_hash:
+                        return facts, is_healthy
+            except PushError:
+                pass  # The machine is going down, or is not up yet.
+            if time.monotonic() > deadline:
+                raise PushError(
+                    f"{self.session.name} is not back after {_REBOOT_S // 60} minutes",
+                    "look at its console; after a power cycle, it boots the previous image",
+                )
+
+    def _fell_back(self, before: Facts, what: str) -> PushError:
+        errors = self.session.call("facts:last_errors", before=before.boot_id)
+        self._quote(errors)
+        return PushError(
+            f"{what} did not {'become healthy' if errors else 'boot'}, and {self.session.name} has"
+            " fallen back to the previous one",
+            "see: journalctl -b -1" if errors else "see the machine's console",
+        )
+
+    def _quote(self, lines: Sequence[str]) -> None:
+        for line in lines:
+            self.say(f"  {printable(line)}")
+
+
+def _scripts(sources: Sources, now: Digests) -> Callable[[str], str]:
+    """Return a function from a path in the image to the text of the overlay's script there."""
+
+    def script(path: str) -> str:
+        candidates = (overlay + path for overlay in reversed(sources.overlays))
+        data = next((sources.read(source) for source in candidates if source in now), b"")
+        return data.decode(errors="replace") if data.startswith(b"#!") else ""
+
+    return script

@@ -1,0 +1,274 @@
+"""Work out the files to lay over a running image, so that it has those of the work tree.
+
+The plan always holds every difference from the image, not from the last push. So a file that was
+changed and changed back is simply no longer in it.
+
+A file can be pushed if the build would only copy it. Where the image has a file, the proof is that
+it equals its source in the baseline. For any other change, `make` raises NeedsImage.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+import tempfile
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import NamedTuple
+
+from services.lib.machine import label_table
+from services.lib.release import development
+from tools.image.payload_step import PAYLOAD
+from tools.image.rootfs import etc_snapshot, excerpt, units
+from tools.image.tree.nodes import Kind, Node, content, file, parents
+from tools.push.baseline import Baseline
+from tools.push.errors import NeedsImage
+from tools.push.imports import ImportGraph, module_of
+from tools.push.sources import EXECUTABLE, LINK, Digests, Sources
+from tools.selinux import labels
+
+Changes = dict[str, Node | None]
+"""The new node of each path of the image that differs, or None if the path is deleted."""
+
+_NEEDS_BUILD_OR_BOOT = re.compile(
+    r"(?!usr/|etc/).*"
+    r"|usr/lib/(selinux|sysusers\.d|modules|firmware|strake/python)/.*"
+    r"|usr/lib/(python3[^/]*/.*\.py|os-release|([^/]+-linux-gnu/)?[^/]+\.so[^/]*)"
+    r"|usr/lib/strake/(preinit.*|boot-count|crypt-state|erase|give-up|label-state|merge-etc|mount-var)"
+    r"|usr/share/(ca-certificates|coreos)/.*|usr/lib/strake/trust/.*"
+    r"|etc/(fstab|crypttab|passwd|group|g?shadow|ld\.so\..*|ca-certificates\.conf|selinux/.*)"
+    r"|etc/(issue|issue\.net|motd)"
+)
+"""The paths that the build generates or derives others from, or that only a boot reads."""
+_EXTENSION = re.compile(r"os/(?:image|brands/[^/]+/extensions)/([^/]+)/.*")
+_CONSOLE = "services/console/"
+_LIBRARY = excerpt.COMPILED_INDEX.removesuffix(".json") + "-"
+_DELETED = "deleted"
+
+
+class Entry(NamedTuple):
+    """A path of the system extension. `kind` is `file`, `directory` or `whiteout`.
+
+    Attributes:
+        digest: covers the other fields and the content.
+        source: for bytecode, the path of the source that the machine compiles.
+    """
+
+    path: str
+    kind: str
+    mode: int
+    uid: int
+    gid: int
+    label: str
+    source: str = ""
+    digest: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The differences between the work tree and an image.
+
+    Attributes:
+        changes: includes /etc, and the links that presets make.
+        entries: the system extension, with each directory before its contents.
+        blobs: the contents of its files.
+        is_interpreted: whether etcd does without its compiled modules, because one is outdated.
+    """
+
+    changes: Changes
+    entries: list[Entry]
+    blobs: dict[str, bytes]
+    is_interpreted: bool = False
+
+    @property
+    def digests(self) -> dict[str, str]:
+        """A digest of each change, by which the next push finds what has changed since."""
+        return {path: _digest(node) if node else _DELETED for path, node in self.changes.items()}
+
+
+def make(sources: Sources, now: Digests, baseline: Baseline, extensions: Collection[str]) -> Plan:
+    """Return the plan for sources with the digests `now`, on a machine with these extensions.
+
+    Raises:
+        NeedsImage: the build does more with a changed file than copy it.
+        DataError: a preset or an [Install] section is invalid.
+    """
+    before, graph = baseline.sources, ImportGraph(now, sources.read)
+    changed = sorted(path for path in {*before, *now} if before.get(path) != now.get(path))
+    _require_only_files(sources, changed, {*extensions}, graph, now)
+    changes = dict(_overlay_changes(sources, now, baseline))
+    modules = dict(_service_changes(sources, changed, now, baseline, graph))
+    changes |= {f"{PAYLOAD}/{path}": node for path, node in modules.items()}
+    tree = _changed(baseline.excerpt, changes)
+    changes |= _preset_changes(baseline.excerpt, tree, changes)
+    layer = {path: node for path, node in changes.items() if path.startswith("usr/")}
+    if len(layer) < len(changes):
+        layer[etc_snapshot.ARCHIVE] = _etc_archive(_changed(tree, changes))
+    is_interpreted = _outdates_compiled(modules, baseline, graph)
+    if is_interpreted:
+        layer |= {path: None for path in baseline.rows if path.startswith(_LIBRARY)}
+    if changes:
+        layer[development.RELEASE_FILE] = file(development.RELEASE_FILE, b"ID=_any\n", "push")
+    blobs = {path: node.blob.read() for path, node in layer.items() if node and node.blob}
+    return Plan(changes, _entries(layer, baseline), blobs, is_interpreted)
+
+
+def _require_only_files(
+    sources: Sources, changed: list[str], loaded: set[str], graph: ImportGraph, now: Digests
+) -> None:
+    """Raise NeedsImage if a source of a build step has changed, or one of a loaded extension."""
+    known = {"cockpit", "docker", "kubernetes", *sources.brand.extensions}
+    console: set[str] = set()
+    if "cockpit" in loaded:
+        backends = (path for path in now if path.startswith(_CONSOLE) and path.endswith(".py"))
+        console = graph.closure(map(module_of, backends))
+    for path in changed:
+        extension = found[1] if (found := _EXTENSION.fullmatch(path)) else ""
+        if path.startswith(_CONSOLE) or path in console:
+            extension = "cockpit"
+        if extension in known:
+            if extension in loaded:
+                raise NeedsImage(f"{path} is a part of the extension {extension}")
+        elif path.endswith(("/BUILD", ".proto")) or not path.startswith(
+            ("services/", *sources.overlays)
+        ):
+            raise NeedsImage(f"{path} has changed")
+
+
+def _overlay_changes(
+    sources: Sources, now: Digests, baseline: Baseline
+) -> Iterator[tuple[str, Node | None]]:
+    old, new = (_by_image_path(sources, each) for each in (baseline.sources, now))
+    for path in sorted({*old, *new}):
+        was, digest = baseline.sources.get(old.get(path, ""), ""), now.get(new.get(path, ""), "")
+        row, source = baseline.rows.get(path), new.get(path) or old[path]
+        if was == digest or (was and row is None and not was.endswith(LINK)):
+            continue  # The brand has removed the part that this file belongs to.
+        is_link = was.endswith(LINK) or digest.endswith(LINK)
+        if is_link or _NEEDS_BUILD_OR_BOOT.fullmatch(path) or not _is_copied(path, was, baseline):
+            raise NeedsImage(f"{source} takes effect only in a build or a boot")
+        if not digest and path in baseline.covered:
+            raise NeedsImage(f"{source} is gone, so a package provides /{path} again")
+        node = file(path, sources.read(source), "overlay", _mode(digest)) if digest else None
+        if node and row and was:
+            has_own_mode = int(row["mode"], 8) != _mode(was)  # from tree.toml
+            mode = int(row["mode"], 8) if has_own_mode else node.mode
+            node = replace(node, mode=mode, uid=row["uid"], gid=row["gid"])
+        yield path, node
+
+
+def _by_image_path(sources: Sources, digests: Digests) -> dict[str, str]:
+    """Return the source of each path that the overlays have. A later overlay wins."""
+    return {
+        path.removeprefix(overlay): path
+        for overlay in sources.overlays
+        for path in digests
+        if path.startswith(overlay)
+    }
+
+
+def _is_copied(path: str, was: str, baseline: Baseline) -> bool:
+    """Return whether the build puts an overlay's file at a path, and leaves it as it is."""
+    row = baseline.rows.get(path)
+    if row is None:
+        above = (baseline.rows.get(parent) for parent in parents(path))
+        return all(each is None or each["kind"] == Kind.DIRECTORY.value for each in above)
+    if was:
+        return bool(row.get("sha256") == was.removesuffix(EXECUTABLE))
+    return row["kind"] != Kind.DIRECTORY.value and row["origin"] not in (
+        *units.OWN_ORIGINS,
+        units.ORIGIN,
+    )
+
+
+def _mode(digest: str) -> int:
+    return 0o755 if digest.endswith(EXECUTABLE) else 0o644
+
+
+def _service_changes(
+    sources: Sources, changed: list[str], now: Digests, baseline: Baseline, graph: ImportGraph
+) -> Iterator[tuple[str, Node | None]]:
+    """Yield the changed files that the image has, new modules beside them, and their imports."""
+
+    def is_shipped(path: str) -> bool:
+        return f"{PAYLOAD}/{path}" in baseline.rows
+
+    def is_new_module(path: str) -> bool:
+        is_new = path.endswith(".py") and path not in baseline.sources
+        return is_new and is_shipped(path.rpartition("/")[0])
+
+    own = [path for path in changed if is_shipped(path) or is_new_module(path)]
+    needed = graph.closure(module_of(path) for path in own if path.endswith(".py"))
+    for path in sorted({*own, *(path for path in needed if path in now and not is_shipped(path))}):
+        target = f"{PAYLOAD}/{path}"
+        yield (
+            path,
+            file(target, sources.read(path), "services", _mode(now[path])) if path in now else None,
+        )
+
+
+def _outdates_compiled(changed: Collection[str], baseline: Baseline, graph: ImportGraph) -> bool:
+    """mypyc also compiles constants and types of the modules that the compiled ones import."""
+    if not changed or excerpt.COMPILED_INDEX not in baseline.excerpt:
+        return False
+    compiled = json.loads(content(baseline.excerpt, excerpt.COMPILED_INDEX))["modules"]
+    return not graph.closure(compiled).isdisjoint(changed)
+
+
+def _changed(tree: Mapping[str, Node], changes: Changes) -> dict[str, Node]:
+    return {path: node for path, node in {**tree, **changes}.items() if node is not None}
+
+
+def _preset_changes(old: Mapping[str, Node], new: Mapping[str, Node], changes: Changes) -> Changes:
+    """Return the links in /etc that the presets make only in the new tree, or only in the old."""
+    found: Changes = {}
+    for scope in (units.SYSTEM, units.USER):
+        if not any(path.startswith(scope.units) for path in changes):
+            continue
+        tree = dict(new)
+        before, after = units.enable(dict(old), scope), units.enable(tree, scope)
+        for link in {*before, *after}:
+            path = f"{scope.links}/{link}"
+            if before.get(link) != after.get(link):
+                found[path] = tree[path] if link in after else None
+    return found
+
+
+def _etc_archive(tree: Mapping[str, Node]) -> Node:
+    with tempfile.TemporaryDirectory() as scratch:
+        return next(etc_snapshot.nodes(tree, Path(scratch, "etc.tar"), 0))
+
+
+def _entries(layer: Changes, baseline: Baseline) -> list[Entry]:
+    rules = labels.parse(content(baseline.excerpt, label_table.TABLE).decode())
+    found: dict[str, Entry] = {}
+
+    def add(path: str, node: Node | None, source: str = "") -> None:
+        label = labels.context(labels.type_of(rules, path))
+        entry = Entry(path, "whiteout", 0, 0, 0, label)
+        if node is not None:
+            digest = hashlib.sha256(f"{path} {label} {_digest(node)}".encode()).hexdigest()
+            entry = Entry(path, "file", node.mode, node.uid, node.gid, label, source, digest)
+        found[path] = entry
+
+    bytecode = {
+        path.rsplit(".", 2)[0].replace("/__pycache__/", "/") + ".py": path
+        for path in baseline.rows
+        if path.endswith(".pyc") and path.startswith(PAYLOAD)
+    }
+    for path, node in layer.items():
+        add(path, node)
+        if path in bytecode:
+            add(bytecode[path], node, source=path)
+    for path in {parent for child in found for parent in parents(child)}:
+        # overlayfs shows the attributes of the topmost directory.
+        row = baseline.rows.get(path, {"mode": "0755", "uid": 0, "gid": 0})
+        label = labels.context(labels.type_of(rules, path or "."))
+        found[path] = Entry(path, "directory", int(row["mode"], 8), row["uid"], row["gid"], label)
+    return [found[path] for path in sorted(found)]
+
+
+def _digest(node: Node) -> str:
+    return f"{node.blob.sha256 if node.blob else node.target} {node.mode:o} {node.uid}:{node.gid}"

@@ -1,0 +1,168 @@
+"""Decide which units use the changed files. No I/O.
+
+A unit uses its own file and its drop-ins. A service also uses:
+
+- the files that it names, and all others in a program's own directory, such as /usr/lib/acme;
+- the settings in /etc that are named after it, such as /etc/nginx;
+- while it runs or has failed, what its scripts name, and the Python modules that those import.
+
+So a changed library restarts the daemons that import it, but not the steps of the boot.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+
+from services.lib.systemd import systemctl, unit_path
+from tools.image.payload_step import PAYLOAD
+from tools.push.facts import Unit
+from tools.push.imports import ImportGraph
+
+_UNIT_FILE = re.compile(r"(?:usr/lib|etc)/systemd/system/([^/]+?)(\.d/[^/]+\.conf)?")
+_ENABLING = re.compile(r"etc/systemd/system/([^/]+)\.(?:wants|requires|upholds)/([^/]+)")
+_QUADLET = re.compile(r"(?:usr/share|etc)/containers/systemd/([^/]+)\.(container|kube)(\.d/.+)?")
+_RELOADS = re.compile(r"(usr/lib|etc)/systemd/system.*|.*/containers/systemd/.*")
+_OWN_DIRECTORY = re.compile(
+    r"(?:etc|usr/(?:lib|libexec|share))/(?!(?:strake|systemd|containers|udev|[^/]*\.d)/)([^/]+)/"
+)
+_SETTINGS = re.compile(r"etc/([^/.]+)(/.+|\.[^/]+)")
+_READERS = {
+    "*/systemd/journald.conf*": "systemd-journald.service",
+    "*/systemd/logind.conf*": "systemd-logind.service",
+    "*/systemd/network*": "systemd-networkd.service",
+    "*/systemd/resolved.conf*": "systemd-resolved.service",
+    "*/systemd/timesyncd.conf*": "systemd-timesyncd.service",
+    "*/modules-load.d/*": "systemd-modules-load.service",
+    "*/sysctl.d/*": "systemd-sysctl.service",
+    "etc/sysctl.conf": "systemd-sysctl.service",
+}
+_NEVER = re.compile(r".*\.target|dbus\..*|(user|user-runtime-dir|sshd?|(serial-)?getty)@.*")
+"""A restart of these would stop other units or end sessions."""
+_PATH = re.compile(r"(?<![\w.])/((?:usr|etc)/[\w@.+/-]+)")
+_PROGRAM = re.compile(r"^Exec\w+=[-@:+!]*([\w.+-]+)", re.MULTILINE)
+_MODULE = re.compile(r"\bservices(?:\.\w+)+")
+_COMMENT = re.compile(r"^\s*[#;].*", re.MULTILINE)
+
+
+@dataclass(slots=True)
+class Actions:
+    """What to do on the machine.
+
+    Attributes:
+        stop: the units that are deleted or no longer enabled.
+        commands: what makes systemd and udev read the files.
+        start: the units that are newly enabled, by the link that enables each.
+    """
+
+    stop: list[str] = field(default_factory=list)
+    commands: list[tuple[str, ...]] = field(default_factory=list)
+    restart: list[str] = field(default_factory=list)
+    start: dict[str, str] = field(default_factory=dict)
+
+
+def decide(
+    changed: Collection[str],
+    tree: Collection[str],
+    running: Sequence[Unit],
+    script: Callable[[str], str],
+    graph: ImportGraph,
+) -> Actions:
+    """Return the actions for changed paths of the image.
+
+    Args:
+        tree: the paths that the image has now.
+        script: returns the text of a script in the image, or "".
+    """
+    names = {unit.name for unit in running}
+    actions = Actions(commands=list(_commands(changed, tree)))
+    enabled = {found[2] for path in tree if (found := _ENABLING.fullmatch(path))}
+    gone = set()
+    for path in changed:
+        if found := _ENABLING.fullmatch(path):
+            if path in tree and found[1] in names and found[2] not in names:
+                actions.start[f"/{path}"] = found[2]
+            elif found[2] not in enabled:
+                gone.add(found[2])
+        elif (name := _defined_by(path)) and path not in tree:
+            gone.add(name)
+        elif name and _QUADLET.fullmatch(path) and name not in names:
+            actions.start[f"/run/systemd/generator/multi-user.target.wants/{name}"] = name
+    gone -= {name for path in changed if path not in tree and (name := _unhidden(path, tree))}
+    for unit in (unit for unit in running if not _NEVER.fullmatch(unit.name)):
+        if gone.intersection(unit_path.names(unit.name)):
+            actions.stop.append(unit.name)
+        elif _uses(unit, changed, script, graph):
+            actions.restart.append(unit.name)
+    # systemd refuses to start a socket whose service is running.
+    sockets = (name.removesuffix(".socket") for name in actions.restart if name.endswith(".socket"))
+    actions.restart = sorted({*actions.restart, *({f"{name}.service" for name in sockets} & names)})
+    return actions
+
+
+def _commands(changed: Collection[str], tree: Collection[str]) -> Iterator[tuple[str, ...]]:
+    if rules := [f"/{path}" for path in sorted(changed) if "/tmpfiles.d/" in path and path in tree]:
+        yield ("systemd-tmpfiles", "--create", *rules)
+    if any("/udev/rules.d/" in path for path in changed):
+        yield ("udevadm", "control", "--reload")
+    if any(map(_RELOADS.fullmatch, changed)):
+        yield systemctl.command("daemon-reload")
+
+
+def _defined_by(path: str) -> str:
+    """Return the unit that a unit file or a Quadlet file defines, or ""."""
+    if (found := _UNIT_FILE.fullmatch(path)) and not found[2]:
+        return found[1]
+    return f"{found[1]}.service" if (found := _QUADLET.fullmatch(path)) and not found[3] else ""
+
+
+def _unhidden(path: str, tree: Collection[str]) -> str:
+    """Return the unit whose file in /usr was hidden by `path` in /etc, or ""."""
+    name = path.removeprefix("etc/systemd/system/")
+    return name if f"usr/lib/systemd/system/{name}" in tree else ""
+
+
+def _uses(
+    unit: Unit, changed: Collection[str], script: Callable[[str], str], graph: ImportGraph
+) -> bool:
+    text = _COMMENT.sub("", unit.text)
+    named = {*_PATH.findall(text)}
+    named |= {
+        f"usr/{folder}/{name}" for name in _PROGRAM.findall(text) for folder in ("bin", "sbin")
+    }
+    if unit.state != "exited":
+        named, text = _with_scripts(named, text, script)
+        if any(path.startswith(PAYLOAD) for path in changed):
+            modules = (f"{name}.__main__" for name in _MODULE.findall(text))
+            named |= {f"{PAYLOAD}/{path}" for path in graph.closure(modules)}
+    return any(_is_used(path, unit.name, named) for path in changed)
+
+
+def _with_scripts(named: set[str], text: str, script: Callable[[str], str]) -> tuple[set[str], str]:
+    """Add the text of the named scripts, and all that they name in turn."""
+    found, pending = set(named), list(named)
+    while pending:
+        more = _COMMENT.sub("", script(pending.pop()))
+        new = {*_PATH.findall(more)} - found
+        found |= new
+        pending += new
+        text += f"\n{more}"
+    return found, text
+
+
+def _is_used(path: str, unit: str, named: set[str]) -> bool:
+    if found := _UNIT_FILE.fullmatch(path):
+        directories = unit_path.drop_in_directories(unit, ("",))
+        return f"/{found[1]}.d" in directories if found[2] else found[1] in unit_path.names(unit)
+    if found := _QUADLET.fullmatch(path):
+        return unit == f"{found[1]}.service"
+    if path in named or any(fnmatchcase(path, key) for key in _READERS if _READERS[key] == unit):
+        return True
+    if path.startswith(f"{PAYLOAD}/") and not path.endswith(".py"):
+        return any(f"{path.rsplit('/', depth)[0]}/__init__.py" in named for depth in (1, 2))
+    if (found := _OWN_DIRECTORY.match(path)) and any(f"{n}/".startswith(found[0]) for n in named):
+        return True
+    found = _SETTINGS.fullmatch(path)
+    return bool(found and re.fullmatch(rf"{re.escape(found[1])}(d|-server|@.*)?\.service", unit))
