@@ -30,6 +30,7 @@ from services.fleet.agent.reconcile import (
     Step,
     Stop,
     Unload,
+    as_stopping,
     reconcile,
 )
 from services.fleet.agent.unit_files import now
@@ -134,6 +135,7 @@ class Agent:
         self._released: dict[str, int] = {}
         """For each released unit, the revision of the assignment that requested the release."""
         self._busy: set[str] = set()
+        self._lingering: set[str] = set()
         self._reporting = False
         units.changed = self._wakeup.set
 
@@ -172,11 +174,7 @@ class Agent:
         Otherwise they would count as healthy, and keep their DNS records, until the lease expires.
         """
         states = (self._reported.get(name, unit.state) for name, unit in self._units.local.items())
-        stopping = [
-            replace(state, active="deactivating", sub="stop")
-            for state in states
-            if state.active in RUNNING
-        ]
+        stopping = [as_stopping(state) for state in states if state.active in RUNNING]
         if not (stopping and self._lease):
             return
         kept = self._continuity.kept
@@ -334,7 +332,9 @@ class Agent:
         if self._current:
             self._continuity.review(local, self._assigned)
         kept = self._continuity.kept
-        plan = reconcile(self._assigned, local, self._reported, self._busy, session, now(), kept)
+        plan = reconcile(
+            self._assigned, local, self._reported, self._busy, session, now(), kept, self._lingering
+        )
         self._busy.update(plan.steps)
         for name, steps in plan.steps.items():
             group.create_task(self._run_steps(name, steps), name=f"fleet-{name}")
@@ -354,6 +354,8 @@ class Agent:
                     case Start():
                         await self._start(name)
                     case Linger():
+                        self._lingering.add(name)
+                        self._wakeup.set()
                         await asyncio.sleep(LINGER_S)
                     case Stop(deadline):
                         log.info("stopping %s: %s", name, self._stop_reason(name, deadline))
@@ -365,6 +367,7 @@ class Agent:
             await asyncio.sleep(_SYSTEMD_RETRY_S)
         finally:
             self._busy.discard(name)
+            self._lingering.discard(name)
             self._wakeup.set()
 
     async def _start(self, name: str) -> None:

@@ -360,3 +360,24 @@ def test_a_shutdown_reports_the_units_as_stopping():
         assert state.active == "deactivating"
 
     run(test)
+
+
+def test_a_replica_is_reported_as_stopping_before_it_stops(monkeypatch):
+    monkeypatch.setattr(module, "LINGER_S", 3600)
+
+    async def test(store, local_units):
+        web = unit(name="web@1.service")
+        await assign(store, web)
+        async with running_agent(store, local_units, ttl=60):
+            await local_units.wait_for("load", "start")
+            local_units.set(web.name, "listen", ports=("80/tcp",))
+            stop = Assignment(JobState.LOADED, web.hash)
+            await Registry(store).write(
+                [Placement(web.name, ME.id, assignment=stop, previous=ME.id)]
+            )
+            await wait_for_keys(
+                store, "states/", lambda items: any(b"deactivating" in i.value for i in items)
+            )
+            assert local_units.done == ["load", "start", "listen"]
+
+    run(test)

@@ -8,14 +8,18 @@ because another machine may then start them.
 
 A planned change does not cut a timer's run short. A timer that moves is stopped at once, but it and
 its job are released only when the run has ended and has been reported.
+
+If another copy can take a service's requests, the service *lingers* before it stops or restarts: it
+is reported as stopping, which withdraws its DNS record, and serves until all machines know that.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Set
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from services.fleet.model import Assignment, CutOff, JobState, Unit, UnitState
+from services.fleet.unit import Name
 
 STOP_FRACTION = 1 / 3
 """The last part of the lease TTL, which is reserved for stopping units.
@@ -24,7 +28,7 @@ The lease is renewed after the first third. The second third allows failing over
 unresponsive etcd member.
 """
 LINGER_S = 2.0
-"""A service that has moved goes on for this long, until its DNS record is gone on all machines."""
+"""The time in which all machines learn that a DNS record is gone."""
 
 RUNNING = frozenset({"active", "activating", "reloading", "refreshing", "deactivating"})
 """The systemd active states in which a unit may have processes."""
@@ -89,7 +93,7 @@ class Start:
 
 @dataclass(frozen=True, slots=True)
 class Linger:
-    """Let the unit serve for `LINGER_S`."""
+    """Let the unit serve for `LINGER_S`. It counts as lingering until its steps have ended."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,6 +131,7 @@ def reconcile(
     session: Session,
     now: float,
     kept: Set[str] = frozenset(),
+    lingering: Set[str] = frozenset(),
 ) -> Plan:
     """Plan the actions that bring the local units in line with the assignments.
 
@@ -138,6 +143,7 @@ def reconcile(
         session: the state of the lease and the watch.
         now: the current time, on the same clock as `session.expires`.
         kept: the units to leave alone, because the registry is not known to be right about them.
+        lingering: the busy units whose steps began with `Linger`.
     """
     plan = Plan()
     cut_off_units: set[str] = set()
@@ -159,9 +165,12 @@ def reconcile(
             plan.releases[name] = entry.revision
             continue
         if steps := _steps_for(entry, installed):
-            plan.steps[name] = steps
+            lingers = installed is not None and _should_linger(entry, installed)
+            plan.steps[name] = [Linger(), *steps] if lingers else steps
     for name, known in local.items():
         state, last_reported = known.state, reported.get(name)
+        if name in lingering and state.active == "active":
+            state = as_stopping(state)
         # The identity check is a fast path. A unit that is about to start is reported afterwards.
         starting = name in busy and state.active == "inactive"
         if (
@@ -172,6 +181,11 @@ def reconcile(
         ):
             plan.reports.append(state)
     return plan
+
+
+def as_stopping(state: UnitState) -> UnitState:
+    """Return the state to report for a unit that is about to stop."""
+    return replace(state, active="deactivating", sub="stop")
 
 
 def agrees(assigned: AssignedUnit | None, state: UnitState) -> bool:
@@ -210,13 +224,23 @@ def _is_stopped(local: LocalUnit) -> bool:
 
 
 def _steps_to_release(assignment: Assignment, local: LocalUnit) -> list[Step]:
-    if not assignment.graceful:
-        return [Stop(), Unload()]
-    if local.job:
+    if assignment.graceful and local.job:
         return [Unload()] if _is_stopped(local) else [Stop()]
-    # A single writer does not linger, because its next copy is waiting.
-    is_serving = local.state.active == "active" and local.cut_off is CutOff.KEEP
-    return [Linger(), Stop(), Unload()] if is_serving else [Stop(), Unload()]
+    return [Stop(), Unload()]
+
+
+def _should_linger(assigned: AssignedUnit, local: LocalUnit) -> bool:
+    """Return whether a unit that is about to stop or restart has clients that can go elsewhere."""
+    state = local.state
+    if state.active != "active" or local.job:
+        return False
+    if local.cut_off is not CutOff.KEEP:
+        return False  # A single writer's next copy is waiting.
+    if assigned.assignment.graceful:
+        return True
+    shares_name = bool(Name(state.name).instance) or assigned.unit.requirements.is_global
+    is_serving = bool(state.since and state.ports) and not state.health
+    return shares_name and is_serving
 
 
 def _steps_for(assigned: AssignedUnit, local: LocalUnit | None) -> list[Step]:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from services.fleet.agent.reconcile import (
     AssignedUnit,
+    Linger,
     Load,
     LocalUnit,
     Session,
@@ -14,7 +17,7 @@ from services.fleet.agent.reconcile import (
     Unload,
     reconcile,
 )
-from services.fleet.model import Assignment, CutOff, JobState, Requirements, Unit, UnitState
+from services.fleet.model import Assignment, CutOff, Health, JobState, Requirements, Unit, UnitState
 from services.fleet.registry import changes
 
 UNIT = Unit("u", "[Service]\n")
@@ -140,3 +143,23 @@ def test_an_older_leader_that_finishes_a_move_does_not_cut_a_run_short(reason, w
     found = reconcile(dict.fromkeys(local, release), local, {}, set(), Session(30, 30, True), 0.0)
     assert Stop() in found.steps["u.timer"]
     assert ("u" not in found.steps) == waits
+
+
+@pytest.mark.parametrize(
+    ("desired", "text", "restarted"),
+    [(LOADED, "", 0.0), (INACTIVE, "", 0.0), (LAUNCHED, "new", 0.0), (LAUNCHED, "", 101.0)],
+    ids=["stop", "destroy", "update in place", "restart"],
+)
+def test_a_replica_lingers_if_its_clients_can_go_elsewhere(desired, text, restarted):
+    def lingers(name, *, is_global=False, **fields):
+        unit = Unit(name, text, requirements=Requirements(is_global=is_global))
+        serving = replace(ACTIVE, name=name, hash=Unit(name, "").hash, ports=("80/tcp",))
+        local = {name: LocalUnit(replace(serving, **fields), KEEP)}
+        assigned = {name: AssignedUnit(unit, Assignment(desired, unit.hash, restarted))}
+        found = reconcile(assigned, local, {}, set(), Session(30.0, 30.0, True), 0.0)
+        return found.steps[name][0] == Linger()
+
+    assert lingers("web@1.service") and lingers("web.service", is_global=True)
+    assert not lingers("web.service"), "that would only make the outage longer"
+    assert not lingers("web@1.service", ports=())
+    assert not lingers("web@1.service", health=Health.UNHEALTHY)

@@ -198,6 +198,7 @@ class _Agent:
         self._assigned: dict[str, AssignedUnit] = {}
         self._reported: dict[str, UnitState] = {}
         self._busy: set[str] = set()
+        self._lingering: set[str] = set()
         self._revision = 0
         self._last_response = world.now
 
@@ -273,7 +274,15 @@ class _Agent:
             return
         session = Session(self._machine.expires, TTL_S, self._current)
         local, now = self._machine.local, self._world.now
-        plan = reconcile(self._assigned, local, self._reported, self._busy, session, now)
+        plan = reconcile(
+            self._assigned,
+            local,
+            self._reported,
+            self._busy,
+            session,
+            now,
+            lingering=self._lingering,
+        )
         for name, revision in plan.releases.items():
             self._release(name, revision)
         for state in plan.reports:
@@ -288,6 +297,7 @@ class _Agent:
             return
         if not steps:
             self._busy.discard(name)
+            self._lingering.discard(name)
             self._reconcile()
             return
         step, rest = steps[0], steps[1:]
@@ -302,6 +312,7 @@ class _Agent:
             case Start():
                 self._machine.start(name, next_step)
             case Linger():
+                self._lingering.add(name)
                 self._world.after(LINGER_S, next_step)
             case Stop(deadline):
                 self._machine.stop(name, deadline, next_step)
