@@ -594,7 +594,7 @@ def test_machine_maintenance(transcript):
         113f16a7.../172.17.8.103	2	0	0/4	1G/8G	0	yes
         d16f9669.../10.0.33.214		2	0	0	1G	0	no
         $ fleetctl cordon nowhere
-        ! Unable to proceed: machine does not exist: nowhere
+        ! Unable to proceed: machine does not exist or is down: nowhere
         ! hint: fleetctl list-machines --full
         [1]
     """)

@@ -66,6 +66,7 @@ class _Display:
             print(f"Triggered drain of machine {self._label}")
         else:
             self._follow(goal)
+            self._require_up()
         staying = goal.staying
         if any(not unit["reason"].endswith(_BY_CHOICE) for unit in staying):
             hint = "remove the causes above and try again, or pass --force to stop these units"
@@ -92,7 +93,8 @@ class _Display:
                 self._say_why(goal.under_way)
             if not deadline.pause():
                 self._say_why(goal.under_way)
-                raise FleetError(f"timed out with {len(left)} units left, such as {left[0]}")
+                others = f" and {len(left) - 1} more" if left[1:] else ""
+                raise FleetError(f"timed out while waiting for {left[0]}{others}")
             goal.refresh()
             self._announce(goal)
         goals = dict.fromkeys(self._restarted, ExpectedState())
@@ -117,7 +119,16 @@ class _Display:
             raise FleetError(message, command=f"fleetctl explain {name}")
         return bool(unit.get("finished"))
 
+    def _require_up(self) -> None:
+        """Raise FleetError if the machine is down, because only it knows what has stopped."""
+        if all(machine["id"] != self._machine_id for machine in self._client.machines()):
+            message = f"Machine {self._label} has gone down, so its units may still run there"
+            hint = "it stays cordoned, and its units start elsewhere unless they have CutOff=stay"
+            raise FleetError(message, hint)
+
     def _announce(self, goal: MachineDrain) -> None:
+        if goal.staying:
+            self._require_up()
         for unit in goal.staying:
             self._warn(f"Unit {unit['name']} stays on {self._label}: {unit['reason']}")
         self._warn_of_interruptions(goal.interruptions)
@@ -128,7 +139,7 @@ class _Display:
 
     def _warn_of_data(self, moving: Collection[str]) -> None:
         for name, unit in self._leaving.items():
-            if name in moving and requirements_of(unit).cut_off is not CutOff.KEEP:
+            if name in moving and requirements_of(unit).cut_off is CutOff.STAY:
                 self._warn(
                     f"WARNING: {name} is a single writer, and its data stays on {self._label}"
                 )

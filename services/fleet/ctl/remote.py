@@ -194,7 +194,7 @@ def find_machine(client: Client, text: str) -> Json:
     found = [m for m in client.machines() if m["id"].startswith(machine_id) and machine_id]
     found = found or [m for m in client.machines() if m.get("primaryIP") == (address or text)]
     if len(found) != 1:
-        what = "found more than one machine" if found else "machine does not exist"
+        what = "found more than one machine" if found else "machine does not exist or is down"
         raise FleetError(
             f"Unable to proceed: {what}: {text}", command="fleetctl list-machines --full"
         )

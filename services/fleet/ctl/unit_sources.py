@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from services.fleet import unit as units
-from services.fleet.client import submission, updates
+from services.fleet.client import submission, updates, verdicts
 from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import FleetError
 from services.fleet.client.submission import Outcome, Submission
-from services.fleet.client.units import find, is_pattern, is_template, unit_contents
+from services.fleet.client.units import desired, find, is_pattern, is_template, unit_contents
 from services.fleet.ctl.flags import Arguments, wait_of
 from services.fleet.unit.text import MAX_FILE_BYTES
 from services.lib.machine import etcdctl_hint
@@ -38,20 +38,41 @@ class _LocalFile(NamedTuple):
     kind: str
 
 
+class _Unchanged(NamedTuple):
+    """A unit that `--replace` names, and that already has the local file's contents."""
+
+    unit: Json
+
+
 def submit(client: Client, flags: Arguments, command: str) -> dict[str, Outcome]:
     """Submit the new and changed units among the arguments, and return the outcome for each."""
     replacing = getattr(flags, "replace", False)
     unsettled = updates.unsettled_units(client) if replacing else ()
     arguments, templates = _expand(client, flags.args, replacing)
     planned = _plan_submissions(client, arguments, command, replacing, unsettled)
+    _report_unchanged(
+        client, [plan.unit for plan in planned if isinstance(plan, _Unchanged)], command
+    )
     # A template comes last, so that it keeps its text if an instance has to be rolled back.
     planned += _plan_submissions(client, templates, "submit", replacing, unsettled)
-    return submission.submit(client, planned, command, wait_of(flags), len(arguments) == 1)
+    changes = [plan for plan in planned if isinstance(plan, Submission)]
+    is_alone = len(arguments) == 1 and len(changes) == 1
+    return submission.submit(client, changes, command, wait_of(flags), is_alone)
+
+
+def _report_unchanged(client: Client, unchanged: Sequence[Json], command: str) -> None:
+    """Name the units that need no replacement. `load` and `start` may still act on them."""
+    states = client.cache.states([unit["name"] for unit in unchanged if command == "start"])
+    for unit in unchanged:
+        has_state = command == "submit" or desired(unit) == submission.STATES[command]
+        starts_again = any(map(verdicts.is_dead, states.get(unit["name"], ())))
+        ending = ", nothing to do" if has_state and not starts_again else ""
+        print(f"Found same Unit({unit['name']}) in Registry{ending}")
 
 
 def _plan_submissions(
     client: Client, arguments: list[str], command: str, replace: bool, unsettled: Collection[str]
-) -> list[Submission]:
+) -> list[Submission | _Unchanged]:
     """Return the units that a command must create or replace first. Nothing is written.
 
     Raises:
@@ -78,7 +99,7 @@ def _template(name: str) -> str | None:
 
 def _plan_submission(
     known: _Known, argument: str, command: str, replace: bool, unsettled: Collection[str]
-) -> Submission | None:
+) -> Submission | _Unchanged | None:
     name = units.from_argument(argument)
     parts = _checked(name)
     if parts.is_template and command != "submit":
@@ -100,12 +121,11 @@ def _plan_submission(
         return None
     state = existing.get("desiredState", "inactive")
     if same and name not in unsettled:
-        print(f"Found same Unit({name}) in Registry, nothing to do")
-    elif state in _REPLACEABLE[command]:
+        return _Unchanged(existing)
+    if state in _REPLACEABLE[command]:
         return Submission(name, local.contents, existing)
-    else:
-        message = f"Warning: can not replace Unit({name}) in state '{state}'"
-        print(f"{message}, use the appropriate command", file=sys.stderr)
+    message = f"Warning: can not replace Unit({name}) in state '{state}'"
+    print(f"{message}, use the appropriate command", file=sys.stderr)
     return None
 
 
@@ -176,7 +196,7 @@ def _environment_file(path: str) -> str | None:
 def _expand(
     client: Client, arguments: Sequence[str], replacing: bool
 ) -> tuple[list[str], list[str]]:
-    """Expand arguments to the paths of units, and to the paths of the templates that globs match.
+    """Expand arguments to the paths of units, and to the paths of the templates to replace too.
 
     A glob matches submitted units, and needs `--replace`.
     """
@@ -191,4 +211,26 @@ def _expand(
                     paths.append(str(path))
                 elif path.exists():
                     templates.append(str(path))
+    if replacing:
+        templates += _templates_of(client, paths)
     return paths, templates
+
+
+def _templates_of(client: Client, paths: Sequence[str]) -> list[str]:
+    """Return the local files of the submitted templates whose instances are all among `paths`.
+
+    An instance that is added later then gets the version that the others run.
+    """
+    files, named = dict[str, Path](), set[str]()
+    for path in map(Path, paths):
+        name = units.from_argument(str(path))
+        template = _template(name)
+        if template and path.with_name(template).exists() and not path.with_name(name).exists():
+            files[template] = path.with_name(template)
+            named.add(name)
+    if not files:
+        return []
+    others = {unit["name"] for unit in client.units()} - named
+    left_out = {_template(name) for name in others - files.keys()}
+    wanted = (files.keys() & others) - left_out - set(map(units.from_argument, paths))
+    return [str(files[template]) for template in sorted(wanted)]

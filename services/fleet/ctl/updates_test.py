@@ -337,3 +337,62 @@ def test_an_older_cluster_is_updated_and_drained(fleetctl, tmp_path, monkeypatch
     (tmp_path / "a.service").write_text(f"{NEW}ExecStartPre={testkit.FAILURE_MARKER}\n")
     assert "rolled back" in fleetctl("start --replace a", 1)
     assert "/bin/old" in fleetctl("cat a")
+
+
+@pytest.mark.parametrize(
+    ("named", "is_good", "later"),
+    [("a@1 a@2", True, "/bin/new"), ("a@1", True, "/bin/old"), ("a@1 a@2", False, "/bin/old")],
+    ids=["all", "a canary", "rolled back"],
+)
+def test_a_template_follows_an_update_of_all_its_instances(
+    fleetctl, tmp_path, named, is_good, later
+):
+    template = tmp_path / "a@.service"
+    template.write_text(OLD)
+    fleetctl("submit a@.service")
+    fleetctl("start a@1 a@2")
+    template.write_text(NEW if is_good else f"{NEW}ExecStartPre={testkit.FAILURE_MARKER}\n")
+    fleetctl(f"start --replace {named}", 0 if is_good else 1)
+    template.unlink()
+    fleetctl("start a@3")
+    assert later in fleetctl("cat a@3")
+
+
+def test_a_first_instance_replaces_its_template(fleetctl, tmp_path):
+    for text, command in ((OLD, "submit a@.service"), (NEW, "start --replace a@1")):
+        (tmp_path / "a@.service").write_text(text)
+        fleetctl(command)
+    assert "/bin/new" in fleetctl("cat a@.service") and "/bin/new" in fleetctl("cat a@1")
+
+
+def test_nothing_to_do_is_said_only_if_nothing_is_started(fleetctl, tmp_path):
+    (tmp_path / "a.service").write_text(OLD)
+    (tmp_path / "dead.service").write_text(f"{OLD}ExecStartPre={testkit.FAILURE_MARKER}\n")
+    fleetctl("start a dead", 1)
+    assert "nothing to do" in fleetctl("start --replace a")
+    fleetctl("stop a")
+    for name, status in (("a", 0), ("dead", 1)):
+        output = fleetctl(f"start --replace {name}", status)
+        assert f"Found same Unit({name}.service) in Registry\n" in output
+
+
+def test_a_drain_does_not_warn_of_data_that_a_unit_can_take_along(fleetctl, tmp_path):
+    (tmp_path / "a.service").write_text(f"{OLD}[X-Fleet]\nCutOff=stop\n")
+    output = fleetctl(f"drain {fleetctl('start a').split()[-1]}")
+    assert "a.service stops before it starts elsewhere" in output and "its data" not in output
+
+
+def test_a_machine_that_goes_down_is_not_called_drained(fleetctl, tmp_path, monkeypatch):
+    (tmp_path / "a.service").write_text(OLD)
+    label, acknowledge = fleetctl("start a").split()[-1], testkit._acknowledge
+
+    async def die(registry, machine_id, lease, item):
+        if label.startswith(machine_id[:8]):
+            await registry.store.revoke(lease)
+        else:
+            await acknowledge(registry, machine_id, lease, item)
+
+    monkeypatch.setattr(testkit, "_acknowledge", die)
+    output = fleetctl(f"drain {label}", 1)
+    assert "has gone down, so its units may still run there" in output
+    assert "drained" not in output and "stays on" not in output
