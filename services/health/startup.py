@@ -34,7 +34,7 @@ _OF_THE_LIBRARY = (
 _OF_PYTHON = (
     *("argparse", "ast", "copy", "difflib", "hashlib", "ipaddress", "linecache", "locale"),
     *("shlex", "shutil", "signal", "socket", "subprocess", "token", "tokenize", "tomllib"),
-    *("zoneinfo"),
+    "zoneinfo",
 )
 
 
