@@ -166,7 +166,7 @@ def note_arrival(store: Store, directory: ShellDirectory, state: State) -> None:
                 versions[address] = max(version, state.timestamp.signed.version)
         return _encode(replace(copies, versions=versions))
 
-    with suppress(StrakeError, OSError):  # Whoever may only read the repository can still copy it.
+    with suppress(StrakeError, OSError):  # A user who may only read the repository can copy it.
         if load(store):
             store.update(store.directory / FILE, change)
 

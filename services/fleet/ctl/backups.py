@@ -90,7 +90,7 @@ COMMANDS = (
 )
 _JOB_WAIT_S = 7200.0
 _NOT_ENCRYPTED = (
-    "WARNING: {} NOT encrypted. Whoever can read a backup has the CA's key, and so controls the"
+    "WARNING: {} NOT encrypted. Anyone with a backup has the CA's key, and so controls the"
     " cluster. To encrypt, pass --passphrase-file."
 )
 

@@ -246,7 +246,7 @@ def _examine_registry(client: Client, found: _Health, is_older: bool) -> None:
     elif is_older and found.machines is not None and found.is_good:
         found.secure = False
     if found.secure is False:
-        message = "this cluster has no CA, so whoever can write to its etcd is root on all machines"
+        message = "this cluster has no CA, so any writer to its etcd is root on all machines"
         found.problems.append(Problem("open-cluster", message, "see `fleetctl help secure`"))
 
 
