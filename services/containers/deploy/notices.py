@@ -72,13 +72,22 @@ def about_changes(
         yield "a rollback does not undo what release steps have done to the data"
 
 
-def former_name(order: DeployRequest, scope: Scope) -> str:
-    """Return the project of which a new one seems to be the renamed directory, if any."""
-    if scope.stored.current or not order.has_derived_name:
-        return ""
+def former_project(order: DeployRequest, scope: Scope) -> Record | None:
+    """Return the project that a new one may be under another name, unless `--name` has chosen it.
+
+    Its file was the same one, or is gone and had the same services. A removed project counts only
+    if it has left volumes.
+    """
+    if scope.stored.current or order.has_chosen_name or not scope.wanted.one_host:
+        return None
     for machine in scope.survey.machines.values():
         for other in readable_records(machine):
-            is_alike = other.deployed.components.keys() == scope.wanted.components.keys()
-            if is_alike and other.origin.startswith("/") and not os.path.exists(other.origin):
-                return other.name
-    return ""
+            removed = {name.removeprefix(f"{other.name}-") for name in other.former}
+            services = set(other.deployed.components) or removed
+            is_gone = other.origin.startswith("/") and not os.path.exists(other.origin)
+            has_moved = is_gone and services == scope.wanted.components.keys()
+            has_volumes = any(not place.startswith("/") for _, place in other.current_hosts)
+            is_related = other.origin == order.origin or (has_moved and order.has_derived_name)
+            if other.name != scope.stored.name and is_related and (other.current or has_volumes):
+                return other
+    return None

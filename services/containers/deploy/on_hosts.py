@@ -52,23 +52,32 @@ _SPARE_BYTES = 32 << 10
 def deploy(client: Client, order: DeployRequest, say: Progress) -> Report:
     """Carry out an order. On any error but `Slow`, the hosts run what they ran before."""
     scope = find_scope(client, order)
-    former = notices.former_name(order, scope)
-    advice = f"if this is the project {former} in a renamed directory, pass --name {former}"
-    if former:
-        order = replace(
-            order, warnings=[*order.warnings, f"{scope.stored.name} is a new project; {advice}"]
-        )
-    try:
+    if not (former := notices.former_project(order, scope)):
         return _Deployment(client, order, scope, say).run()
+    advice = f"if this is the project {former.name} under a new name, pass --name {former.name}"
+    warning = f"{scope.stored.name} is a new project; {advice}"
+    order = replace(order, warnings=[*order.warnings, warning])
+    # With the file of a removed project, the new one takes its place. Anything else is a guess.
+    is_successor = not former.current and former.origin == order.origin
+    inherited = [mount for mount in former.mounts if mount.machine in scope.survey.machines]
+    try:
+        return _Deployment(client, order, scope, say, inherited if is_successor else ()).run()
     except Conflict as error:
-        if former:
-            error.hint = advice
+        error.hint = f"{advice}; or {error.hint}" if is_successor and error.hint else advice
         raise
 
 
 class _Deployment:
-    def __init__(self, client: Client, order: DeployRequest, scope: Scope, say: Progress) -> None:
+    def __init__(
+        self,
+        client: Client,
+        order: DeployRequest,
+        scope: Scope,
+        say: Progress,
+        inherited: Sequence[DataMount] = (),
+    ) -> None:
         self._client, self._order, self._scope, self._say = client, order, scope, say
+        self._inherited = inherited
         self._machines = scope.survey.machines
         self._record = scope.record
         self._warned: set[str] = set()
@@ -353,7 +362,9 @@ class _Deployment:
         yield from notices.about_changes(self._order, self._record, self._wanted, steps)
 
     def _relocations(self, steps: Sequence[Step]) -> Relocations:
-        return Relocations(self._data, steps, self._order, partial(contents_of, self._client))
+        return Relocations(
+            self._data, steps, self._order, partial(contents_of, self._client), self._inherited
+        )
 
     def _check(self, machine: SurveyedHost, steps: Sequence[Step]) -> None:
         bodies = [

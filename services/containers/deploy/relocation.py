@@ -65,6 +65,8 @@ class Relocations:
     steps: Sequence[Step]
     order: DeployRequest
     ask: Callable[[SurveyedHost, str], Contents | None]
+    inherited: Sequence[DataMount] = ()
+    """Where the project has kept its data under a former name."""
 
     def check(self) -> Iterator[str]:
         """Yield a warning for each copy that may be incomplete. Raises Conflict."""
@@ -229,9 +231,8 @@ class Relocations:
         return sorted(places)
 
     def _recorded_places(self, step: Step, mount: Volume) -> set[DataPlace]:
-        at_path = [
-            other_mount for other_mount in self.data.record.mounts if other_mount.path == mount.path
-        ]
+        recorded = self.data.record.mounts or self.inherited
+        at_path = [other_mount for other_mount in recorded if other_mount.path == mount.path]
         own = [mount for mount in at_path if mount.instance == step.name]
         if not (own or self.data.record.current):  # It may have been renamed since its removal.
             names = {instance.id for instance in self.data.wanted.instances}

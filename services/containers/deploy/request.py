@@ -37,6 +37,8 @@ class DeployRequest:
     """The file's full path or URL."""
     has_derived_name: bool = False
     """Whether the description's name is only that of its directory."""
+    has_chosen_name: bool = False
+    """Whether the user has passed `--name`."""
     pull: bool = False
     overrides: frozenset[str] = frozenset()
     """The flags of `data_rules.OVERRIDES` that the user has passed."""

@@ -46,7 +46,9 @@ def attached(wanted: Container, old: Container | None, others: Sequence[Containe
             subnet._replace(dynamic_range=ranges.get(subnet.prefix, "")) for subnet in found.subnets
         )
         taken = {*owners, *network.reserved}
-        addresses = tuple(choose(wanted.name, subnet, preferred, taken) for subnet in subnets)
+        addresses = tuple(
+            choose(_lasting_name(wanted), subnet, preferred, taken) for subnet in subnets
+        )
         attachments.append(Attachment(network.name, found.bridge, subnets, addresses))
     return replace(wanted, attachments=tuple(attachments), has_identity=True)
 
@@ -83,7 +85,8 @@ def check_capacity(containers: Sequence[Container], installed: Sequence[Containe
             taken[network.name] = {*owners, *network.reserved}
         for subnet in network.subnets or (found.subnets if found else ()):
             taken[network.name].add(networks.gateway_of(subnet))
-            taken[network.name].add(choose(container.name, subnet, (), taken[network.name]))
+            address = choose(_lasting_name(container), subnet, (), taken[network.name])
+            taken[network.name].add(address)
 
 
 def check(
@@ -122,6 +125,11 @@ def check(
                 "let it join one that has",
                 command="sudo podman network create --ipv6 NAME",
             )
+
+
+def _lasting_name(container: Container) -> str:
+    """A `container_name` outlasts a renaming of the service, and so must its address."""
+    return container.given_name or container.name
 
 
 def _create(network: Network) -> PodmanNetwork | None:

@@ -216,6 +216,7 @@ def _order(args: Namespace, client: Client) -> tuple[DeployRequest, source.Sourc
         timeout=args.timeout or 0,
         origin=file.origin,
         has_derived_name=file.has_derived_name,
+        has_chosen_name=bool(name),
         pull=args.pull,
         overrides=data_rules.given_flags(
             allow_empty=args.allow_empty,
