@@ -290,6 +290,30 @@ volumes: {rows: }
     home.refused("podman volume inspect home_rows", "no such volume")
 
 
+def test_a_project_keeps_its_data_and_address_when_names_change(system):
+    services = """
+services:
+  web: {<<: *probe, container_name: wiki, command: web -, volumes: ["./log:/log", "rows:/data"]}
+  side: {<<: *probe, command: side -}
+volumes: {rows: }
+"""
+    wiki = Project(system, "wiki", services)
+    wiki.run("gear deploy")
+    wiki.run("gear exec -it -e ROW=first -w /data wiki sh -c 'echo $ROW >row'")
+    assert wiki.run("gear run --rm -e FILE=row -w /data wiki sh -c 'cat $FILE'") == "first"
+    for log in wiki.run("gear logs"), wiki.run("gear logs --since 1h web side"):
+        assert "wiki-web-1" in log and "wiki-side-1" in log
+    assert "Started" not in wiki.run("gear logs --since 2999-01-01")
+
+    address = wiki.run("gear status web | grep Address")
+    wiki.run("sed -i 's/^  web:/  app:/' compose.yaml; gear deploy")
+    assert wiki.run("gear status app | grep Address") == address
+
+    wiki.run("gear delete wiki; echo 'name: notes' >>compose.yaml")
+    wiki.refused("gear deploy", "has its data in wiki_rows")
+    wiki.run("gear delete --volumes wiki; gear deploy; gear delete --volumes notes")
+
+
 def test_services_may_wait_for_each_other_or_finish(system):
     services = """
 services:

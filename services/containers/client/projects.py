@@ -10,7 +10,7 @@ from typing import Any
 
 from services.containers.api.errors import Invalid, NotFound
 from services.containers.client.client import Client
-from services.containers.client.locator import Host, Locator
+from services.containers.client.locator import LOCAL, Host, Locator
 from services.containers.model.container import NAME_LABEL
 
 
@@ -42,6 +42,25 @@ def members(client: Client, target: Locator, *, services: bool = False) -> list[
     return [target._replace(name=name) for name in names if name in survey["Containers"]]
 
 
+def of_working_directory(client: Client) -> list[str]:
+    """Return the names of the projects on this host whose file is in the working directory."""
+    deployments = _survey(client, LOCAL)["Deployments"].items()
+    return [name for name, record in deployments if is_project(record) and _is_here(record)]
+
+
+def first_of_service(client: Client, target: Locator) -> Locator:
+    """Return a service's first container, even if its project has that name. Raises Invalid."""
+    found = members(client, target, services=True)
+    if len({member.name.rpartition("-")[0] for member in found}) < 2:
+        return (found or [target])[0]
+    project = _survey(client, target.host)["Deployments"].get(target.name)
+    for instance, names in _instances(project["Current"]["Deployment"]) if project else ():
+        if target.name in names:
+            return target._replace(name=instance)
+    choices = ", ".join(member.name for member in found)
+    raise Invalid(f"{target.name} is a project with several services", f"name one of {choices}")
+
+
 def containers_named(name: str, documents: Iterable[Any]) -> list[str]:
     """Return the containers of a project, or of `SERVICE`, `PROJECT-SERVICE` or a `container_name`.
 
@@ -55,12 +74,18 @@ def containers_named(name: str, documents: Iterable[Any]) -> list[str]:
                 return [instance for instance, _ in instances]
             if found := [instance for instance, names in instances if name in names]:
                 matches[document["Name"]] = found
-                if os.path.dirname(document["Origin"]) == os.getcwd():
+                if _is_here(document):
                     matches[""] = found
     if len(matches) > 1 and "" not in matches:
         choices = " or ".join(f"{project}-{name}" for project in sorted(matches))
         raise Invalid(f"several projects have a service {name}", f"write {choices}")
     return matches[min(matches)] if matches else []
+
+
+def _is_here(record: Any) -> bool:
+    with suppress(OSError):  # The working directory may have been removed.
+        return bool(os.path.dirname(record.get("Origin", "")) == os.getcwd())
+    return False
 
 
 def _instances(deployment: Any) -> Iterator[tuple[str, set[str]]]:

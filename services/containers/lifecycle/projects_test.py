@@ -128,6 +128,29 @@ def test_a_renamed_directory_leads_to_the_former_name(host, deploy):
     (host.root / "shop").rename(host.root / "store")
     deploy(directory="store", status=1)
     assert host.stderr.endswith("pass --name shop\n")
+    deploy("--name=shop", directory="store")
+    deploy(directory="store", status=1)
+    assert host.stderr.endswith("pass --name shop\n")
+
+
+def test_a_directory_that_is_renamed_after_a_removal_leads_to_the_former_name(host, deploy):
+    deploy()
+    host.gear("delete shop")
+    (host.root / "shop").rename(host.root / "store")
+    assert "pass --name shop" in deploy("--dry-run", directory="store") + host.stderr
+
+
+def test_the_project_of_the_working_directory_is_the_default(host, deploy, monkeypatch):
+    deploy()
+    host.gear("install web:1 other --start")
+    monkeypatch.chdir(host.root)
+    assert "no container is named" in host.gear("stop", status=2)
+    monkeypatch.chdir(host.root / "shop")
+    assert "no container is named" in host.gear("delete", status=2)
+    host.gear("stop")
+    assert list(host.running) == ["other"]
+    host.gear("start")
+    assert host.gear("restart").count("is restarted") == 2
 
 
 @pytest.mark.usefixtures("deploy")

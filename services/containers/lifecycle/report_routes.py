@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+from datetime import datetime
+
 from services.containers.api.errors import Invalid
 from services.containers.api.messages import Request, Response
 from services.containers.api.programs import output_of
@@ -41,10 +44,12 @@ def ports(request: Request) -> Response:
 
 def log(request: Request) -> Response:
     """Without the parameter `follow`, the log is followed for 30 seconds, as in geard."""
-    name = request.params["id"]
-    members = [] if store.find(name) else deployments.containers_named(name)
+    members: list[str] = []
+    for name in request.params["id"].split(","):
+        found = [] if store.find(name) else deployments.containers_named(name)
+        members += found or [store.get(name).container.name]
     matches = []
-    for member in members or [store.get(name).container.name]:
+    for member in members:
         matches += ["+", f"CONTAINER_NAME={release_name(member)}"]
         if record := store.find(member):
             own = systemd.journal_matches(record.container.service, record.container.podman_name)
@@ -56,8 +61,20 @@ def log(request: Request) -> Response:
     argv = ["journalctl", "--quiet", "--all", "--no-hostname", f"--lines={lines}"]
     argv.append("--output=json" if request.flag("json") else "--output=short-iso")
     argv += ["--follow"] if like_geard or request.flag("follow") else []
+    if since := request.query.get("since"):
+        argv.append(f"--since={_journal_time(since)}")
     seconds = _GEARD_LOG_S if like_geard else None
     return Response(stream=output_of([*argv, *matches[1:]], seconds=seconds))
+
+
+def _journal_time(text: str) -> str:
+    """Return a duration before now, or a time, as journalctl takes it. Raises Invalid."""
+    if re.fullmatch("([0-9]{1,9}[dhms])+", text):
+        return f"-{text}"
+    try:
+        return f"@{datetime.fromisoformat(text).timestamp():.0f}"
+    except ValueError:
+        raise Invalid(f"{text!r} is no time", "write 1h30m, or 2027-01-04T10:00") from None
 
 
 def get_environment(request: Request) -> Response:

@@ -55,8 +55,9 @@ def start(args: Namespace, client: Client) -> int:
     """Start containers, now and after every reboot.
 
     A NAME can also be a Compose project or one of its services, here and for stop, restart, update,
-    status and logs.
+    status and logs. Without a NAME, they take the project of the working directory.
     """
+    _default_to_project(args, client)
     query = _flags(shared=args.allow_shared, empty=args.allow_empty)
     return show(_each(args, client, "PUT", "/started", query=query), args)
 
@@ -68,11 +69,13 @@ def stop_arguments(parser: ArgumentParser) -> None:
 
 def stop(args: Namespace, client: Client) -> int:
     """Stop containers. They stay stopped after a reboot."""
+    _default_to_project(args, client)
     return show(_each(args, client, "PUT", "/stopped", {"Wait": not args.no_wait}), args)
 
 
 def restart(args: Namespace, client: Client) -> int:
     """Restart containers with their current variables. Stopped ones are started."""
+    _default_to_project(args, client)
     query = _flags(shared=args.allow_shared, empty=args.allow_empty)
     return show(_each(args, client, "POST", "/restart", query=query), args)
 
@@ -97,6 +100,7 @@ def update(args: Namespace, client: Client) -> int:
     All settings stay. If a new version is unhealthy, the old one comes back, unless the new one is
     only slow and can write data. A Compose project is updated as by `gear deploy --pull`.
     """
+    _default_to_project(args, client)
     others = None if args.scheduled else _change_projects(args, client, remove=False)
     query = _flags(scheduled=args.scheduled)
     return show(_each(args, client, "POST", "/update", query=query, targets=others), args)
@@ -104,6 +108,7 @@ def update(args: Namespace, client: Client) -> int:
 
 def status(args: Namespace, client: Client) -> int:
     """Show the state and settings of containers, and test their health and their links."""
+    _default_to_project(args, client)
     outcomes = _each(args, client, "GET", "/status", query={"probe": "1"})
     _warn(outcomes)
     return show(outcomes, args, between="\n")
@@ -119,6 +124,13 @@ def delete(args: Namespace, client: Client) -> int:
     others = _change_projects(args, client, remove=True)
     query = _flags(volumes=args.volumes)
     return report_errors(_each(args, client, "DELETE", "", query=query, targets=others))
+
+
+def _default_to_project(args: Namespace, client: Client) -> None:
+    """As in Compose, a command without names is about the project of the working directory."""
+    if not (args.names or args.deployment):
+        found = projects.of_working_directory(client)
+        args.names = found if len(found) == 1 else []
 
 
 def _change_projects(args: Namespace, client: Client, *, remove: bool) -> list[Locator]:
@@ -208,7 +220,10 @@ def _list(
 
 
 def logs_arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("name", metavar="[HOST/]NAME")
+    add_names(parser)
+    parser.add_argument(
+        "--since", metavar="TIME", help="only lines since then: 1h30m, or an ISO 8601 time"
+    )
     parser.add_argument("-f", "--follow", action="store_true", help="wait for more lines")
     parser.add_argument(
         "-n", "--lines", "--tail", default="all", metavar="N", help="only the last N lines"
@@ -216,11 +231,17 @@ def logs_arguments(parser: ArgumentParser) -> None:
 
 
 def logs(args: Namespace, client: Client) -> None:
-    """Show the output of a container, a service or a project, with their starts and stops."""
-    target = parse_locator(args.name)
+    """Show the output of containers, services or projects, with their starts and stops."""
+    _default_to_project(args, client)
+    targets = locators(args)
+    if len({target.host for target in targets}) > 1:
+        raise UsageError("the names are on several hosts", "ask one host at a time")
     query = {"lines": args.lines, **_flags(follow=args.follow, json=args.json)}
-    path = f"/container/{check_name(target.name)}/log"
-    if stream := client.request(target.host, "GET", path, query=query).stream:
+    if args.since:
+        query["since"] = args.since
+    names = ",".join(check_name(target.name) for target in targets)
+    path = f"/container/{names}/log"
+    if stream := client.request(targets[0].host, "GET", path, query=query).stream:
         print_stream(stream)
 
 

@@ -26,15 +26,25 @@ from services.lib import proc
 from services.lib.machine import podman
 
 
-def _arguments(parser: Parser) -> None:
+def execute_arguments(parser: Parser) -> None:
     parser.usage = f"{parser.prog} [HOST/]NAME [OPTION...] [--] COMMAND..."
     parser.add_command(after=1)
     parser.add_argument("name", metavar="[HOST/]NAME")
     parser.add_argument("-u", "--user", help="run as this user")
     parser.add_argument("-T", "--no-tty", action="store_true", help="allocate no terminal")
+    parser.add_argument(
+        "-e", "--env", action="append", default=[], metavar="NAME=VALUE", help="set a variable"
+    )
+    parser.add_argument("-w", "--workdir", metavar="DIR", help="run in this directory")
+    parser.add_argument("-i", "--interactive", action="store_true", help="pass on input (default)")
+    parser.add_argument(
+        "-t", "--tty", action="store_true", help="use your terminal, if any (default)"
+    )
 
 
-run_arguments = execute_arguments = _arguments
+def run_arguments(parser: Parser) -> None:
+    execute_arguments(parser)
+    parser.add_argument("--rm", action="store_true", help="remove it afterwards (default)")
 
 
 def run(args: Namespace, client: Client) -> int:
@@ -48,9 +58,14 @@ def run(args: Namespace, client: Client) -> int:
         return _wait(argv)
     container = _container(client, target)
     data.require_startable(container)
-    if args.user:
-        container = replace(container, settings=replace(container.settings, user=args.user))
-    variables = store.find_variables(container.environment_id) or {}
+    settings = replace(
+        container.settings,
+        user=args.user or container.settings.user,
+        working_directory=args.workdir or container.settings.working_directory,
+    )
+    container = replace(container, settings=settings)
+    stored = store.find_variables(container.environment_id) or {}
+    variables = {**stored, **dict(pair.split("=", 1) for pair in args.env)}
     with one_off.prepared(container, variables, command, "", *_streams(args)) as argv:
         return _wait(argv, podman.system_environment())
 
@@ -69,18 +84,20 @@ def execute(args: Namespace, client: Client) -> int:
     if not network.process_of(container.name):
         hint = "start it, or use `gear run`"
         raise Conflict(f"the container {container.name} is not running", hint)
-    flags = [*_streams(args), *([f"--user={args.user}"] if args.user else [])]
-    argv = ["podman", "exec", *flags, container.podman_name, *command]
+    argv = ["podman", "exec", *_streams(args), *_options(args), container.podman_name, *command]
     return _wait(argv, podman.system_environment())
 
 
 def _container(client: Client, target: Locator) -> Container:
-    """As in Compose, a service stands for its first container."""
-    members = [] if store.find(target.name) else projects.members(client, target, services=True)
-    if len({member.name.rpartition("-")[0] for member in members}) > 1:
-        names = ", ".join(member.name for member in members)
-        raise Invalid(f"{target.name} is a project with several services", f"name one of {names}")
-    return store.get((members or [target])[0].name).container
+    if not store.find(target.name):
+        target = projects.first_of_service(client, target)
+    return store.get(target.name).container
+
+
+def _options(args: Namespace) -> list[str]:
+    """Return the options that gear and podman spell alike."""
+    given = [("user", args.user), ("workdir", args.workdir), *(("env", pair) for pair in args.env)]
+    return [f"--{flag}={value}" for flag, value in given if value]
 
 
 def _target(args: Namespace) -> tuple[Locator, list[str]]:
@@ -88,6 +105,9 @@ def _target(args: Namespace) -> tuple[Locator, list[str]]:
         raise UsageError(
             "a command is required", f"write one after the name, as in {args.name} -- sh"
         )
+    for pair in args.env:
+        if pair.find("=") < 1:
+            raise UsageError(f"--env {pair} lacks a name or a value", "write NAME=VALUE")
     target = parse_locator(args.name)
     check_name(target.name)
     return target, command
@@ -103,8 +123,15 @@ def _streams(args: Namespace) -> list[str]:
 
 def _elsewhere(verb: str, args: Namespace, target: Locator, command: Sequence[str]) -> list[str]:
     """Return the command that repeats this one as root on the host, unless this is that one."""
-    host, user = target.host, [f"--user={args.user}"] if args.user else []
-    words = [verb, target.name, *user, *(["--no-tty"] if args.no_tty else []), "--", *command]
+    host = target.host
+    words = [
+        verb,
+        target.name,
+        *_options(args),
+        *(["--no-tty"] if args.no_tty else []),
+        "--",
+        *command,
+    ]
     if host.is_local:
         return ["sudo", *gear_command(), *words] if os.geteuid() else []
     if (host.scheme or ("https" if host.port == TLS_PORT else args.transport)) != "ssh":
