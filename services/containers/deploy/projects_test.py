@@ -48,7 +48,12 @@ def deploy(hosts, tmp_path):
         path.write_text(yaml.safe_dump(document, sort_keys=False))
         file = source.read(str(path), name=name)
         order = DeployRequest(
-            file.description, "", list(map(Host, hosts.split())), origin=file.origin, **options
+            file.description,
+            "",
+            list(map(Host, hosts.split())),
+            origin=file.origin,
+            has_chosen_name=True,
+            **options,
         )
         client.changes.clear()
         return on_hosts.deploy(client, order, client.said.append)
