@@ -293,7 +293,12 @@ volumes: {rows: }
 def test_a_project_keeps_its_data_and_address_when_names_change(system):
     services = """
 services:
-  web: {<<: *probe, container_name: wiki, command: web -, volumes: ["./log:/log", "rows:/data"]}
+  web:
+    <<: *probe
+    container_name: wiki
+    entrypoint: []
+    command: python3 /log/probe.py web -
+    volumes: ["./log:/log", "rows:/data"]
   side: {<<: *probe, command: side -}
 volumes: {rows: }
 """
