@@ -1,4 +1,9 @@
-"""Find the containers of a Compose project, so that a command can take a project or a service."""
+"""Find the containers of a Compose project, so that a command can take a project or a service.
+
+For example, in the project shop, `shop` means all of its containers, and `web` or `shop-web` means
+shop-web-1. The names come from the *records*: the JSON documents that a host stores about its
+deployments. In a record, `OneHost` marks a Compose project.
+"""
 
 from __future__ import annotations
 

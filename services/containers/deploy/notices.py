@@ -1,4 +1,11 @@
-"""What `gear deploy` says about a plan, apart from the verdicts about data."""
+"""The warnings that `gear deploy` gives about a plan, apart from those about the safety of data.
+
+Some warnings hold for as long as the file stays the same. Each of those is given only once, and the
+deployment's stored record remembers it by its `key_of`. Others concern only this run.
+
+In this module, `order` is the user's request, and `one_host` marks a Compose project. A machine's
+`level` is the version of its gear's API, so a level below 3 means an older gear.
+"""
 
 from __future__ import annotations
 

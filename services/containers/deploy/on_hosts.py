@@ -1,4 +1,22 @@
-"""Deploy to hosts: find the record, plan, check everything, and only then make the changes."""
+"""Deploy to hosts: find the record, plan, check everything, and only then make the changes.
+
+The *record* is what the hosts store about a deployment: its current and previous version, and where
+its containers and volumes are. Its *claims* are further containers that belong to it, such as those
+of a run that was killed. A run has these stages:
+
+1. Ask the hosts what they have, and give each instance a host and ports.
+2. List the steps, and let the hosts check them. A dry run ends here.
+3. Take the *lease*, which keeps other commands from changing the deployment.
+4. Build, copy and pull the images.
+5. Carry out the steps, and save the new record.
+
+For example, a file changes the images of db-1 and web-1. If web's image does not exist, stage 4
+fails, and db-1 has not been touched. If the new web-1 exits, both get their old versions back. But
+if the new db-1 can write data and is only late, it keeps running, and the error is `Slow`.
+
+In this module, `order` is the user's request, and a `key` is a machine ID. A machine's `level` is
+the version of its gear's API.
+"""
 
 from __future__ import annotations
 

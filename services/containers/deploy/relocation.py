@@ -3,6 +3,12 @@
 gear copies a volume to another host, but only the user copies data to another directory or volume.
 That is needed after a move, an edit of the file, or a deployment from another checkout. The hosts
 are asked what both places have, so shared storage and finished copies pass.
+
+For example, a file changes db's directory from /srv/a to /srv/b. The deployment's stored record
+says that db-1 has had its data in /srv/a, so both *places* are compared. If /srv/b is empty, the
+deployment is refused. If it has older or fewer files, there is a warning.
+
+In this module, `order` is the user's request, and a `step` is what happens to one container.
 """
 
 from __future__ import annotations

@@ -19,13 +19,17 @@ DEFAULT_TIMEOUT_S = 300
 
 @dataclass(frozen=True, slots=True)
 class DeployRequest:
+    """The description in a deployment file, and the options of the command."""
+
     description: Description
     file_name: str
     """The name for a new deployment whose description has none."""
     hosts: Sequence[Host] = ()
     _: KW_ONLY
     moves: Mapping[str, Host] = field(default_factory=dict)
+    """The host that `--move` names for each instance."""
     abandoned: Sequence[Host] = ()
+    """The hosts that are gone for good, and are not contacted."""
     isolate: bool = False
     rollback: bool = False
     remove: bool = False
@@ -43,7 +47,7 @@ class DeployRequest:
     overrides: frozenset[str] = frozenset()
     """The flags of `data_rules.OVERRIDES` that the user has passed."""
     warnings: Sequence[str] = ()
-    """Those about the file."""
+    """The warnings that reading the file has given."""
     rollback_command: str = ""
 
     def target(self, record: Record, installed: Collection[str] = ()) -> Description:
@@ -96,8 +100,10 @@ class DeployRequest:
 
 
 class Report(NamedTuple):
+    """What a run has done, or what a dry run would do."""
+
     deployed: Description
-    """With a locator in each instance's `on`."""
+    """The deployment, with a host's name, and not its machine ID, in each instance's `on`."""
     steps: Sequence[Mapping[str, Any]]
     warnings: Sequence[str] = ()
 
