@@ -13,7 +13,7 @@ from argparse import Namespace
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from services.containers.api.errors import Conflict, Invalid
+from services.containers.api.errors import Conflict, Invalid, NotFound
 from services.containers.cli.parser import Parser, UsageError
 from services.containers.client import Client, Locator, parse_locator, projects
 from services.containers.client.locator import TLS_PORT
@@ -56,7 +56,13 @@ def run(args: Namespace, client: Client) -> int:
     target, command = _target(args)
     if argv := _elsewhere("run", args, target, command):
         return _wait(argv)
-    container = _container(client, target)
+    try:
+        container = _container(client, target)
+    except NotFound as error:
+        hint = "if it is a service with `profiles`, deploy it, which also runs it"
+        raise NotFound(
+            error.message, hint, command="COMPOSE_PROFILES=PROFILE gear deploy"
+        ) from None
     data.require_startable(container)
     settings = replace(
         container.settings,
