@@ -79,8 +79,9 @@ def difference(
 def _is_changed(old: Node | None, new: Node) -> bool:
     if old is None or new.xattrs or (new.uid, new.gid) != (0, 0):
         return True
-    if new.kind is Kind.DIRECTORY and f"{new.path}/".startswith("var/"):
-        return True  # A machine's /var is empty, and packages expect Debian's directories there.
+    if new.kind is not Kind.FILE and f"{new.path}/".startswith("var/"):
+        # A machine's /var is empty, and packages expect Debian's directories and links there.
+        return True
     return _signature(old) != _signature(new)
 
 

@@ -31,6 +31,11 @@ def test_the_layer_has_changes_and_all_directories_of_var():
     assert "etc/shells" not in install().nodes
 
 
+def test_the_layer_has_debians_links_in_var():
+    base = tree(symlink("var/lock", "/run/lock", "base-files"))
+    assert layer.difference(base, base, RULES, ()).nodes["var/lock"].target == "/run/lock"
+
+
 def test_owners_and_accounts_are_recorded_by_name(tmp_path):
     data = replace(directory("var/lib/db", "db", 0o750), uid=123, gid=124)
     passwd, group = (
