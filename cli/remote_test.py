@@ -25,7 +25,8 @@ def test_options_reach_pants(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.setenv("STRAKE_REMOTE_TOKEN_FILE", "token")
     seen: list[str] = []
-    monkeypatch.setattr(builds, "repo_root", lambda: tmp_path)
+    for module in ("cli.builds", "cli.commands.system.build"):
+        monkeypatch.setattr(f"{module}.repo_root", lambda: tmp_path)
     monkeypatch.setattr(remote, "pants_options", lambda endpoint: (endpoint.dump(),))
     monkeypatch.setattr(
         builds.pants, "package", lambda *_, options: seen.extend(options) or BuildResult(())
