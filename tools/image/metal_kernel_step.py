@@ -4,9 +4,9 @@ Inputs: `base` (the outputs of metal_base_step), `modules.toml`, and `initrd` (i
 
 Outputs: bzImage, config, initrd and kernel.json. On arm64, bzImage is the uncompressed `Image`.
 
-The initrd is a series of cpio archives, which the kernel unpacks in turn. On x86-64, the first has
-the CPU microcode, and must not be compressed. Each further file is compressed by itself, so that a
-delta between two UKIs has only the files that changed.
+The initrd has up to two cpio archives, which the kernel unpacks in turn. On x86-64, the first has
+the CPU microcode, and must not be compressed. The second is compressed with LZ4, because a delta
+between two UKIs can open that format, and then has only the changes within the files.
 """
 
 from __future__ import annotations
@@ -15,13 +15,14 @@ import json
 import stat
 import tarfile
 from collections.abc import Iterable, Iterator, Mapping
-from pathlib import Path, PurePosixPath
+from pathlib import PurePosixPath
 
-from services.lib.proc import run
+from services.update.delta.lz4 import Lz4
 from tools.elf.tree import from_tar
 from tools.image import flavor
-from tools.image.boot import initrd
+from tools.image.boot import initrd, lz4_legacy
 from tools.image.boot.cpio import Member, directory, encode
+from tools.image.errors import ImageError
 from tools.image.metal_base_step import index_files, kernel_release, module_rules
 from tools.image.rootfs import modules
 from tools.image.rootfs.modules import FIRMWARE, MODULES
@@ -46,6 +47,8 @@ def build(step: guest.Step) -> None:
     tree = tarball.load_index(base / "base.json", base / "base.tar").tree()
     release = kernel_release(tree)
     config = content(tree, f"boot/config-{release}")
+    if b"CONFIG_RD_LZ4=y" not in config.splitlines():
+        raise ImageError(f"Linux {release} cannot unpack the initrd: it lacks CONFIG_RD_LZ4")
     (step.out / "bzImage").write_bytes(content(tree, f"boot/vmlinuz-{release}"))
     (step.out / "config").write_bytes(config)
     (step.out / "kernel.json").write_text(json.dumps({"version": release, "prebuilt": True}) + "\n")
@@ -60,7 +63,8 @@ def build(step: guest.Step) -> None:
     with (step.out / "initrd").open("wb") as out:
         if flavor.variant(step).is_x86:
             out.writelines(encode(with_parents(microcode(tree))))
-        out.writelines(_compressed(with_parents(members), step.build / "parts"))
+        plain = b"".join(encode(with_parents(members)))
+        out.write(lz4_legacy.compress(plain, Lz4(), step.jobs))
 
 
 def microcode(tree: Mapping[str, Node]) -> Iterator[Member]:
@@ -102,20 +106,6 @@ def _drivers(tree: Mapping[str, Node], release: str, step: guest.Step) -> Iterat
     for path, data in index_files(root, release, tree):
         if path.endswith((".bin", ".softdep")):
             yield Member(path, _FILE, data)
-
-
-def _compressed(members: list[Member], scratch: Path) -> Iterator[bytes]:
-    """Yield one compressed archive for all directories and links, and one for each file."""
-    files = sorted((each for each in members if stat.S_ISREG(each.mode)), key=lambda m: m.path)
-    groups = [[each for each in members if not stat.S_ISREG(each.mode)], *([f] for f in files)]
-    scratch.mkdir()
-    paths = [scratch / str(number) for number in range(len(groups))]
-    for path, group in zip(paths, groups, strict=True):
-        path.write_bytes(b"".join(encode(group)))
-    run(["zstd", "-q", "-9", "-T1", *paths])
-    for path in paths:
-        data = path.with_suffix(".zst").read_bytes()
-        yield data + bytes(-len(data) % 4)
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 import struct
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,14 +15,10 @@ from release.contents.delta.erofs import ClusterOptions
 from services.lib.disk.verity import BLOCK
 from services.update.delta.apply import KERNEL_BLOCK_SIZE, read_header, rebuild_slot, rebuild_uki
 from services.update.delta.hashtree import VerityParams
-from services.update.delta.lz4 import Lz4
+from services.update.delta.lz4 import LEGACY_LEVEL, LEGACY_MAGIC, Lz4
 from services.update.delta.source import ReleaseFiles
 from services.update.delta.uki import command_line
 from services.update.errors import IntegrityError, UpdateError
-
-_KERNEL_LEVEL = 9
-_LZ4_LEGACY_MAGIC = struct.pack("<I", 0x184C2102)
-"""Magic number of the legacy LZ4 format (`lz4 -l`), in which kernels are compressed."""
 
 
 class GenerateError(UpdateError):
@@ -62,7 +59,7 @@ def generate_delta(
         },
         "uki": {"bytes": len(uki), "sha256": hashlib.sha256(uki).hexdigest()},
         "clusters": {"level": clusters.level},
-        "kernel": {"level": _KERNEL_LEVEL},
+        "kernel": {"level": LEGACY_LEVEL},
     }
     draft = target.with_name(f".{target.name}.part")
     draft.write_bytes(encode_delta(header, parts))
@@ -118,7 +115,10 @@ def _without_tree(slot: Path, verity: VerityParams) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class _Kernel:
-    """The compressed kernel in a UKI: each LZ4 block's (offset, size) and decompressed data."""
+    """The LZ4 stream in a UKI: each block's (offset, size) and decompressed data.
+
+    It is the kernel of the default flavor, and the initrd of the metal flavor.
+    """
 
     start: int
     end: int
@@ -157,16 +157,20 @@ def _recompresses_identically(image: bytes, kernel: _Kernel, lz4: Lz4) -> bool:
     """Return whether recompressing the kernel with liblz4 reproduces the original bytes."""
     buffer = bytearray(len(image))
     for (at, compressed), piece in zip(kernel.table, kernel.pieces, strict=True):
-        written = lz4.compress(bytearray(piece), len(piece), buffer, 0, _KERNEL_LEVEL)
+        written = lz4.compress(bytearray(piece), len(piece), buffer, 0, LEGACY_LEVEL)
         if buffer[:written] != image[at : at + compressed]:
             return False
     return True
 
 
 def _kernel(image: bytes, lz4: Lz4) -> _Kernel | None:
-    start = image.find(_LZ4_LEGACY_MAGIC) + len(_LZ4_LEGACY_MAGIC)
-    if start < len(_LZ4_LEGACY_MAGIC):
-        return None
+    """Return the longest LZ4 stream. The magic number can also occur in other data by chance."""
+    starts = (magic.end() for magic in re.finditer(re.escape(LEGACY_MAGIC), image))
+    streams = [stream for start in starts if (stream := _stream_at(image, start, lz4))]
+    return max(streams, key=lambda stream: stream.end - stream.start) if streams else None
+
+
+def _stream_at(image: bytes, start: int, lz4: Lz4) -> _Kernel | None:
     table: list[tuple[int, int]] = []
     pieces: list[bytes] = []
     at, buffer = start, bytearray(KERNEL_BLOCK_SIZE)
