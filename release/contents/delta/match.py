@@ -21,10 +21,13 @@ _KEY = 8
 _STEP = 2
 _LONG = 512
 _SHORT = 32
-_MIN_EQUAL = 27
-"""Number of equal bytes, out of `_SHORT`, that are needed to continue a match."""
+_MIN_EQUAL = 30
+"""Number of equal bytes, out of `_SHORT`, that continue a match without a search for a better one.
+
+The relocation records of a kernel module resemble one another, so a lower number follows a table
+that is off by one record."""
 _SCORE_LENGTH = 128
-_MIN_GAIN = 20
+_MIN_GAIN = 12
 """Number of additional equal bytes that another offset needs to replace the current match."""
 
 
