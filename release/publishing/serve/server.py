@@ -24,6 +24,7 @@ class Server(ThreadingHTTPServer):
     """A server for the repository in `directory`. Port 0 selects a free port."""
 
     daemon_threads = True
+    request_queue_size = 64  # A machine opens eight connections at once, and the default is five.
 
     def __init__(
         self,
