@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 import struct
 from dataclasses import dataclass
@@ -18,7 +19,6 @@ SALT = bytes(range(32))
 BLOCKS = 300
 """Size of the root file system, in blocks."""
 _MIB = 1 << 20
-_SIZES = {"ESP": 1, "ROOT-A": 4, "ROOT-B": 4, "STATE": 1}
 _PE_AT = 0x80
 
 
@@ -83,7 +83,9 @@ class SmallMachine:
         (self.esp / UKI_DIR).mkdir(parents=True)
         (self.esp / UKI_DIR / f"strake_{release.version}.efi").write_bytes(release.kernel)
         self._parts, at = [], 1
-        for number, (label, size) in enumerate(_SIZES.items(), 1):
+        slot_mib = max(4, 2 * len(release.slot) // _MIB)
+        sizes = {"ESP": 1, "ROOT-A": slot_mib, "ROOT-B": slot_mib, "STATE": 1}
+        for number, (label, size) in enumerate(sizes.items(), 1):
             uuid = release.partition if label == "ROOT-A" else UUID(int=number)
             first = at * _MIB // gpt.SECTOR
             last = (at + size) * _MIB // gpt.SECTOR - 1
@@ -91,10 +93,13 @@ class SmallMachine:
             at += size
         table = gpt.Table(UUID(int=98), (at + 1) * _MIB // gpt.SECTOR, tuple(self._parts))
         start, end = gpt.encode(table)
-        self.disk.write_bytes(start.ljust((at + 1) * _MIB - len(end), b"\0") + end)
+        with self.disk.open("wb") as disk:
+            disk.write(start)
+            disk.seek((at + 1) * _MIB - len(end))
+            disk.write(end)
         for number, part in enumerate(self._parts, 1):
-            self.partition(number).write_bytes(bytes(part.bytes))
-        self.partition(2).write_bytes(release.slot.ljust(self._parts[1].bytes, b"\0"))
+            self.partition(number).write_bytes(release.slot if part.label == "ROOT-A" else b"")
+            os.truncate(self.partition(number), part.bytes)
         self._running = release.command_line
 
     def partition(self, number: int) -> Path:

@@ -15,6 +15,7 @@ The parts, from top to bottom:
     first_boot, mkosi, mkosi_launcher
                                    a first boot and a rebuild; the same with mkosi; its sandbox
     builds, boot                   build times, and the boot time, memory and size of the image
+    commands                       the time of `strakectl status` and `strakectl health`
     etcd                           the etcd server, compared with upstream etcd
 """
 

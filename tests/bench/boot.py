@@ -13,6 +13,7 @@ import statistics
 from collections.abc import Callable, Sized
 from pathlib import Path
 
+from tests.bench import commands
 from tests.harness.measurements import AS_LONG, Row
 from tests.harness.scenario.machines import reboot, wait_booted
 from tools.vm.check import BootReport, Limits, boot_check
@@ -25,6 +26,7 @@ from tools.vm.spec import Accel, Credential
 _BASE = Options(name="bench", memory=512, accel=Accel.TCG)
 IDLE_LIMIT_MIB, IDLE_TARGET_MIB = 95.0, 80.0
 SLOT_LIMIT_MB, SLOT_TARGET_MB = 170.0, 140.0
+METAL_IDLE_TARGET_MIB = 105.0
 LOGIN_RATIO_LIMIT, LOGIN_RATIO_TARGET = 1.25, 1.0
 """The time from power-on to login, as a multiple of the baseline image's."""
 MINIMUM_MEMORY = ((True, 96), (False, 128))
@@ -83,12 +85,13 @@ def rows(
         uefi.append(_boot(directory, _BASE, programs, log, f"UEFI, {progress}"))
         plain.append(_boot(directory, direct_boot, programs, log, f"direct kernel, {progress}"))
         configured.append(_boot(directory, config_boot, programs, log, f"cloud-config, {progress}"))
-    results = _boot_rows(uefi, False)
+    results = _boot_rows(uefi, False, IDLE_LIMIT_MIB, IDLE_TARGET_MIB)
     if baseline is not None:
         results += _baseline_rows(earlier, uefi)
     results += [*_boot_rows(plain, True), *_config_cost(plain, configured)]
     log("boot: no datasource")
     results.append(_search_cost(_search_log(directory, programs)))
+    results += _command_rows(directory, programs, log)
     for direct, memory in MINIMUM_MEMORY:
         options = dataclasses.replace(_BASE, direct=direct, memory=memory)
         report = _boot(directory, options, programs, log, f"{_mode(direct)}, {memory} MiB")
@@ -102,6 +105,37 @@ def rows(
     return results
 
 
+def metal_rows(
+    directory: Path,
+    programs: Programs,
+    boots: int = 3,
+    log: Callable[[str], None] = lambda _: None,
+    baseline: Path | None = None,
+) -> list[Row]:
+    """Like `rows`, for the metal flavor. It boots only with UEFI, and has no limits of its own."""
+    earlier, uefi = [], []
+    for index in range(boots):
+        progress = f"{index + 1} of {boots}"
+        if baseline is not None:
+            earlier.append(_boot(baseline, _BASE, programs, log, f"baseline image, {progress}"))
+        uefi.append(_boot(directory, _BASE, programs, log, f"UEFI, {progress}"))
+    results = _boot_rows(uefi, False, idle_target=METAL_IDLE_TARGET_MIB)
+    if baseline is not None:
+        results += _baseline_rows(earlier, uefi)
+    results += _command_rows(directory, programs, log)
+    for name, file in (("root slot", "root.slot"), ("UKI", "strake.efi")):
+        results.append(Row(name, (directory / file).stat().st_size / 1e6, "MB", note=file))
+    return results
+
+
+def _command_rows(directory: Path, programs: Programs, log: Callable[[str], None]) -> list[Row]:
+    log("boot: the status commands")
+    options = dataclasses.replace(_BASE, direct=True)
+    with launched(Image.load(directory), options, programs) as machine:
+        wait_booted(machine)
+        return commands.measure(machine)
+
+
 def _low_memory_row(report: BootReport, direct: bool, memory: int) -> Row:
     """Count the problems of a boot with little memory. None are allowed."""
     note = "; ".join(report.problems) or f"login after {report.login} s"
@@ -112,7 +146,12 @@ def _none_allowed(name: str, faults: Sized, note: str) -> Row:
     return Row(name, float(len(faults)), "", 0.0, note, decimals=0)
 
 
-def _boot_rows(reports: list[BootReport], direct: bool) -> list[Row]:
+def _boot_rows(
+    reports: list[BootReport],
+    direct: bool,
+    idle_limit: float | None = None,
+    idle_target: float | None = None,
+) -> list[Row]:
     """Summarise the time to login, the idle memory and the problems of one boot mode."""
     mode = _mode(direct)
     logins = [report.login for report in reports if report.login is not None]
@@ -123,9 +162,8 @@ def _boot_rows(reports: list[BootReport], direct: bool) -> list[Row]:
         name = f"power-on to login, {mode}"
         rows.append(Row(name, statistics.median(logins), "s", None, _spread(logins)))
     if used:
-        limit, target = (None, None) if direct else (IDLE_LIMIT_MIB, IDLE_TARGET_MIB)
         name, note = f"idle memory, {mode}", "512 MiB minus available memory"
-        rows.append(Row(name, statistics.median(used), "MiB", limit, note, target=target))
+        rows.append(Row(name, statistics.median(used), "MiB", idle_limit, note, target=idle_target))
     rows.append(_none_allowed(f"problems, {mode}", problems, "; ".join(problems)))
     return rows
 

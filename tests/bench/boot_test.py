@@ -7,13 +7,14 @@ from typing import Any
 import pytest
 
 from tests.bench import boot as bench
+from tests.bench import commands
 from tools.vm.check import BootReport
 from tools.vm.launch import Options
 from tools.vm.programs import Programs
 
 GOOD = BootReport("1", "uefi", "tcg", "10", 512, 2, login=12.0, memory_available=440.0)
 LOG = "[    1.50] preinit: looking for settings\n[    1.58] preinit: looked for settings\n"
-
+TIMES = {"python3 -c pass": [0.5, 0.25, 0.25], "strakectl status": [2.0, 1.75, 1.5]}
 
 RATIO = "power-on to login, relative to baseline"
 FAILED = dataclasses.replace(GOOD, login=None, memory_available=None, problems=("panic",))
@@ -37,6 +38,7 @@ def measured(
 
     monkeypatch.setattr(bench, "boot_check", boot)
     monkeypatch.setattr(bench, "_search_log", lambda *_: LOG)
+    monkeypatch.setattr(bench, "_command_rows", lambda *_: commands.rows(TIMES))
     (directory / "disk.raw.zst").touch()
     (directory / "root.slot").write_bytes(bytes(1_000_000))
     programs = Programs(Path("/"))
@@ -57,9 +59,26 @@ def test_all_rows_are_reported(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) 
         "idle memory added by the cloud-config": (5.0, None),
         "problems with the cloud-config": (0.0, True),
         "datasource search, none present": (80.0, None),
+        "strakectl status, beside python3 -c pass": (7.0, None),
         "problems with 96 MiB, direct kernel": (0.0, True),
         "problems with 128 MiB, UEFI": (0.0, True),
         "root slot": (1.0, True),
+    }
+
+
+def test_metal_has_a_target_of_its_own(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    report = dataclasses.replace(GOOD, memory_available=412.0)
+    monkeypatch.setattr(bench, "boot_check", lambda *_, **__: report)
+    monkeypatch.setattr(bench, "_command_rows", lambda *_: [])
+    (tmp_path / "root.slot").write_bytes(bytes(300_000))
+    (tmp_path / "strake.efi").write_bytes(bytes(100_000))
+    rows = bench.metal_rows(tmp_path, Programs(Path("/")))
+    assert {row.name: (row.measured, row.goal) for row in rows} == {
+        "power-on to login, UEFI": ("12.0 s", ""),
+        "idle memory, UEFI": ("100.0 MiB", "target 105 MiB: met"),
+        "problems, UEFI": ("0", "limit 0: met"),
+        "root slot": ("0.3 MB", ""),
+        "UKI": ("0.1 MB", ""),
     }
 
 

@@ -14,7 +14,7 @@ import re
 import shutil
 import statistics
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -24,12 +24,14 @@ from services.lib.files import remove_tree
 from tests.harness.measurements import Row
 from tools.buildsystem import pants
 from tools.debian import lock
+from tools.debian.resolve import Candidates
 from tools.reproduce import copy_tree
 
 KERNEL = "os/kernel:kernel"
 LOCK = Path("os/packages/packages.lock")
 UNITS = "os/rootfs/overlay/usr/lib/systemd/system"
 PYTHON = "services"
+_KERNEL_PACKAGE = "linux-image"
 
 
 class BenchError(StrakeError):
@@ -116,9 +118,34 @@ def revert_versions(current: lock.Lock, earlier: lock.Lock) -> lock.Lock:
     return replace(earlier, packages=packages, wanted=current.wanted).with_set_dates(current)
 
 
+def with_debians_kernel(earlier: lock.Lock, candidates: Callable[[], Candidates]) -> lock.Lock:
+    """Complete a lock from before the metal flavor with Debian's build of its kernel source.
+
+    Raises:
+        BenchError: the mirror does not have that kernel any more.
+    """
+    if any(_unversioned(package.name) == _KERNEL_PACKAGE for package in earlier.packages):
+        return earlier
+    version = next(one.version for one in earlier.packages if one.name.startswith("linux-source-"))
+    indices = candidates()
+    pattern = f"{_KERNEL_PACKAGE}-{version.rpartition('-')[0]}+deb*[0-9]-amd64"
+    kernels = (one for name in indices.expand([pattern]) for one in indices.versions_of(name))
+    kernel = next((one for one in kernels if one.fields["version"] == version), None)
+    if kernel is None:
+        raise BenchError(f"the mirror has no build of Linux {version}", "choose a later commit")
+    return replace(earlier, packages=(*earlier.packages, kernel.locked(("metal",))))
+
+
+def changed_bytes(current: lock.Lock, earlier: lock.Lock, sets: Collection[str]) -> int:
+    """Return what apt would download to update the packages of the sets from `earlier`."""
+    before = {package.sha256 for package in revert_versions(current, earlier).packages}
+    changed = (package for package in current.packages if package.sha256 not in before)
+    return sum(package.size for package in changed if not set(package.sets).isdisjoint(sets))
+
+
 def _unversioned(name: str) -> str:
     """Return a package's name without the version that Debian's kernels have in theirs."""
-    return re.sub(r"^linux-image-\d.*", "linux-image", name)
+    return re.sub(r"^linux-image-\d.*", _KERNEL_PACKAGE, name)
 
 
 def _build_into(tree: Path, image: str, target: Path, log: Callable[[str], None]) -> Path:

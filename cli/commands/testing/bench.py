@@ -7,7 +7,8 @@ import os
 import shlex
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -18,7 +19,9 @@ from cli.progress.builds import log
 from services.lib.release import flavors
 from tests.bench import builds, results
 from tests.harness.measurements import Row, table
-from tools.workspace import cache_dir, repo_root
+from tools.workspace import cache_dir, repo_root, store_dir
+
+_UPDATE_PARTS = ("size", "download")
 
 
 def _note_record(context: click.Context, _: click.Parameter, given: bool) -> None:
@@ -34,6 +37,13 @@ _record_option = click.option(
     callback=_note_record,
     help="Store the results, with the command and the host, in tests/bench/results.json.",
 )
+
+
+def _flavor_option(help_text: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    choice = click.Choice(flavors.ALL)
+    return click.option(
+        "--flavor", default=flavors.DEFAULT, show_default=True, type=choice, help=help_text
+    )
 
 
 @click.group(cls=SubcommandGroup)
@@ -66,35 +76,45 @@ def bench() -> None:
     type=CallerPath(exists=True, file_okay=False),
     help="Compare the time from power-on to login with the earlier image in this directory.",
 )
+@_flavor_option("The flavor of the image. metal is booted only with UEFI.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @_record_option
-def image(cold: bool, boots: int, skip_builds: bool, baseline: Path | None, as_json: bool) -> None:
-    """Measure build times, boot times under emulation, idle memory and image sizes.
+def image(
+    cold: bool, boots: int, skip_builds: bool, baseline: Path | None, flavor: str, as_json: bool
+) -> None:
+    """Measure build times, boot times under emulation, idle memory, sizes and strakectl's speed.
 
     \b
     ./strake bench image
     ./strake bench image --cold
+    ./strake bench image --flavor metal --skip-builds
     ./strake bench image --beside ../before/dist/os.image/strake
 
     Build and boot times depend on the host, so they have no absolute limit. With --beside, the two
     images are booted alternately, and the ratio of their times to login has a limit and a target.
     """
-    from cli.builds import IMAGE, image_dir, product_target, run_build
+    from cli.builds import image_dir, image_target, product_target, run_build
     from cli.machines import vm_programs
+    from release.contents.artifacts import DEFAULT_BRAND
     from tests.bench import boot as vm_bench
     from tools.vm import Image
 
+    is_default = flavor == flavors.DEFAULT
+    if cold and not is_default:
+        raise click.UsageError(f"--cold compiles a kernel; for {flavor}, use `bench first-boot`")
     if baseline is not None:
         Image.load(baseline)  # Reject a directory without an image before the slow builds.
     root, work = repo_root(), cache_dir() / "bench"
     rows: list[Row] = []
-    directory = image_dir(run_build(IMAGE).artifacts)
+    target = image_target(DEFAULT_BRAND, flavor)
+    directory = image_dir(run_build(target).artifacts)
     if not skip_builds:
-        rows += builds.warm(root, product_target(IMAGE), work, log)
+        rows += builds.warm(root, product_target(target), work, log)
     if cold:
-        rows += builds.cold(root, product_target(IMAGE), work, log)
-    rows += vm_bench.rows(directory, vm_programs(), boots, log, baseline)
-    _finish(rows, as_json)
+        rows += builds.cold(root, product_target(target), work, log)
+    measure = vm_bench.rows if is_default else vm_bench.metal_rows
+    rows += measure(directory, vm_programs(), boots, log, baseline)
+    _finish([_of_flavor(row, flavor) for row in rows], as_json)
 
 
 @bench.command("first-boot")
@@ -230,26 +250,30 @@ def etcd(
     help="Also measure the update from an image built with the package versions locked in COMMIT."
     " If its kernel version differs, that kernel is compiled once.",
 )
+@_flavor_option("With another flavor, measure only what --only offers.")
 @click.option(
-    "--flavor",
-    default=flavors.DEFAULT,
-    show_default=True,
-    type=click.Choice(flavors.ALL),
-    help="With another flavor, measure only the delta from the earlier image.",
+    "--only",
+    type=click.Choice(_UPDATE_PARTS),
+    help="Measure only the size of the delta from the earlier image, or only the download of that"
+    " update without a delta.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @_record_option
-def update(old: Path | None, commit: str | None, flavor: str, as_json: bool) -> None:
+def update(
+    old: Path | None, commit: str | None, flavor: str, only: str | None, as_json: bool
+) -> None:
     """Compare the download size, time and memory of an update with other delta tools.
 
     \b
     ./strake bench update
     ./strake bench update --packages-of COMMIT
+    ./strake bench update --packages-of COMMIT --flavor metal
     ./strake bench update --old ~/before/dist/os.image/strake
 
     The update target is the image of this source tree. casync, ostree, xdelta3 and zstd are given
-    the same two images. The benchmark then measures an update check, and updates two virtual
-    machines: one is idle, and the other serves etcd writes during the update.
+    the same two images. The benchmark then measures the update without a delta over a simulated
+    link with 50 ms of latency, and an update check. It also updates two virtual machines: one is
+    idle, and the other serves etcd writes during the update.
     """
     from cli.builds import image_dir, image_target, product_target, run_build
     from cli.machines import vm_programs
@@ -257,11 +281,15 @@ def update(old: Path | None, commit: str | None, flavor: str, as_json: bool) -> 
     from release.contents.artifacts import DEFAULT_BRAND
     from release.source_tree.git import WorkTree
     from tests.bench.updates import suite
-    from tools.debian import lock
+    from tools.debian import commands, lock
 
-    only_release = flavor != flavors.DEFAULT
-    if only_release and old is None and commit is None:
-        raise click.UsageError(f"--flavor {flavor} needs --old or --packages-of")
+    is_default = flavor == flavors.DEFAULT
+    parts = [only] if only else []
+    if not (parts or is_default):
+        parts = list(_UPDATE_PARTS)
+    if parts and old is None and commit is None:
+        given = "--only" if only else f"--flavor {flavor}"
+        raise click.UsageError(f"{given} needs --old or --packages-of")
     earlier: Path | lock.Lock | None = old
     if commit is not None:
         if old is not None:
@@ -274,6 +302,10 @@ def update(old: Path | None, commit: str | None, flavor: str, as_json: bool) -> 
                 command=f"git log -- {builds.LOCK}",
             )
         earlier = lock.parse(tree.read(commit, builds.LOCK), f"{commit}:{builds.LOCK}")
+        if not is_default:
+            earlier = builds.with_debians_kernel(
+                earlier, lambda: commands.open_catalogue(repo_root(), store_dir()).candidates
+            )
     target = image_target(DEFAULT_BRAND, flavor)
     new = image_dir(run_build(target).artifacts)
     brand = os.environ["STRAKE_BRAND"] if assembled_product() else DEFAULT_BRAND
@@ -282,9 +314,8 @@ def update(old: Path | None, commit: str | None, flavor: str, as_json: bool) -> 
     rows: list[Row] = []
     try:
         target = product_target(target)
-        rows += suite.rows(
-            earlier, new, target, keys, root, programs, base, log, only_release=only_release
-        )
+        measured = suite.rows(earlier, new, target, keys, root, programs, base, log, parts=parts)
+        rows += (_of_flavor(row, flavor) for row in measured)
     finally:  # If one part fails, still print the earlier results.
         if as_json:
             click.echo(json.dumps([row.as_dict() for row in rows], indent=2))
@@ -440,6 +471,11 @@ def container_build(rounds: int, files: int, as_json: bool) -> None:
     with tempfile.TemporaryDirectory(prefix="bench-", dir=cache_dir()) as work:
         rows = measure(repo_root(), Path(work), rounds, files, log)
     _finish(rows, as_json)
+
+
+def _of_flavor(row: Row, flavor: str) -> Row:
+    """Put any flavor but the default one into a row's name, by which the manual quotes it."""
+    return row if flavor == flavors.DEFAULT else replace(row, name=f"{flavor}: {row.name}")
 
 
 def _finish(rows: list[Row], as_json: bool) -> None:

@@ -9,5 +9,7 @@ The parts, from top to bottom:
                                           memory to apply a delta
     checks                                the cost of an update check against a channel with 300
                                           releases
+    without_delta, slow_link              the download of an update that has no delta; the
+                                          simulated network
     apply_probe, check_probe, etcd_probe  the processes that are measured
 """

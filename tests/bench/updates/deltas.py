@@ -29,6 +29,7 @@ from tools.workspace import repo_root, store_dir
 
 KERNEL_LIMIT = 2500.0
 KEPT_TARGET = 10.0
+PACKAGES_TARGET = 10.0
 MEMORY_LIMIT, MEMORY_TARGET = 96.0, 64.0
 TIME_LIMIT = 1.3
 ROUNDS = 11
@@ -61,9 +62,14 @@ ONE_UNIT = Change("one unit", 0.4, TIME_LIMIT)
 
 @dataclass(frozen=True, slots=True)
 class BuiltImage:
-    """The output directory of an image build, which contains root.slot and strake.efi."""
+    """The output directory of an image build. Raises BenchError if it lacks the slot or the UKI."""
 
     directory: Path
+
+    def __post_init__(self) -> None:
+        for path in (self.slot, self.uki):
+            if not path.is_file():
+                raise BenchError(f"{path} does not exist", "pass the directory of a built image")
 
     @property
     def slot(self) -> Path:
@@ -82,15 +88,9 @@ def rows(
     """Measure the delta's size, and then the time and memory needed to apply it.
 
     Raises:
-        BenchError: an image is incomplete, or the old image cannot apply deltas.
+        BenchError: the old image cannot apply deltas.
     """
-    for path in (old.slot, old.uki, new.slot, new.uki):
-        if not path.is_file():
-            raise BenchError(f"{path} does not exist", "pass the directory of a built image")
-    log("generate the delta")
-    if sandboxed.generate_delta(old, new, work / "delta") is None:
-        raise BenchError("the old image cannot apply deltas: it has no liblz4")
-    uki, slot = _sizes(work / "delta")
+    uki, slot = _generate(old, new, work / "delta", log)
     trees = [_extracted(one, work / name) for one, name in ((old, "old"), (new, "new"))]
     others = _other_tools(old, new, trees, work, log)
     limit = round(others[_OSTREE] * change.size_ratio / _KB, 1)
@@ -103,6 +103,26 @@ def rows(
         _kept(old, new),
     ]
     return [replace(row, name=f"{change.name}: {row.name}") for row in results]
+
+
+def size_rows(
+    old: BuiltImage, new: BuiltImage, packages: int | None, work: Path, log: Callable[[str], None]
+) -> list[Row]:
+    """Measure only a release's delta and the memory to apply it. Raises like `rows`.
+
+    `packages` is the size of the Debian packages that differ between the images, if it is known.
+    """
+    uki, slot = _generate(old, new, work / "delta", log)
+    results = [Row("UKI", uki / _KB, "kB"), Row("root slot", slot / _KB, "kB")]
+    if packages:
+        share, note = 100 * (uki + slot) / packages, f"{packages / 1e6:.1f} MB"
+        name = "delta, beside the changed packages"
+        results.append(Row(name, share, "%", note=note, target=PACKAGES_TARGET))
+    log("write the root slot from the delta")
+    root = _extracted(old, work / "old")
+    _, mib = _probe(root, "delta", old.slot, root, old.uki, work / "delta", work / "made")
+    results.append(Row("peak memory to apply", mib, "MiB", MEMORY_LIMIT, target=MEMORY_TARGET))
+    return [replace(row, name=f"{RELEASE.name}: {row.name}") for row in results]
 
 
 def podman(image: BuiltImage, work: Path) -> Row:
@@ -130,8 +150,13 @@ def _kept(old: BuiltImage, new: BuiltImage) -> Row:
     return Row("kept release", share, "% of a slot", target=KEPT_TARGET)
 
 
-def _sizes(delta_path: Path) -> tuple[int, int]:
-    """Return the size of the delta's UKI part and the size of the remainder, in bytes."""
+def _generate(
+    old: BuiltImage, new: BuiltImage, delta_path: Path, log: Callable[[str], None]
+) -> tuple[int, int]:
+    """Generate the delta. Return the size of its UKI part and that of the remainder, in bytes."""
+    log("generate the delta")
+    if sandboxed.generate_delta(old, new, delta_path) is None:
+        raise BenchError("the old image cannot apply deltas: it has no liblz4")
     with Reader(delta_path) as reader:
         uki = sum(reader.header["streams"][: len(STREAMS)]) if PARTS[0] == "uki" else 0
     return uki, delta_path.stat().st_size - uki

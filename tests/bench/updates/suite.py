@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from release.signing.keys import KeyDirectory
 from tests.bench import builds
-from tests.bench.updates import checks, deltas, machine
+from tests.bench.updates import checks, deltas, machine, without_delta
 from tests.bench.updates.deltas import BuiltImage
 from tests.harness.measurements import Row
-from tools.debian.lock import Lock
+from tests.harness.releases.derived import BootableRelease
+from tools.debian.lock import Lock, load
 from tools.vm import Programs
 from tools.workspace import repo_root
 
@@ -27,12 +28,13 @@ def rows(
     base: Path,
     log: Callable[[str], None],
     *,
-    only_release: bool = False,
+    parts: Collection[str] = (),
 ) -> Iterator[Row]:
     """Yield the results for the image `new`, which was built by the target `image`.
 
     `old` is the image of an earlier release, or a package lock from which such an image is built.
-    With `only_release`, only the delta from `old` is measured.
+    `parts` limits the run to the update from `old`, and to these of its measurements: `size` for
+    the delta, and `download` for the update without one.
 
     Raises:
         BenchError: an image is incomplete, or the old image cannot apply deltas.
@@ -45,18 +47,33 @@ def rows(
         with tempfile.TemporaryDirectory(prefix="update-", dir=base) as work:
             yield Path(work)
 
+    def download(change: deltas.Change, earlier: Path) -> list[Row]:
+        with part(f"{change.name} without a delta") as work:
+            releases = BootableRelease.load(earlier), BootableRelease.load(new)
+            return without_delta.rows(change.name, *releases, keys, root, work)
+
     with ExitStack() as stack:
+        packages = None
         if isinstance(old, Lock):
+            sets = ("image", BootableRelease.load(new).flavor)
+            packages = builds.changed_bytes(load(repo_root() / builds.LOCK), old, sets)
             work = stack.enter_context(part("the image with the earlier packages"))
             old = builds.with_packages_of(old, repo_root(), image, work, log)
         if old is not None:
+            images = BuiltImage(old), BuiltImage(new)
             with part(f"the update from {old}") as work:
-                yield from deltas.rows(deltas.RELEASE, BuiltImage(old), BuiltImage(new), work, log)
-        if only_release:
+                if not parts:
+                    yield from deltas.rows(deltas.RELEASE, *images, work, log)
+                elif "size" in parts:
+                    yield from deltas.size_rows(*images, packages, work, log)
+            if not parts or "download" in parts:
+                yield from download(deltas.RELEASE, old)
+        if parts:
             return
         with part("one changed unit") as work:
             changed = BuiltImage(builds.one_unit_changed(repo_root(), image, work, log))
             yield from deltas.rows(deltas.ONE_UNIT, changed, BuiltImage(new), work, log)
+            yield from download(deltas.ONE_UNIT, changed.directory)
         with part("a changed podman") as work:
             yield deltas.podman(BuiltImage(new), work)
         with part("update checks") as work:

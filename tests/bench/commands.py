@@ -1,0 +1,54 @@
+"""Measure how long `strakectl status` and `strakectl health` take on an idle machine.
+
+Their times are compared with the start of Python on the same machine, which they cannot beat.
+"""
+
+from __future__ import annotations
+
+import json
+import statistics
+from collections.abc import Mapping, Sequence
+
+from tests.harness.measurements import AS_LONG, Row
+from tools.vm import VirtualMachine
+
+RATIO_TARGET = 6.0
+ROUNDS = 9
+
+_BASELINE = "python3 -c pass"
+_COMMANDS = ("strakectl status", "strakectl health")
+_TIMEOUT_S = 600.0
+_SCRIPT = f"""\
+import json, subprocess, time
+times = {{command: [] for command in {(_BASELINE, *_COMMANDS)!r}}}
+for _ in range(1 + {ROUNDS}):
+    for command, seconds in times.items():
+        started = time.monotonic()
+        subprocess.run(command.split(), stdout=subprocess.DEVNULL, check=True)
+        seconds.append(time.monotonic() - started)
+print(json.dumps({{command: seconds[1:] for command, seconds in times.items()}}))
+"""
+"""Runs the commands in turn. The first round only fills the page cache."""
+
+
+def measure(machine: VirtualMachine) -> list[Row]:
+    """Time the commands as `core`, on a machine that has booted."""
+    output = machine.ssh("python3 -", stdin=_SCRIPT.encode(), timeout=_TIMEOUT_S)
+    return rows(json.loads(output.text))
+
+
+def rows(times: Mapping[str, Sequence[float]]) -> list[Row]:
+    """Compare the median time of each command with that of an empty Python program."""
+    medians = {command: statistics.median(seconds) for command, seconds in times.items()}
+    baseline = medians.pop(_BASELINE)
+    return [
+        Row(
+            f"{command}, beside {_BASELINE}",
+            seconds / baseline,
+            "times",
+            note=f"{seconds:.2f} s and {baseline:.2f} s, medians of {len(times[command])}",
+            target=RATIO_TARGET,
+            display=AS_LONG,
+        )
+        for command, seconds in medians.items()
+    ]
