@@ -17,7 +17,6 @@ import tarfile
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import PurePosixPath
 
-from services.update.delta.lz4 import Lz4
 from tools.elf.tree import from_tar
 from tools.image import flavor
 from tools.image.boot import initrd, lz4_legacy
@@ -64,7 +63,7 @@ def build(step: guest.Step) -> None:
         if flavor.variant(step).is_x86:
             out.writelines(encode(with_parents(microcode(tree))))
         plain = b"".join(encode(with_parents(members)))
-        out.write(lz4_legacy.compress(plain, Lz4(), step.jobs))
+        out.write(lz4_legacy.compress(plain, step.jobs))
 
 
 def microcode(tree: Mapping[str, Node]) -> Iterator[Member]:

@@ -15,10 +15,14 @@ from release.contents.delta.erofs import ClusterOptions
 from services.lib.disk.verity import BLOCK
 from services.update.delta.apply import KERNEL_BLOCK_SIZE, read_header, rebuild_slot, rebuild_uki
 from services.update.delta.hashtree import VerityParams
-from services.update.delta.lz4 import LEGACY_LEVEL, LEGACY_MAGIC, Lz4
+from services.update.delta.lz4 import Lz4
 from services.update.delta.source import ReleaseFiles
 from services.update.delta.uki import command_line
 from services.update.errors import IntegrityError, UpdateError
+
+_KERNEL_LEVEL = 9
+_LZ4_LEGACY_MAGIC = struct.pack("<I", 0x184C2102)
+"""Magic number of the legacy LZ4 format (`lz4 -l`), in which kernels are compressed."""
 
 
 class GenerateError(UpdateError):
@@ -59,7 +63,7 @@ def generate_delta(
         },
         "uki": {"bytes": len(uki), "sha256": hashlib.sha256(uki).hexdigest()},
         "clusters": {"level": clusters.level},
-        "kernel": {"level": LEGACY_LEVEL},
+        "kernel": {"level": _KERNEL_LEVEL},
     }
     draft = target.with_name(f".{target.name}.part")
     draft.write_bytes(encode_delta(header, parts))
@@ -157,7 +161,7 @@ def _recompresses_identically(image: bytes, kernel: _Kernel, lz4: Lz4) -> bool:
     """Return whether recompressing the kernel with liblz4 reproduces the original bytes."""
     buffer = bytearray(len(image))
     for (at, compressed), piece in zip(kernel.table, kernel.pieces, strict=True):
-        written = lz4.compress(bytearray(piece), len(piece), buffer, 0, LEGACY_LEVEL)
+        written = lz4.compress(bytearray(piece), len(piece), buffer, 0, _KERNEL_LEVEL)
         if buffer[:written] != image[at : at + compressed]:
             return False
     return True
@@ -165,7 +169,7 @@ def _recompresses_identically(image: bytes, kernel: _Kernel, lz4: Lz4) -> bool:
 
 def _kernel(image: bytes, lz4: Lz4) -> _Kernel | None:
     """Return the longest LZ4 stream. The magic number can also occur in other data by chance."""
-    starts = (magic.end() for magic in re.finditer(re.escape(LEGACY_MAGIC), image))
+    starts = (magic.end() for magic in re.finditer(re.escape(_LZ4_LEGACY_MAGIC), image))
     streams = [stream for start in starts if (stream := _stream_at(image, start, lz4))]
     return max(streams, key=lambda stream: stream.end - stream.start) if streams else None
 

@@ -24,9 +24,10 @@ from services.update.delta import (
     slot_writer,
     wire,
 )
-from services.update.delta.lz4 import LEGACY_MAGIC, Lz4
+from services.update.delta.lz4 import Lz4
 from services.update.delta.wire import PREAMBLE, VERSION
 from services.update.errors import IntegrityError, UnsupportedError, UpdateError
+from tests.harness.programs import package_tree
 from tools.image.boot import lz4_legacy
 
 SMALL = ClusterOptions(lookahead=1 << 16, segment=1 << 17)
@@ -497,12 +498,13 @@ def test_delta_that_fails_verification_is_not_written(tmp_path: Path) -> None:
 
 def test_initrd_behind_data_that_has_the_magic_number(tmp_path: Path) -> None:
     """In the metal flavor, a kernel in another format and the microcode precede the LZ4 stream."""
-    other_data = LEGACY_MAGIC + random.Random(6).randbytes(100_000)
+    (library,) = package_tree("mkimage").glob(f"usr/lib/*/{lz4_legacy.LIBRARY}")
+    other_data = bytes.fromhex("02214c18") + random.Random(6).randbytes(100_000)
     releases = []
     for name, initrd in (("one", KERNEL), ("other", recompiled(KERNEL))):
         made = release(tmp_path / name, FILES, b"", SMALL)
         with made.uki.open("ab") as uki:
-            uki.write(other_data + lz4_legacy.compress(initrd, lz4()) + b"signature")
+            uki.write(other_data + lz4_legacy.compress(initrd, library=str(library)) + b"signature")
         releases.append(made)
     one, other = releases
     generate_delta(one, other, tmp_path / "delta", lz4(), SMALL)

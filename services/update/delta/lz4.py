@@ -16,9 +16,6 @@ from pathlib import Path
 from services.update.errors import UnsupportedError
 
 LIBRARY = "liblz4.so.1"
-LEGACY_MAGIC = bytes.fromhex("02214c18")
-"""The start of the legacy LZ4 format (`lz4 -l`), in which a kernel or an initrd is compressed."""
-LEGACY_LEVEL = 9
 _NEEDED = "libxxhash.so.0"
 """A dependency of liblz4. It is preloaded so that both come from the same release."""
 _LIBRARIES = ("usr/lib/x86_64-linux-gnu", "usr/lib/aarch64-linux-gnu", "usr/lib", "lib")

@@ -1,30 +1,33 @@
 """Writer for LZ4's legacy format (`lz4 -l -9`), in which the kernel reads an initrd.
 
-The update agent can open one such stream in a UKI, patch what is in it, and compress it again. So
-this uses the agent's own binding of liblz4, with its block size and the level that deltas state.
+The update agent can open one such stream in a UKI, patch what is in it, and compress it again. That
+needs this level and block size; see docs/reference/update-format.md.
 """
 
 from __future__ import annotations
 
+import ctypes
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from services.update.delta.apply import KERNEL_BLOCK_SIZE
-from services.update.delta.lz4 import LEGACY_LEVEL, LEGACY_MAGIC, Lz4
+LIBRARY = "liblz4.so.1"
 
+_MAGIC = bytes.fromhex("02214c18")
+_LEVEL = 9
+_BLOCK_SIZE = 8 << 20
 _END = bytes(4)
 """The format has no end mark. The kernel stops at a size of zero, and reads the next archive."""
 
 
-def compress(data: bytes, lz4: Lz4, jobs: int = 1) -> bytes:
+def compress(data: bytes, jobs: int = 1, library: str = LIBRARY) -> bytes:
     """Return the stream, padded so that another archive can follow it."""
-    pieces = (data[at : at + KERNEL_BLOCK_SIZE] for at in range(0, len(data), KERNEL_BLOCK_SIZE))
+    pieces = (data[at : at + _BLOCK_SIZE] for at in range(0, len(data), _BLOCK_SIZE))
     with ThreadPoolExecutor(jobs) as pool:
-        stream = b"".join([LEGACY_MAGIC, *pool.map(partial(_block, lz4), pieces), _END])
+        stream = b"".join([_MAGIC, *pool.map(partial(_block, ctypes.CDLL(library)), pieces), _END])
     return stream + bytes(-len(stream) % 4)
 
 
-def _block(lz4: Lz4, piece: bytes) -> bytes:
-    buffer = bytearray(2 * KERNEL_BLOCK_SIZE)
-    size = lz4.compress(bytearray(piece), len(piece), buffer, 0, LEGACY_LEVEL)
-    return size.to_bytes(4, "little") + buffer[:size]
+def _block(lz4: ctypes.CDLL, piece: bytes) -> bytes:
+    buffer = ctypes.create_string_buffer(lz4.LZ4_compressBound(len(piece)))
+    size: int = lz4.LZ4_compress_HC(piece, buffer, len(piece), len(buffer), _LEVEL)
+    return size.to_bytes(4, "little") + buffer.raw[:size]
