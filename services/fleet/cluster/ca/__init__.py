@@ -17,7 +17,7 @@ The parts, from top to bottom:
     credentials              obtains a machine's certificates
     signing, own_ca          the child process that signs; derives the CA from the owner's
     certificates             stores the certificates of a member
-    joining, proof           the client of `admission`; identifying the holder of a key
+    joining, proof           the client of `admission`; shows that a client has its private key
     member_health            finds the members that are out of etcd
     directory                keeps a member's copy of the records current
     seed                     the secret file with which a machine joins
@@ -25,10 +25,7 @@ The parts, from top to bottom:
     etcd_auth, etcd_members  change etcd's users, roles and members
     permissions              what a worker may do in etcd
     signer, certificate      run `signing`; read the few fields of a certificate that fleetd needs
-    issuer                   signs, and `own_ca` derives the CA from the owner's. fleetd does not
-                             import them, because they need `cryptography`: `signer` runs `signing`
-                             as a child process, and `certificate` reads the few fields that it
-                             needs itself
+    issuer                   the CA, and the certificates that it signs
     wire                     numbers and times in the JSON of the routes
     token                    join tokens: one string with everything that a machine needs to join a
                              cluster

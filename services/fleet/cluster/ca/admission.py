@@ -1,5 +1,15 @@
 """The routes that need no certificate: machines join, and machines and people renew.
 
+A machine joins with a token, and sends its public key and its *proof*: a secret that it derives
+from its private key. The cluster stores the key and the proof's hash in an `Enrollment`. From then
+on, the proof alone gets a new certificate for that key, even if the last one has expired.
+
+A join also depends on these keys in etcd:
+
+    machines/ID           the machine's registration in fleet, which exists while it is up
+    changed/ID            its overrides: the metadata that its token or an administrator has set
+    cluster/bound-groups  if it exists, only the overrides select a worker's group configs
+
 A stranger's request costs a hash comparison and, at a limited rate, one read from etcd. Nothing is
 signed or written before the secret has been checked.
 """
@@ -10,7 +20,7 @@ import asyncio
 import logging
 import re
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from contextlib import suppress
 from dataclasses import replace
 
@@ -21,7 +31,7 @@ from services.fleet.cluster.ca.directory import RateLimit
 from services.fleet.cluster.ca.joining import NOT_ENROLLED, REVOKED
 from services.fleet.cluster.ca.member import Member
 from services.fleet.cluster.ca.records import MEMBER, WORKER, Enrollment, JoinToken, State, Trust
-from services.fleet.registry import changes
+from services.fleet.registry import Change, changes
 from services.fleet.registry.gateway import GatewayStore
 from services.lib.machine.identity import MACHINE_PREFIX
 from services.lib.text.controls import drop_unprintable
@@ -39,6 +49,7 @@ _FIELDS = {
 }
 _CLUSTER_KEYS = (records.ROTATION, records.TRUST, records.BOUND_GROUPS)
 _CONFIG_KEYS = ("config/target/", "config/status/")
+"""With a machine ID, the keys of the group config that the machine is to run, and of its status."""
 _NEW_TOKEN = "create another with `fleetctl token create`"
 
 
@@ -69,86 +80,91 @@ class Admissions:
             raise
 
     async def _join(self, fields: Json, address: str) -> HttpResponse:
+        """Check the token, sign a worker's certificate, and store its enrollment."""
         token_id, secret, machine_id, public_key, proof = (
-            _field(fields, each) for each in ("token", "secret", "machineID", "publicKey", "proof")
+            _field(fields, name) for name in ("token", "secret", "machineID", "publicKey", "proof")
         )
         member, name = self._member, MACHINE_PREFIX + machine_id
-        key, token_key = records.MACHINES + machine_id, records.TOKENS + token_id
-        live, overrides = f"machines/{machine_id}", f"changed/{machine_id}"
-        keys = (key, token_key, live, overrides, *_CLUSTER_KEYS)
-        known = self._directory.state
-        if not (_token(known, token_id, secret) or _holder(known, name, proof)):
+        keys = (
+            records.MACHINES + machine_id,
+            records.TOKENS + token_id,
+            f"machines/{machine_id}",
+            f"changed/{machine_id}",
+            *_CLUSTER_KEYS,
+        )
+        cached = self._directory.state
+        if not (_token(cached, token_id, secret) or _enrollment(cached, name, proof)):
             self._directory.limit_lookups()
         state = await records.read(member.store, *keys)
-        if (old := _holder(state, name, proof)) and old.token == token_id and not old.revoked:
-            return await self._renew(name, proof, address)  # The first answer was lost.
+        existing = _enrollment(state, name, proof)
+        if existing and existing.token == token_id and not existing.revoked:
+            return await self._renew(name, proof, address)  # The first response was lost.
         check_join(state, machine_id, token_id, secret, proof, time.time(), address)
-        hostname = drop_unprintable(str(fields.get("hostname", ""))[:253])
-        new = Enrollment(WORKER, public_key, token.hash_secret(proof), token=token_id)
-        new = replace(new, hostname=hostname, address=address)
-        issued, new = await member.issue(name, new, member.identity.certificate_lifetime)
+
+        applicant = Enrollment(
+            WORKER,
+            public_key,
+            token.hash_secret(proof),
+            token=token_id,
+            hostname=drop_unprintable(str(fields.get("hostname", ""))[:253]),
+            address=address,
+        )
+        issued, applicant = await member.issue(name, applicant, self._machine_lifetime)
         async with self._committing:
-            async for state in member.attempts(*keys):
-                used = check_join(state, machine_id, token_id, secret, proof, time.time(), address)
-                new, old = replace(new, metadata=used.metadata), state.enrollment(name)
-                values = {key: new, token_key: replace(used, used=used.used + 1)}
-                change = state.change(values, live, overrides, records.ROTATION)
-                stored = state.others.get(overrides)
-                earlier = old.metadata if old else {}
-                if old and old.proof != new.proof and state.has(records.BOUND_GROUPS):
-                    # Anybody with a token can take an ID, so its groups do not come with it.
-                    earlier = changes.load(stored).get("metadata", {}) if stored else {}
-                    configs = (prefix + machine_id for prefix in _CONFIG_KEYS)
-                    change = replace(change, deletes=(*change.deletes, *configs))
-                if used.metadata or earlier:
-                    value = _overrides(stored, earlier, used.metadata)
-                    change = replace(change, puts=(*change.puts, (overrides, value)))
+            async for state in member.attempts(*keys):  # Each attempt reads the keys again.
+                join_token = check_join(
+                    state, machine_id, token_id, secret, proof, time.time(), address
+                )
+                enrollment = replace(applicant, metadata=join_token.metadata)
+                change, lost_keys = _plan_join(state, machine_id, enrollment, join_token)
                 if await records.commit(member.store, change):
                     break
         await member.update_etcd_user(name)
-        if old and (lost := earlier.keys() - used.metadata.keys() - old.metadata.keys()):
+        if lost_keys:
             message = (
                 "machine %s has a new key, so `fleetctl metadata set` must set these again: %s"
             )
-            log.warning(message, machine_id, ", ".join(sorted(lost)))
+            log.warning(message, machine_id, ", ".join(lost_keys))
         log.info("machine %s (%s) has joined with the token %s", machine_id, address, token_id)
-        return await self._answer(issued, state.trust, new)
+        return await self._answer(issued, state.trust, enrollment)
 
     async def renew(self, request: Request) -> HttpResponse:
         fields = request.json()
         name, proof = _field(fields, "name"), _field(fields, "proof")
-        if not _holder(self._directory.state, name, proof):
+        if not _enrollment(self._directory.state, name, proof):
             self._directory.limit_lookups()
-        return await self._renew(name, proof, request.caller.address, fields.get("issue") is True)
+        issue = fields.get("issue") is True
+        return await self._renew(name, proof, request.caller.address, issue=issue)
 
     async def _renew(self, name: str, proof: str, address: str, issue: bool = True) -> HttpResponse:
+        """Sign and record a new certificate. Without `issue`, only check the client's access."""
         member, key = self._member, records.enrollment_key(name)
         async for state in member.attempts(key or records.TRUST, records.TRUST):
             now, issued = time.time(), ""
-            holder = check_renewal(state, name, proof, now)
+            enrollment = check_renewal(state, name, proof, now)
             if not issue:
                 break
-            if holder.role == MEMBER:
+            if enrollment.role == MEMBER:
                 raise RequestError(400, "a member issues its own certificates")
-            if holder.role == WORKER:
-                holder, lifetime = replace(holder, address=address), self._machine_lifetime
+            if enrollment.role == WORKER:
+                enrollment, lifetime = replace(enrollment, address=address), self._machine_lifetime
             else:
-                lifetime = user_lifetime(holder, now)
-            issued, holder = await member.issue(name, holder, lifetime)
-            if await records.commit(member.store, state.change({key: holder})):
+                lifetime = user_lifetime(enrollment, now)
+            issued, enrollment = await member.issue(name, enrollment, lifetime)
+            if await records.commit(member.store, state.change({key: enrollment})):
                 break
         await member.update_etcd_user(name)
-        return await self._answer(issued, state.trust, holder)
+        return await self._answer(issued, state.trust, enrollment)
 
     @property
     def _machine_lifetime(self) -> float:
         return self._member.identity.certificate_lifetime
 
-    async def _answer(self, issued: str, trust: Trust, holder: Enrollment) -> HttpResponse:
+    async def _answer(self, issued: str, trust: Trust, enrollment: Enrollment) -> HttpResponse:
         settings = {
             "name": self._member.identity.name,
             "certificate_lifetime": self._machine_lifetime,
-            "metadata": holder.metadata,
+            "metadata": enrollment.metadata,
             "network": await has_network(self._member),
         }
         fields = {"certificate": issued, "trust": trust.to_json(), "settings": settings}
@@ -160,48 +176,83 @@ async def has_network(member: Member) -> bool:
     return bool(await GatewayStore(member.etcd, "").get([NETWORK_CONFIG]))
 
 
-def user_lifetime(holder: Enrollment, now: float) -> float:
+def user_lifetime(enrollment: Enrollment, now: float) -> float:
     """Return the lifetime of a person's next certificate."""
-    return min(records.USER_LIFETIME_S, holder.until - now if holder.until else float("inf"))
+    return min(
+        records.USER_LIFETIME_S, enrollment.until - now if enrollment.until else float("inf")
+    )
 
 
 def check_join(
     state: State, machine_id: str, token_id: str, secret: str, proof: str, now: float, address: str
 ) -> JoinToken:
     """Return the token if it admits the machine. Raises RequestError."""
-    found, old = _token(state, token_id, secret), state.machines.get(machine_id)
+    join_token, previous = _token(state, token_id, secret), state.machines.get(machine_id)
     if not state.trust.bundle:
         raise RequestError(503, "the cluster is starting")
-    if found is None or state.rotation:
+    if join_token is None or state.rotation:
         raise RequestError(
             NOT_ENROLLED, "the join token is unknown or has been revoked", _NEW_TOKEN
         )
-    if problem := found.problem(now):
+    if problem := join_token.problem(now):
         verb = "has" if problem == "expired" else "is"
         raise RequestError(NOT_ENROLLED, f"the join token {verb} {problem}", _NEW_TOKEN)
-    if old is None:
-        return found
-    if old.revoked:
-        if found.created <= old.revoked:
+    if previous is None:
+        return join_token
+    if previous.revoked:
+        if join_token.created <= previous.revoked:
             hint = "only a token that was created after the eviction admits it again"
             raise RequestError(REVOKED, "this machine has been evicted", hint)
-        if not old.cleared or (old.role == MEMBER and old.issuer in state.trust.cas):
+        has_trusted_ca_key = previous.role == MEMBER and previous.issuer in state.trust.cas
+        if not previous.cleared or has_trusted_ca_key:
             raise RequestError(409, "the eviction of this machine has not finished", "try again")
-    elif old.role == MEMBER:
+    elif previous.role == MEMBER:
         hint = "give this machine its own /etc/machine-id, or evict that member"
         raise RequestError(NOT_ENROLLED, "this machine's ID belongs to a member", hint)
-    elif state.has(f"machines/{machine_id}") and not token.matches(proof, old.proof):
+    elif state.has(f"machines/{machine_id}") and not token.matches(proof, previous.proof):
         if not _is_awaited(state.others.get(f"machines/{machine_id}", b"")):
             hint = "after a reset, this ends within a minute; a clone needs its own /etc/machine-id"
             raise RequestError(409, "a running machine has this machine's ID", hint)
-        if address != old.address:
-            message = f"since a restore, the cluster waits for this machine's ID at {old.address}"
+        if address != previous.address:
+            message = (
+                f"since a restore, the cluster waits for this machine's ID at {previous.address}"
+            )
             hint = f"run `fleetctl evict --keep-token {machine_id[:8]}`, and use a new token"
             raise RequestError(409, message, hint)
-    return found
+    return join_token
+
+
+def _plan_join(
+    state: State, machine_id: str, enrollment: Enrollment, join_token: JoinToken
+) -> tuple[Change, list[str]]:
+    """Return a join's transaction, and the metadata keys of an administrator that it drops.
+
+    The transaction stores the enrollment, counts a use of the token, and puts the token's metadata
+    into the machine's overrides, in place of that of the token with which it joined before.
+    """
+    overrides_key = f"changed/{machine_id}"
+    values = {
+        records.MACHINES + machine_id: enrollment,
+        records.TOKENS + enrollment.token: replace(join_token, used=join_token.used + 1),
+    }
+    change = state.change(values, f"machines/{machine_id}", overrides_key, records.ROTATION)
+    overrides, previous = state.others.get(overrides_key), state.machines.get(machine_id)
+    from_previous_token = set(previous.metadata if previous else ())
+    dropped_keys = from_previous_token
+    has_new_key = previous is not None and previous.proof != enrollment.proof
+    if has_new_key and state.has(records.BOUND_GROUPS):
+        # Anybody with a token can take over an ID, so none of its overrides and configs stay.
+        dropped_keys = set(changes.load(overrides).get("metadata", {}) if overrides else ())
+        configs = (prefix + machine_id for prefix in _CONFIG_KEYS)
+        change = replace(change, deletes=(*change.deletes, *configs))
+    if join_token.metadata or dropped_keys:
+        value = _edit_overrides(overrides, drop=dropped_keys, add=join_token.metadata)
+        change = replace(change, puts=(*change.puts, (overrides_key, value)))
+    return change, sorted(dropped_keys - from_previous_token - set(join_token.metadata))
 
 
 def _is_awaited(registration: bytes) -> bool:
+    """Return whether a registration is only a placeholder that a restore keeps for a worker."""
     with suppress(ValueError):
         return changes.load(registration).get(records.AWAITED) is True
     return False
@@ -209,40 +260,42 @@ def _is_awaited(registration: bytes) -> bool:
 
 def check_renewal(state: State, name: str, proof: str, now: float) -> Enrollment:
     """Return the enrollment of a client that may have a new certificate. Raises RequestError."""
-    holder, is_machine = _holder(state, name, proof), name.startswith(MACHINE_PREFIX)
+    enrollment, is_machine = _enrollment(state, name, proof), name.startswith(MACHINE_PREFIX)
     if not state.trust.bundle:
         raise RequestError(503, "the cluster is starting")
     if is_machine:
         hint = "join again with a new token and `fleetctl join`"
     else:
         hint = "get new credentials with `sudo fleetctl user add NAME` on a member"
-    if holder is None:
+    if enrollment is None:
         raise RequestError(NOT_ENROLLED, f"the cluster does not know this key of {name}", hint)
-    if holder.revoked:
-        if holder.role == MEMBER:
+    if enrollment.revoked:
+        if enrollment.role == MEMBER:
             hint = "to use it again, reinstall it with a new machine ID and a current config"
         message = "this machine has been evicted" if is_machine else f"{name} has been revoked"
         raise RequestError(REVOKED, message, hint)
-    if not is_machine and holder.expires <= now:
+    if not is_machine and enrollment.expires <= now:
         raise RequestError(NOT_ENROLLED, f"the certificate of {name} has expired", hint)
-    return holder
+    return enrollment
 
 
 def _token(state: State, token_id: str, secret: str) -> JoinToken | None:
+    """Return the token with this ID, if the secret is right."""
     found = state.tokens.get(token_id)
     return found if token.matches(secret, found.hash if found else "") else None
 
 
-def _holder(state: State, name: str, proof: str) -> Enrollment | None:
+def _enrollment(state: State, name: str, proof: str) -> Enrollment | None:
+    """Return the enrollment for a common name, if the proof is right."""
     found = state.enrollment(name)
     return found if token.matches(proof, found.proof if found else "") else None
 
 
-def _overrides(stored: bytes | None, old: Mapping[str, str], new: Mapping[str, str]) -> bytes:
-    """Replace an earlier token's metadata in a machine's overrides, which it cannot write."""
+def _edit_overrides(stored: bytes | None, *, drop: Set[str], add: Mapping[str, str]) -> bytes:
+    """Return a machine's stored overrides, with some metadata keys dropped and others added."""
     fields = changes.load(stored) if stored else {}
-    kept = {key: value for key, value in fields.get("metadata", {}).items() if key not in old}
-    return changes.dump(fields | {"metadata": {**kept, **new}})
+    kept = {key: value for key, value in fields.get("metadata", {}).items() if key not in drop}
+    return changes.dump(fields | {"metadata": {**kept, **add}})
 
 
 def _field(fields: Json, name: str) -> str:

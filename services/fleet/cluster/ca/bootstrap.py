@@ -1,6 +1,10 @@
 """What each member does in etcd when fleetd starts. Any number of members may do it at once.
 
 It runs with the member's `root` certificate, because the member's own etcd user may not exist yet.
+
+The *seed* is the secret file from which the member was set up. Its `Bootstrap` part has the
+cluster's first join token, grants, container network and administrator. `Trust` is the record in
+etcd with the cluster's CAs and its members' addresses.
 """
 
 from __future__ import annotations
@@ -45,8 +49,8 @@ async def run(member: Member) -> None:
 
 async def update_workers(member: Member) -> None:
     """Give the workers the permissions that this release has added. Raises StoreError."""
-    for machine_id, holder in (await records.read(member.store)).machines.items():
-        if holder.role == WORKER and not holder.revoked:
+    for machine_id, enrollment in (await records.read(member.store)).machines.items():
+        if enrollment.role == WORKER and not enrollment.revoked:
             await member.update_etcd_user(MACHINE_PREFIX + machine_id)
 
 
@@ -54,13 +58,15 @@ async def _store_trust(member: Member) -> None:
     """Store this member's CA, if etcd is new or was restored from before a rotation."""
     paths = member.identity.paths
     authority = token.fingerprints(paths.authority.read_text())
-    own, certificate = next(iter(authority.items()))
+    fingerprint, certificate = next(iter(authority.items()))
     async for state in member.attempts(records.TRUST):
-        old = state.trust
-        if own in (*old.cas, *old.retired):
+        stored = state.trust
+        if fingerprint in (*stored.cas, *stored.retired):
             return
         members = tuple((await etcd_members.addresses(member.etcd)).values())
-        trust = Trust(certificate, own, members, (*old.retired, *old.cas), old.succession)
+        trust = Trust(
+            certificate, fingerprint, members, (*stored.retired, *stored.cas), stored.succession
+        )
         change = state.change({records.TRUST: trust})
         if await records.commit(member.store, replace(change, deletes=(records.ROTATION,))):
             return
@@ -83,7 +89,8 @@ async def _store_seed(member: Member, seed: Bootstrap) -> None:
         else:
             await grants.add(member.auth, prefix)
     values: dict[str, Record] = {records.BOOTSTRAPPED: Record()}
-    # A cluster that was open before has workers whose own metadata selects their configs.
+    # With BOUND_GROUPS, the metadata that a worker reports about itself selects no group configs.
+    # A cluster that ran without TLS before has workers that depend on it, so it gets no such key.
     was_open = SECURING.exists() or (await member.store.read("config/groups/"))[0]
     if seed.bound_groups and not was_open:
         values[records.BOUND_GROUPS] = Record()
@@ -100,8 +107,9 @@ async def _store_seed(member: Member, seed: Bootstrap) -> None:
 
 
 async def _register(member: Member) -> None:
+    """Store this machine's enrollment as a member, and make its etcd user root."""
     key, name = records.MACHINES + member.machine_id, MACHINE_PREFIX + member.machine_id
-    own = Enrollment(
+    enrollment = Enrollment(
         MEMBER,
         proof=proof.digest(member.identity.paths.key.read_bytes()),
         hostname=socket.gethostname(),
@@ -109,18 +117,21 @@ async def _register(member: Member) -> None:
         etcd_id=await etcd_members.own_id(member.etcd),
     )
     async for state in member.attempts(key, records.TRUST):
-        old = state.enrollment(name)
-        if old and old.has_valid_certificate(state.trust, time.time()):
-            _check_successor(old, own)
-        if old == own or await records.commit(member.store, state.change({key: own})):
+        previous = state.enrollment(name)
+        if previous and previous.has_valid_certificate(state.trust, time.time()):
+            _check_id_is_free(previous, enrollment)
+        if previous == enrollment or await records.commit(
+            member.store, state.change({key: enrollment})
+        ):
             break
     await member.update_etcd_user(name)
 
 
-def _check_successor(old: Enrollment, new: Enrollment) -> None:
+def _check_id_is_free(previous: Enrollment, enrollment: Enrollment) -> None:
     """Refuse to make an etcd user root while somebody else may have a certificate for it."""
-    if old.revoked or (old.role == WORKER and old.proof != new.proof):
+    if previous.revoked or (previous.role == WORKER and previous.proof != enrollment.proof):
+        article = "an evicted" if previous.revoked else "a"
         raise BootstrapError(
-            f"this machine's ID belongs to {'an evicted' if old.revoked else 'a'} {old.role} whose"
+            f"this machine's ID belongs to {article} {previous.role} whose"
             " certificate is still valid: reinstall the machine with a new /etc/machine-id"
         )

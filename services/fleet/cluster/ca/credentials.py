@@ -1,4 +1,7 @@
-"""How a running machine obtains certificates: from a member, or on a member from its own CA."""
+"""How a running machine obtains certificates: from a member, or on a member from its own CA.
+
+The *seed* is the secret file from the machine's config. A worker's seed is a join token.
+"""
 
 from __future__ import annotations
 
@@ -35,11 +38,14 @@ class Credentials:
         self.machine_id, self.paths = machine_id, paths
         self._signer, self._seeds, self._dial = signer, seeds, dial
         self._refused: Token | None = None
+        """The seed's token, once the cluster has refused it for good. It is not tried again."""
 
     async def issue_own(self) -> None:
+        """On a member, sign and store its own certificates."""
         await self._signer.call("issue_own", str(self.paths.directory), self.machine_id)
 
     async def adopt(self, sealed: str) -> None:
+        """On a member, switch to the new CA of a rotation. `sealed` has its encrypted key."""
         await self._signer.call("adopt", str(self.paths.directory), sealed)
 
     async def ask(self, own: Identity, issue: bool) -> Admission:
@@ -62,6 +68,7 @@ class Credentials:
             raise
 
     async def _join_again(self, members: list[str], key: bytes) -> Admission | None:
+        """Join with the seed's token. Return None if there is none, or if that fails."""
         found = seed.load(self._seeds)
         if not isinstance(found, Token) or found == self._refused:
             return None
@@ -80,6 +87,10 @@ class Credentials:
         return admission
 
     def _successor(self, loop: asyncio.AbstractEventLoop, bundle: str, succession: str) -> str:
+        """Return the later CAs to which signatures lead from a CA in the trusted `bundle`.
+
+        A machine that has missed a rotation needs them. The thread of `joining.renew` calls this.
+        """
         call = self._signer.call("successor", bundle, succession)
         return str(asyncio.run_coroutine_threadsafe(call, loop).result())
 

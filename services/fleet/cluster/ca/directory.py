@@ -1,4 +1,8 @@
-"""A member's copy of the cluster's records, which decides who may use its API."""
+"""A member's copy of the cluster's records, which decides who may use its API.
+
+The records are the join tokens, the CAs, and an enrollment for each machine and person, which has
+its role and tells whether it has been revoked.
+"""
 
 from __future__ import annotations
 
@@ -60,9 +64,11 @@ class Directory:
         self._changed(access=True)
         async for items in self._store.watch(records.PREFIX, revision + 1):
             self.state.apply(items)
-            self._changed(any(i.key.startswith((records.MACHINES, records.USERS)) for i in items))
+            enrollments = records.MACHINES, records.USERS
+            self._changed(access=any(item.key.startswith(enrollments) for item in items))
 
     def _changed(self, access: bool) -> None:
+        """Wake the waiters. `access` says that somebody's role may have changed."""
         event, self.next_change = self.next_change, asyncio.Event()
         event.set()
         if access:

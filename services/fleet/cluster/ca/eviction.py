@@ -2,6 +2,9 @@
 
 The route takes away the machine's access, and leaves a record that keeps it out. The leader then
 removes what the machine had in etcd, and rotates the CA if it was a member; see `leader`.
+
+That record is the machine's `Enrollment`, with the time of the eviction in `revoked`. In each
+function, the argument `member` is the machine that carries the eviction out.
 """
 
 from __future__ import annotations
@@ -34,36 +37,42 @@ _MAX_LEASE_S = 600.0
 
 async def evict(member: Member, request: Request) -> HttpResponse:
     """The route that evicts a machine. Repeating it does no harm."""
-    return await carry_out(member, request, request.json().get("keepToken") is True)
+    return await carry_out(member, request, keep_token=request.json().get("keepToken") is True)
 
 
 async def carry_out(member: Member, request: Request, keep_token: bool) -> HttpResponse:
-    """Evict the machine that a request names."""
+    """Evict the machine that a request names, and unless `keep_token`, revoke its join token."""
     machine_id, key = request.name, records.MACHINES + request.name
-    holder = (await records.read(member.store, key)).machines.get(machine_id)
-    if holder is None:
+    enrollment = (await records.read(member.store, key)).machines.get(machine_id)
+    if enrollment is None:
         raise RequestError(404, "no machine has this ID", "see `fleetctl list-certificates`")
-    if holder.role == MEMBER:
-        await remove_from_etcd(member, machine_id, holder.etcd_id)
+    if enrollment.role == MEMBER:
+        await remove_from_etcd(member, machine_id, enrollment.etcd_id)
     # This works even if etcd is full, perhaps because of this machine.
     await member.auth.remove(MACHINE_PREFIX + machine_id)
     async for state in member.attempts():
-        holder, revoked = state.machines.get(machine_id, holder), list[str]()
-        values: dict[str, Record | None] = {}
-        if not holder.revoked:
-            holder = replace(holder, revoked=time.time())
-            if holder.role == MEMBER:
-                newest = state.rotation.ca if state.rotation else state.trust.issuer
-                holder, revoked = replace(holder, issuer=newest), sorted(state.tokens)
-        if holder.token in state.tokens and not keep_token:
-            values[records.TOKENS + holder.token], revoked = None, [holder.token]
-        if await records.commit(member.store, state.change({key: holder, **values}, records.TRUST)):
+        enrollment = state.machines.get(machine_id, enrollment)
+        revoked_tokens: list[str] = []
+        deletions: dict[str, Record | None] = {}
+        if not enrollment.revoked:
+            enrollment = replace(enrollment, revoked=time.time())
+            if enrollment.role == MEMBER:
+                # Record the last CA whose key it may have. The leader then rotates that CA, which
+                # revokes all tokens.
+                newest_ca = state.rotation.ca if state.rotation else state.trust.issuer
+                enrollment = replace(enrollment, issuer=newest_ca)
+                revoked_tokens = sorted(state.tokens)
+        if enrollment.token in state.tokens and not keep_token:
+            deletions[records.TOKENS + enrollment.token] = None
+            revoked_tokens = [enrollment.token]
+        change = state.change({key: enrollment, **deletions}, records.TRUST)
+        if await records.commit(member.store, change):
             break
     await member.update_etcd_user(MACHINE_PREFIX + machine_id)
     await member.directory.await_revocation(MACHINE_PREFIX + machine_id)
     log.info("%s has evicted the machine %s", request.caller.name or "a local user", machine_id)
-    own_ca = holder.role == MEMBER and rotation.has_own_ca(member)
-    return reply({"revokedTokens": revoked, "losesOwnCA": own_ca})
+    loses_owners_ca = enrollment.role == MEMBER and rotation.has_own_ca(member)
+    return reply({"revokedTokens": revoked_tokens, "losesOwnCA": loses_owners_ca})
 
 
 async def remove_from_etcd(member: Member, machine_id: str, etcd_id: str) -> None:
@@ -77,7 +86,8 @@ async def remove_from_etcd(member: Member, machine_id: str, etcd_id: str) -> Non
         raise RequestError(409, "a member cannot evict itself", "run this on another member")
     down = await etcd_members.unresponsive(member.etcd)
     down.pop(etcd_id, None)
-    if len(members) - 1 - len(down) <= (len(members) - 1) // 2:
+    remaining = len(members) - 1
+    if remaining - len(down) <= remaining // 2:
         hint = f"first start or evict the members that are down: {', '.join(down.values())}"
         raise RequestError(409, "etcd would lose its quorum without this member", hint)
     failure = StoreError("etcd has not removed the member")
@@ -99,7 +109,7 @@ async def remove_from_etcd(member: Member, machine_id: str, etcd_id: str) -> Non
     raise failure
 
 
-async def clear(member: Member, machine_id: str, evicted: float) -> bool:
+async def clear(member: Member, machine_id: str, evicted_at: float) -> bool:
     """Remove an evicted machine's keys, and return whether all are gone. Raises StoreError.
 
     Deleting its registration moves its units. If one of them must never run twice, that waits for
@@ -111,8 +121,9 @@ async def clear(member: Member, machine_id: str, evicted: float) -> bool:
         if permission.kind != "READ" and permission.key != (member.prefix + registration).encode():
             deletion = {"success": [{"request_delete_range": key_range(permission)}]}
             await member.etcd.call("kv/txn", deletion, mutating=True)
-    if time.time() < evicted + _MAX_LEASE_S and await member.store.get([registration]):
+    if time.time() < evicted_at + _MAX_LEASE_S and await member.store.get([registration]):
         placed, _ = await member.store.read(f"placed/{machine_id}/")
+        # `alone` marks the assignment of a unit that must never run twice.
         if any(changes.load(item.value or b"{}").get("alone") for item in placed):
             return False
     gone = registration, f"changed/{machine_id}", records.role_order_key(machine_id)

@@ -18,7 +18,10 @@ class GrantError(StrakeError):
 
 
 def check(prefix: str, registry: str, read_only: bool = False) -> None:
-    """Refuse a prefix that overlaps the cluster's own keys. Raises GrantError."""
+    """Refuse a prefix that overlaps the cluster's own keys. Raises GrantError.
+
+    `registry` is the prefix of fleet's keys.
+    """
     if not (0 < len(prefix) <= _MAX_PREFIX and prefix.isprintable()):
         raise GrantError(f"a prefix must have 1 to {_MAX_PREFIX} printable characters")
     if read_only and prefix.startswith(f"{registry}services/"):
@@ -32,7 +35,9 @@ def check(prefix: str, registry: str, read_only: bool = False) -> None:
 
 
 def covering(prefix: str, granted: Mapping[str, bool], *, writable: bool = False) -> str:
-    """Return a wider grant that includes `prefix`, or "". `granted` is as from `listed`.
+    """Return a wider grant that includes `prefix`, or "". With `writable`, only a writable one.
+
+    `granted` tells for each granted prefix whether it is read-only.
 
     etcd adds permissions up, so a narrower grant can never take anything away from a wider one.
     """
@@ -47,9 +52,12 @@ def check_overlaps(prefix: str, read_only: bool, granted: Mapping[str, bool]) ->
             f"{prefix} cannot be read-only, because the grant of {wider} lets workers write there",
             f"revoke {wider}, and grant only the prefixes that workers have to write",
         )
-    for narrower in () if read_only else sorted(granted):
-        is_in_force = granted[narrower] and not covering(narrower, granted, writable=True)
-        if is_in_force and covering(narrower, {prefix: False}):
+    if read_only:
+        return
+    for narrower in sorted(granted):
+        is_read_only = granted[narrower] and not covering(narrower, granted, writable=True)
+        is_below_prefix = narrower.startswith(prefix) and narrower != prefix
+        if is_read_only and is_below_prefix:
             raise GrantError(
                 f"{prefix} would let workers write below {narrower}, which is read-only",
                 f"grant narrower prefixes, or first run `fleetctl grant revoke {narrower}`",

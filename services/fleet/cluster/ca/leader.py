@@ -1,6 +1,9 @@
 """What the engine's leader does for the cluster. All progress is in etcd, so any leader resumes it.
 
 It publishes the members' addresses, finishes evictions and takes a rotation through its steps.
+
+Each step of a rotation waits until the machines have installed the CAs and certificates of the step
+before. A machine that has not is *lagging*.
 """
 
 from __future__ import annotations
@@ -35,6 +38,7 @@ class Leader:
     def __init__(self, member: Member, release: Callable[[str], Awaitable[None]]) -> None:
         self._member, self._release = member, release
         self._progress: tuple[str, int] = ("", 0)
+        """The rotation's current step, and the fewest lagging workers that it has had so far."""
         self._progress_time = 0.0
 
     async def run(self) -> None:
@@ -50,13 +54,13 @@ class Leader:
 
     async def _step(self, state: State) -> bool:
         """Do what `state` calls for. Return whether something is left that no change announces."""
-        etcd = await etcd_members.addresses(self._member.etcd)
-        if (members := tuple(etcd.values())) != state.trust.members:
+        etcd_addresses = await etcd_members.addresses(self._member.etcd)
+        if (members := tuple(etcd_addresses.values())) != state.trust.members:
             await self._commit(state.change({records.TRUST: replace(state.trust, members=members)}))
             return True
         busy = await self._finish_evictions(state)
         if state.rotation:
-            await self._rotate(state, state.rotation, etcd)
+            await self._rotate(state, state.rotation, etcd_addresses)
         elif rotation.is_due(state):
             await rotation.begin(self._member, state)
         else:
@@ -64,37 +68,48 @@ class Leader:
         return True
 
     async def _finish_evictions(self, state: State) -> bool:
+        """Remove the keys of evicted machines, and delete the old records of evictions.
+
+        Return whether an eviction was unfinished.
+        """
         busy, now = False, time.time()
         oldest_token = min((each.created for each in state.tokens.values()), default=now)
-        for machine_id, holder in state.machines.items():
+        for machine_id, enrollment in state.machines.items():
             key = records.MACHINES + machine_id
-            if holder.revoked and not holder.cleared:
+            if enrollment.revoked and not enrollment.cleared:
                 busy = True
-                if await eviction.clear(self._member, machine_id, holder.revoked):
+                if await eviction.clear(self._member, machine_id, enrollment.revoked):
                     await self._release(machine_id)
-                    await self._commit(state.change({key: replace(holder, cleared=True)}))
-            elif 0 < holder.revoked < min(now - _FORGET_S, oldest_token):
-                if not holder.has_valid_certificate(state.trust, now):
+                    await self._commit(state.change({key: replace(enrollment, cleared=True)}))
+            elif 0 < enrollment.revoked < min(now - _FORGET_S, oldest_token):
+                # No token from before the eviction is left, so only a certificate could let it in.
+                if not enrollment.has_valid_certificate(state.trust, now):
                     await self._commit(state.change({key: None}))
         return busy
 
-    async def _rotate(self, state: State, current: Rotation, etcd: Mapping[str, str]) -> None:
+    async def _rotate(
+        self, state: State, current: Rotation, etcd_addresses: Mapping[str, str]
+    ) -> None:
+        """Revoke all join tokens, and take the rotation's next step if no machine holds it up."""
         for token_id in state.tokens:
             gone: dict[str, Record | None] = {records.TOKENS + token_id: None}
             await self._commit(state.change(gone))
-        workers = rotation.lagging_workers(state, await rotation.live_machines(self._member))
-        if state.tokens or rotation.lagging_members(state, etcd):
+        lagging_workers = rotation.lagging_workers(
+            state, await rotation.live_machines(self._member)
+        )
+        if state.tokens or rotation.lagging_members(state, etcd_addresses):
             self._progress = ("", 0)
             return
-        step, count = self._progress
-        if step != state.trust.issuer + current.ca or len(workers) < count:
-            self._progress = state.trust.issuer + current.ca, len(workers)
+        step = state.trust.issuer + current.ca  # This differs for each step of each rotation.
+        last_step, fewest_lagging = self._progress
+        if step != last_step or len(lagging_workers) < fewest_lagging:
+            self._progress = step, len(lagging_workers)
             self._progress_time = time.monotonic()
-        if workers and time.monotonic() < self._progress_time + TIMEOUT_S:
+        if lagging_workers and time.monotonic() < self._progress_time + TIMEOUT_S:
             return
         if await self._commit(rotation.next_step(state, current)):
-            if workers:
-                log.warning("the CA's rotation goes on without %s", ", ".join(workers))
+            if lagging_workers:
+                log.warning("the CA's rotation goes on without %s", ", ".join(lagging_workers))
             if state.trust.issuer == current.ca:
                 log.info("the cluster's CA has been rotated")
 

@@ -1,4 +1,8 @@
-"""What the code that runs on members works with."""
+"""What the code that runs on members works with.
+
+A member runs etcd and has the CA's key. An `Enrollment` is the cluster's record of a machine or a
+person: its public key, its role, and its last certificate.
+"""
 
 from __future__ import annotations
 
@@ -50,15 +54,19 @@ class Member:
             await asyncio.sleep(0.01 * attempt)
         raise StoreError("too many concurrent changes", "try again")
 
-    async def issue(self, name: str, holder: Enrollment, lifetime: float) -> tuple[str, Enrollment]:
+    async def issue(
+        self, name: str, enrollment: Enrollment, lifetime: float
+    ) -> tuple[str, Enrollment]:
         """Return a certificate, and the enrollment that records it. Raises RequestError."""
         directory = str(self.identity.paths.directory)
         try:
-            result = await self.signer.call("issue", directory, name, holder.public_key, lifetime)
+            result = await self.signer.call(
+                "issue", directory, name, enrollment.public_key, lifetime
+            )
         except SigningError as error:
             raise RequestError(400 if error.invalid else 503, error.message) from error
         expires = certificate.read(result["certificate"]).expires
-        return result["certificate"], replace(holder, expires=expires, issuer=result["issuer"])
+        return result["certificate"], replace(enrollment, expires=expires, issuer=result["issuer"])
 
     async def update_etcd_user(self, name: str) -> None:
         """Make the etcd user for a common name agree with its enrollment.
@@ -67,20 +75,20 @@ class Member:
         """
         if name == ADMIN_NAME:
             return
-        applied: str | None = None
+        applied_role: str | None = None
         async for state in self.attempts(records.enrollment_key(name)):
-            holder = state.enrollment(name)
-            role = holder.role if holder and not holder.revoked else ""
-            if role == applied:
+            enrollment = state.enrollment(name)
+            role = enrollment.role if enrollment and not enrollment.revoked else ""
+            if role == applied_role:
                 return
             if role == WORKER:
-                if holder and holder.demoted:
+                if enrollment and enrollment.demoted:
                     await self.auth.revoke_role(name, ROOT)
-                own = permissions.own(self.prefix, name.removeprefix(MACHINE_PREFIX))
-                await self.auth.ensure_role(name, own)
+                own_permissions = permissions.own(self.prefix, name.removeprefix(MACHINE_PREFIX))
+                await self.auth.ensure_role(name, own_permissions)
                 await self.auth.ensure_user(name, (name, WORKER_ROLE, grants.ROLE))
             elif role in (MEMBER, "admin"):
                 await self.auth.ensure_user(name, (ROOT,))
             else:
                 await self.auth.remove(name)
-            applied = role
+            applied_role = role

@@ -13,10 +13,11 @@ OUT = "out-of-etcd"
 
 async def amend(rows: Sequence[Json], state: State, etcd: GatewayClient) -> list[Json]:
     """Correct the rows of `list-certificates` that call such a member `up`. Raises StoreError."""
-    listed = (await etcd.call("cluster/member/list", {})).get("members", ())
-    voters = {str(each["ID"]): each for each in listed if not each.get("isLearner")}
+    etcd_members = (await etcd.call("cluster/member/list", {})).get("members", ())
+    voters = {str(each["ID"]): each for each in etcd_members if not each.get("isLearner")}
 
     async def error_of(row: Json) -> str | None:
+        """Return the error of a member's etcd, "" if it is healthy, or None for any other row."""
         member = voters.get(state.machines[row["id"]].etcd_id)
         if member is None or row["role"] != MEMBER or row["state"] != "up":
             return None
@@ -29,7 +30,7 @@ async def amend(rows: Sequence[Json], state: State, etcd: GatewayClient) -> list
         if not error:
             return row
         problem = {"problem": f"its etcd is unhealthy ({error}): see `fleetctl health`"}
-        is_shared = error.startswith("ALARM") and "" not in errors  # The whole cluster has it.
-        return row | problem | ({} if is_shared else {"state": OUT})
+        is_cluster_wide_alarm = error.startswith("ALARM") and "" not in errors
+        return row | problem | ({} if is_cluster_wide_alarm else {"state": OUT})
 
     return list(map(amended, rows, errors))

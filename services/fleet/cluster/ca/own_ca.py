@@ -38,20 +38,20 @@ def adopt(
         chain = pki.load_certificates(certificates)
     except PkiError as error:
         raise PkiError(f"the CA's certificate is {error.message}") from None
-    own = next((each for each in chain if each.public_key() == private.public_key()), None)
-    if own is None:
+    owners_ca = next((each for each in chain if each.public_key() == private.public_key()), None)
+    if owners_ca is None:
         raise PkiError("the CA's key does not belong to its certificate")
-    chain = _path_from(own, chain)
+    chain = _path_from(owners_ca, chain)
     _check(chain, now, below=0 if dedicated else 1)
     above = pki.encode_certificates(chain)
     if dedicated:
         # Servers accept only a self-signed certificate as the end of a chain.
-        key_id = pki.extension(own, x509.SubjectKeyIdentifier)
-        anchor = self_sign(own.subject, private, now, key_id)
-        intermediate = own.issuer != own.subject
+        key_id = pki.extension(owners_ca, x509.SubjectKeyIdentifier)
+        anchor = self_sign(owners_ca.subject, private, now, key_id)
+        intermediate = owners_ca.issuer != owners_ca.subject
         return ClusterCa(anchor, pki.encode_key(private), above if intermediate else "")
     new = new_authority(cluster, now)
-    cross_signed = cross_sign(new.certificate, own, private, now)
+    cross_signed = cross_sign(new.certificate, owners_ca, private, now)
     return ClusterCa(new.certificate, new.key, cross_signed + above)
 
 
@@ -91,9 +91,9 @@ def _check(chain: list[x509.Certificate], now: float, below: int) -> None:
         old_root = (
             certificate.version is x509.Version.v1 and certificate.issuer == certificate.subject
         )
-        if not (old_root or (constraints and constraints.ca)) or (
-            usage and not usage.key_cert_sign
-        ):
+        is_ca = old_root or (constraints and constraints.ca)
+        may_sign = not usage or usage.key_cert_sign
+        if not (is_ca and may_sign):
             raise PkiError(
                 f"the certificate of {name} may not sign certificates",
                 "a CA needs basicConstraints=CA:TRUE, and keyCertSign if it has a key usage",

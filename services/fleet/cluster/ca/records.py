@@ -140,7 +140,7 @@ class Enrollment(Record):
     """`member` or `worker` for a machine, and `viewer`, `operator` or `admin` for a person."""
     public_key: str = ""
     proof: str = field(default="", repr=False)
-    """See `proof.digest`."""
+    """The hash of the secret with which the client renews. It derives that from its private key."""
     expires: float = 0.0
     issuer: str = ""
     """The CA of that certificate. For an evicted member, the last CA whose key it may know."""
@@ -161,9 +161,10 @@ class Enrollment(Record):
     knows: str = ""
     """For a worker that was a member or is becoming one, the last CA whose key it may know."""
     demoted: bool = False
+    """Whether this worker was a member."""
 
     def has_valid_certificate(self, trust: Trust, now: float) -> bool:
-        """Return whether TLS still accepts a certificate of this holder. A member signs its own."""
+        """Return whether TLS still accepts a certificate for this key. A member signs its own."""
         return self.issuer in trust.cas and (self.role == MEMBER or now < self.expires)
 
 

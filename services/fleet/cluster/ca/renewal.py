@@ -3,6 +3,10 @@
 A member signs its own certificates, which works without etcd. A worker asks a member. The key never
 changes, so each file can be replaced on its own, and servers and clients load the new one for their
 next connection.
+
+`Identity` is the machine's own file with its role, the members' addresses and the certificates'
+lifetime. `Trust` is the cluster's record in etcd: the bundle of trusted CAs, the CA that signs, and
+the members' addresses. The machine publishes what it has installed as its `Status`.
 """
 
 from __future__ import annotations
@@ -64,9 +68,11 @@ class Renewal:
         self._trust: Trust | None = None
         """What the watch has seen, or None while there is no watch."""
         self._reported: bytes | None = None
-        self._ask = not _identity(self._paths).is_member
+        self._must_check_access = not _identity(self._paths).is_member
         """Whether to ask a member if this machine still belongs to the cluster."""
-        self._skew, self._jitter = 0.0, random.random()
+        self._skew = 0.0
+        """How far the members' clocks are ahead of this machine's."""
+        self._jitter = random.random()
         self._not_before = 0.0
         """Limits the rate of renewals, if new certificates are no better than the old ones."""
         self._error, self._retired = "", False
@@ -76,7 +82,7 @@ class Renewal:
 
     async def follow(self) -> None:
         """Watch `Trust` until cancelled."""
-        requests, asked = 0, time.monotonic()
+        checks, checked_at = 0, time.monotonic()
         while True:
             with suppress(StoreError):
                 stored = await self._store.get([self._status_key])
@@ -85,13 +91,13 @@ class Renewal:
                 self._on_trust(items)
                 async for items in self._store.watch(records.TRUST, revision + 1):
                     self._on_trust(items)
-            if self._trust is not None:
-                self._trust, requests, asked = None, 0, 0.0
-            elif time.monotonic() >= asked + Backoff(_MIN_RETRY_S, _MAX_RETRY_S).delay(
-                requests + 1
-            ):
+            check_delay = Backoff(_MIN_RETRY_S, _MAX_RETRY_S).delay(checks + 1)
+            if self._trust is not None:  # The watch has just been lost.
+                self._trust, checks, checked_at = None, 0, 0.0
+            elif time.monotonic() >= checked_at + check_delay:
                 # etcd does not say whether it is away or has shut this machine out.
-                self._ask, asked, requests = True, time.monotonic(), requests + 1
+                self._must_check_access = True
+                checked_at, checks = time.monotonic(), checks + 1
                 self._wakeup.set()
             await asyncio.sleep(_MIN_RETRY_S)
 
@@ -120,34 +126,36 @@ class Renewal:
                     await self._wakeup.wait()
 
     async def _step(self, own: Identity) -> float:
-        """Return the seconds until the next renewal."""
+        """Check access, install `Trust`, and renew if due. Return the seconds to the next step."""
         trust = self._trust
-        if self._ask and self._pause(own, trust) > 0:
-            self._ask = False
+        # A renewal that is due checks the access anyway.
+        if self._must_check_access and self._seconds_to_renewal(own, trust) > 0:
+            self._must_check_access = False
             try:
-                trust = (await self._call(own, issue=False)).trust
+                trust = (await self._ask_member(own, issue=False)).trust
             except JoinError as error:
-                # A member that is refused otherwise has only not registered yet.
+                # Any other refusal of a member only means that it has not registered yet.
                 if error.status == REVOKED or (error.permanent and not own.is_member):
-                    self._ask = True
+                    self._must_check_access = True
                     raise
-            trust = self._trust or trust  # Not to reach a member is no failure of a renewal.
+            trust = self._trust or trust  # What the watch has seen meanwhile takes precedence.
         if trust and trust.bundle:
             own = self._install(own, trust)
             if own.is_member:
-                await self._adopt(trust)
-        if self._pause(own, trust) <= 0:
+                await self._adopt_new_ca(trust)
+        if self._seconds_to_renewal(own, trust) <= 0:
             if (wait := self._not_before - time.monotonic()) > 0:
                 return wait
             await self._renew(own)
             own = _identity(self._paths)
-            if self._pause(own, None) <= 0:  # The CA itself is about to expire.
+            if self._seconds_to_renewal(own, None) <= 0:  # The CA itself is about to expire.
                 self._not_before = time.monotonic() + min(own.certificate_lifetime / 10, 3600)
             else:
                 self._not_before = time.monotonic() + _MIN_RETRY_S
-        return max(0.0, self._pause(own, trust))
+        return max(0.0, self._seconds_to_renewal(own, trust))
 
-    def _pause(self, own: Identity, trust: Trust | None) -> float:
+    def _seconds_to_renewal(self, own: Identity, trust: Trust | None) -> float:
+        """Return the time left. It is 0 if the certificate is missing or from an earlier CA."""
         try:
             current = certificate.read(self._paths.certificate.read_text())
         except (FileNotFoundError, ValueError):
@@ -164,14 +172,14 @@ class Renewal:
         if own.is_member:
             await self._credentials.issue_own()
         else:
-            await self._call(own, issue=True)
-        self._jitter, self._ask = random.random(), False
-        self._etcd.close()
+            await self._ask_member(own, issue=True)
+        self._jitter, self._must_check_access = random.random(), False
+        self._etcd.close()  # The next connection uses the new certificate.
         expires = certificate.read(self._paths.certificate.read_text()).expires
         until = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(expires))
         log.info("renewed this machine's certificate, which is valid until %s", until)
 
-    async def _call(self, own: Identity, issue: bool) -> Admission:
+    async def _ask_member(self, own: Identity, issue: bool) -> Admission:
         """Ask a member, and install the certificate if it sends one. Raises JoinError."""
         try:
             admission = await self._credentials.ask(own, issue)
@@ -210,7 +218,7 @@ class Renewal:
         if self._paths.ca.read_text() != bundle:
             files.write(self._paths.ca, bundle.encode(), mode=0o644)
 
-    async def _adopt(self, trust: Trust) -> None:
+    async def _adopt_new_ca(self, trust: Trust) -> None:
         """On a member, switch to the new CA of a rotation once it is the one that signs."""
         if token.fingerprint(self._paths.authority.read_text()) != trust.issuer:
             rotation = (await records.read(self._store, records.ROTATION)).rotation

@@ -2,6 +2,13 @@
 
 An administrator stores a `RoleOrder`, which the machine's fleetd watches. Nothing changes until the
 machine accepts it, so an order for a machine that cannot obey does no harm.
+
+A member runs etcd and has the CA's key, and a worker has neither. A machine's `Enrollment` stores
+its role, and in `knows` the fingerprint of the last CA whose key it may have. If a machine that has
+been demoted or evicted may have the key of the current CA, that CA is rotated.
+
+In each function, the argument `member` is the machine that serves the request. The machine whose
+role changes is the one that the URL names.
 """
 
 from __future__ import annotations
@@ -31,8 +38,8 @@ async def order(member: Member, request: Request) -> HttpResponse:
     if role not in (MEMBER, WORKER):
         raise RequestError(400, f"the role must be {MEMBER} or {WORKER}")
     state = await records.read(member.store)
-    holder = _holder(state, machine_id)
-    if holder.role == role:
+    enrollment = _enrollment(state, machine_id)
+    if enrollment.role == role:
         raise RequestError(409, f"this machine is a {role} already")
     rotation.require_none(state)
     if machine_id not in await rotation.live_machines(member):
@@ -51,58 +58,67 @@ async def order(member: Member, request: Request) -> HttpResponse:
 
 async def progress(member: Member, request: Request) -> HttpResponse:
     """The route that tells whether the machine has accepted its order."""
-    return reply({"accepted": (await _read(member, request.name))[0].accepted})
+    return reply({"accepted": (await _read_order(member, request.name))[0].accepted})
 
 
 async def withdraw(member: Member, request: Request) -> HttpResponse:
     """The route that deletes an order, unless it has been accepted."""
-    found, unchanged = await _read(member, request.name)
+    role_order, unchanged = await _read_order(member, request.name)
     change = Change((unchanged,), deletes=(unchanged.key,))
-    if found.accepted or not await records.commit(member.store, change):
+    if role_order.accepted or not await records.commit(member.store, change):
         raise RequestError(409, "the machine has begun to change its role")
     return no_content()
 
 
 async def accept(member: Member, request: Request) -> HttpResponse:
-    """The route with which a machine takes up its order. A future member gets the CA's key."""
+    """The route with which a machine takes up its order.
+
+    A future member gets a seed: the file with the cluster's settings and the CA's key, from which
+    it sets itself up. A member that is to become a worker is demoted at once.
+    """
     machine_id, public_key = request.name, str(request.json().get("publicKey", ""))
     if request.caller.machine != machine_id:
         raise RequestError(403, "only the machine itself can accept a new role")
-    found, unchanged = await _read(member, machine_id)
-    if time.time() >= found.until:
+    role_order, unchanged = await _read_order(member, machine_id)
+    if time.time() >= role_order.until:
         raise RequestError(410, "the order to change the role has expired or was withdrawn")
     state = await records.read(member.store)
-    holder = _holder(state, machine_id)
-    if found.role == MEMBER:
+    enrollment = _enrollment(state, machine_id)
+    if role_order.role == MEMBER:
         rotation.require_none(state)
         # An eviction has to know that this worker may have the key.
-        holder = replace(holder, knows=state.trust.issuer, demoted=False)
-    change = state.change({records.MACHINES + machine_id: holder}, records.TRUST)
-    put = unchanged.key, replace(found, accepted=True).encode()
+        enrollment = replace(enrollment, knows=state.trust.issuer, demoted=False)
+    change = state.change({records.MACHINES + machine_id: enrollment}, records.TRUST)
+    put = unchanged.key, replace(role_order, accepted=True).encode()
     change = Change((*change.guards, unchanged), (*change.puts, put))
     if not await records.commit(member.store, change):
         raise RequestError(409, "the cluster has changed meanwhile", "try again")
-    if found.role == MEMBER:
+    if role_order.role == MEMBER:
         return reply({"seed": seed.of_running(member.identity, state.trust).encode()})
-    await _demote(member, machine_id, holder, public_key)
+    await _demote(member, machine_id, enrollment, public_key)
     return reply({})
 
 
-async def _demote(member: Member, machine_id: str, holder: Enrollment, public_key: str) -> None:
+async def _demote(member: Member, machine_id: str, enrollment: Enrollment, public_key: str) -> None:
+    """Remove a member from etcd's member list, enroll it as a worker, and begin a rotation.
+
+    `public_key` is the key for which it will get a worker's certificates.
+    """
     key, name = records.MACHINES + machine_id, MACHINE_PREFIX + machine_id
-    await member.issue(name, replace(holder, public_key=public_key), 1)  # Checks the key.
-    await eviction.remove_from_etcd(member, machine_id, holder.etcd_id)
-    registry = Registry(member.store)
-    for machine in await registry.machines():
-        if machine.id == machine_id and machine.metadata:
-            # A worker's own metadata selects no groups, so the machine would lose its configs.
-            await registry.change_machine(machine_id, machine.metadata)
+    # Sign a certificate and discard it, so that an unusable key is refused before any change.
+    await member.issue(name, replace(enrollment, public_key=public_key), lifetime=1)
+    await eviction.remove_from_etcd(member, machine_id, enrollment.etcd_id)
+    await _copy_metadata_to_overrides(Registry(member.store), machine_id)
     async for state in member.attempts(key, records.TRUST, records.ROTATION):
-        newest = state.rotation.ca if state.rotation else state.trust.issuer
-        holder = _holder(state, machine_id)
-        holder = replace(holder, role=WORKER, public_key=public_key, etcd_id="", knows=newest)
-        change = state.change({key: replace(holder, demoted=True)}, records.TRUST)
-        if await records.commit(member.store, change):
+        as_worker = replace(
+            _enrollment(state, machine_id),
+            role=WORKER,
+            public_key=public_key,
+            etcd_id="",
+            knows=state.rotation.ca if state.rotation else state.trust.issuer,
+            demoted=True,
+        )
+        if await records.commit(member.store, state.change({key: as_worker}, records.TRUST)):
             break
     await member.update_etcd_user(name)
     log.info("the machine %s is now a worker", machine_id)
@@ -110,6 +126,17 @@ async def _demote(member: Member, machine_id: str, holder: Enrollment, public_ke
     if rotation.is_due(state):  # The leader does this too, unless it runs an older release.
         with suppress(SigningError):
             await rotation.begin(member, state)
+
+
+async def _copy_metadata_to_overrides(registry: Registry, machine_id: str) -> None:
+    """Store a machine's current metadata as if an administrator had set it.
+
+    The metadata that a worker reports about itself may select no group configs, but these overrides
+    do. Without them, a demoted member would lose its configs.
+    """
+    for machine in await registry.machines():
+        if machine.id == machine_id and machine.metadata:
+            await registry.change_machine(machine_id, machine.metadata)
 
 
 async def leave(member: Member, request: Request) -> HttpResponse:
@@ -121,14 +148,15 @@ async def leave(member: Member, request: Request) -> HttpResponse:
     return await eviction.carry_out(member, request, keep_token=True)
 
 
-def _holder(state: State, machine_id: str) -> Enrollment:
-    holder = state.machines.get(machine_id)
-    if holder is None or holder.revoked:
+def _enrollment(state: State, machine_id: str) -> Enrollment:
+    """Return the enrollment of a machine that has not been evicted. Raises RequestError."""
+    enrollment = state.machines.get(machine_id)
+    if enrollment is None or enrollment.revoked:
         raise RequestError(404, "no machine has this ID", "see `fleetctl list-certificates`")
-    return holder
+    return enrollment
 
 
-async def _read(member: Member, machine_id: str) -> tuple[RoleOrder, Guard]:
+async def _read_order(member: Member, machine_id: str) -> tuple[RoleOrder, Guard]:
     """Return an order, which has expired if there is none, and the guard that it is unchanged."""
     key, found = records.role_order_key(machine_id), RoleOrder()
     item = (await member.store.get([key])).get(key)

@@ -1,5 +1,8 @@
 """Replacing the cluster's CA without downtime.
 
+`Trust` is the record in etcd with the bundle of trusted CAs, and with the `issuer`, which is the CA
+that signs. A machine *follows* it once it has installed that bundle and a certificate from that CA.
+
 A rotation changes `Trust` three times. Before the second and the third change, the leader waits
 until the machines have reported that they follow the one before.
 
@@ -9,7 +12,8 @@ until the machines have reported that they follow the one before.
 3. The old CA is dropped.
 
 The leader waits for every member of etcd, because a member that stays behind loses its peers. A
-worker that stays behind catches up by itself, through `Trust.succession`.
+worker that stays behind catches up by itself, because `Trust.succession` has each new CA signed by
+the one before it.
 """
 
 from __future__ import annotations
@@ -40,9 +44,13 @@ def require_none(state: State) -> None:
 def is_due(state: State) -> bool:
     """Return whether a machine that is no longer a member knows the key of the CA that signs."""
     machines = state.machines.values()
-    known = [each.issuer for each in machines if each.revoked and each.role == MEMBER]
-    known += [each.knows for each in machines if each.knows and (each.revoked or each.demoted)]
-    return state.rotation is None and state.trust.issuer in known
+    # The last CA whose key a machine may have is in `issuer` for an evicted member, and in `knows`
+    # for a worker that was a member or was about to become one.
+    exposed_cas = [each.issuer for each in machines if each.revoked and each.role == MEMBER]
+    exposed_cas += [
+        each.knows for each in machines if each.knows and (each.revoked or each.demoted)
+    ]
+    return state.rotation is None and state.trust.issuer in exposed_cas
 
 
 def follows(state: State, machine_id: str) -> bool:
@@ -51,10 +59,10 @@ def follows(state: State, machine_id: str) -> bool:
     return status.issuer == state.trust.issuer and status.trusts == state.trust.cas
 
 
-def lagging_members(state: State, etcd: Mapping[str, str]) -> list[str]:
+def lagging_members(state: State, etcd_addresses: Mapping[str, str]) -> list[str]:
     """Return the addresses of those of etcd's members that do not follow yet."""
     done = {each.etcd_id for key, each in state.machines.items() if follows(state, key)}
-    return [address for etcd_id, address in etcd.items() if etcd_id not in done]
+    return [address for etcd_id, address in etcd_addresses.items() if etcd_id not in done]
 
 
 def lagging_workers(state: State, live: Iterable[str]) -> list[str]:
@@ -75,21 +83,24 @@ def next_step(state: State, rotation: Rotation) -> Change:
     return state.change({records.TRUST: trust, records.ROTATION: None})
 
 
-async def begin(member: Member, state: State, given: str = "") -> bool:
-    """Make the first change, unless `state` is outdated. Raises SigningError or StoreError."""
+async def begin(member: Member, state: State, given_ca: str = "") -> bool:
+    """Make the first change. Return False if the records have changed since `state` was read.
+
+    The new CA is generated, unless `given_ca` has one. Raises SigningError or StoreError.
+    """
     identity, trust = member.identity, state.trust
-    new = await member.signer.call(
-        "prepare_rotation", str(identity.paths.directory), identity.name, given
+    prepared = await member.signer.call(
+        "prepare_rotation", str(identity.paths.directory), identity.name, given_ca
     )
-    if new["previous"] != trust.issuer:
+    if prepared["previous"] != trust.issuer:
         raise SigningError("this member does not have the cluster's current CA")
-    rotation = Rotation(token.fingerprint(new["certificate"]), new["sealed"])
+    rotation = Rotation(token.fingerprint(prepared["certificate"]), prepared["sealed"])
     if rotation.ca in trust.retired:
         raise SigningError("the cluster has had this CA before", invalid=True)
     trust = replace(
         trust,
-        bundle=trust.bundle + new["certificate"],
-        succession=trust.succession + new["endorsed"],
+        bundle=trust.bundle + prepared["certificate"],
+        succession=trust.succession + prepared["endorsed"],
     )
     change = state.change({records.TRUST: trust, records.ROTATION: rotation})
     if began := await records.commit(member.store, change):
@@ -111,19 +122,22 @@ async def live_machines(member: Member) -> list[str]:
 async def start(member: Member, request: Request) -> HttpResponse:
     """The route that starts a rotation."""
     fields = request.json()
-    given = str(fields.get("authority", ""))
-    if has_own_ca(member) and not (given or fields.get("selfSigned")):
+    given_ca = str(fields.get("authority", ""))
+    if has_own_ca(member) and not (given_ca or fields.get("selfSigned")):
         hint = "pass --ca-cert and --ca-key to have it sign the new one too, or pass --self-signed"
         raise RequestError(400, "the cluster's CA is signed by your own CA", hint)
     async for state in member.attempts():
         require_none(state)
-        etcd, live = await etcd_members.addresses(member.etcd), await live_machines(member)
+        etcd_addresses, live = (
+            await etcd_members.addresses(member.etcd),
+            await live_machines(member),
+        )
         up = {each.etcd_id for key, each in state.machines.items() if key in live}
-        if down := [address for etcd_id, address in etcd.items() if etcd_id not in up]:
+        if down := [address for etcd_id, address in etcd_addresses.items() if etcd_id not in up]:
             hint = "a rotation needs every member: start it, or evict it"
             raise RequestError(409, f"the member {down[0]} is down", hint)
         try:
-            if await begin(member, state, given):
+            if await begin(member, state, given_ca):
                 break
         except SigningError as error:
             raise RequestError(400 if error.invalid else 503, error.message) from error
@@ -133,7 +147,7 @@ async def start(member: Member, request: Request) -> HttpResponse:
 async def progress(member: Member, _request: Request) -> HttpResponse:
     """The route that reports the cluster's CA and the progress of a rotation."""
     state = await records.read(member.store)
-    etcd, live = await etcd_members.addresses(member.etcd), await live_machines(member)
+    etcd_addresses, live = await etcd_members.addresses(member.etcd), await live_machines(member)
     if state.rotation:
         phase = "reissuing" if state.trust.issuer == state.rotation.ca else "distributing"
     else:
@@ -143,7 +157,7 @@ async def progress(member: Member, _request: Request) -> HttpResponse:
             "phase": phase,
             "issuer": state.trust.issuer,
             "cluster": member.identity.name,
-            "laggingMembers": lagging_members(state, etcd),
+            "laggingMembers": lagging_members(state, etcd_addresses),
             "laggingWorkers": lagging_workers(state, live),
         }
     )

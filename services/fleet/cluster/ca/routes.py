@@ -69,14 +69,17 @@ def create(member: Member) -> list[Route]:
 
 
 async def _list_machines(member: Member, _request: Request) -> HttpResponse:
-    state, etcd = await records.read(member.store), await etcd_members.addresses(member.etcd)
+    state, etcd_addresses = (
+        await records.read(member.store),
+        await etcd_members.addresses(member.etcd),
+    )
     live = {machine.id: machine for machine in await Registry(member.store).machines()}
     rows = []
-    for machine_id, holder in sorted(state.machines.items()):
-        removed = holder.role == MEMBER and holder.etcd_id not in etcd
+    for machine_id, enrollment in sorted(state.machines.items()):
+        removed = enrollment.role == MEMBER and enrollment.etcd_id not in etcd_addresses
         row = _describe(state, machine_id, live.get(machine_id), member)
-        if removed and not holder.revoked:
-            condition = "replaced" if holder.address in etcd.values() else "removed"
+        if removed and not enrollment.revoked:
+            condition = "replaced" if enrollment.address in etcd_addresses.values() else "removed"
             row |= {"state": condition, "problem": ""}
         rows.append(row)
     rows = await member_health.amend(rows, state, member.etcd)
@@ -84,11 +87,12 @@ async def _list_machines(member: Member, _request: Request) -> HttpResponse:
 
 
 def _describe(state: State, machine_id: str, live: FleetMachine | None, member: Member) -> Json:
-    holder = state.machines[machine_id]
-    status = state.statuses.get(machine_id) or Status(holder.expires, holder.issuer)
+    """Return a machine's row. `live` is its registration in fleet, or None if it is down."""
+    enrollment = state.machines[machine_id]
+    status = state.statuses.get(machine_id) or Status(enrollment.expires, enrollment.issuer)
     left, problem = status.expires - time.time(), ""
-    if holder.revoked:
-        condition, status = "evicted" if holder.cleared else "evicting", Status()
+    if enrollment.revoked:
+        condition, status = "evicted" if enrollment.cleared else "evicting", Status()
     else:
         condition = "up" if live else "down"
         if status.error:
@@ -101,13 +105,13 @@ def _describe(state: State, machine_id: str, live: FleetMachine | None, member: 
             problem = "the renewal is overdue"
     return {
         "id": machine_id,
-        "address": holder.address if holder.role == MEMBER or not live else live.address,
-        "hostname": (live.hostname if live else "") or holder.hostname,
-        "role": holder.role,
+        "address": enrollment.address if enrollment.role == MEMBER or not live else live.address,
+        "hostname": (live.hostname if live else "") or enrollment.hostname,
+        "role": enrollment.role,
         "state": condition,
         "expires": wire.timestamp(status.expires),
         "problem": problem,
-        "token": holder.token or None,
+        "token": enrollment.token or None,
     }
 
 

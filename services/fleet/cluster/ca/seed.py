@@ -50,7 +50,7 @@ class Bootstrap:
     admin_public_key: str = ""
     admin_proof: str = ""
     admin_expires: int = 0
-    """The administrator's registered key, with which its certificate can be renewed until then."""
+    """The administrator's enrollment: its key, the hash of its renewal secret, and its expiry."""
     bound_groups: bool = False
     """Whether only a worker's token and an administrator decide which group configs it gets."""
 

@@ -51,7 +51,11 @@ def public_key(directory: str) -> str:
 
 
 def prepare_rotation(directory: str, cluster: str, given: str) -> dict[str, str]:
-    """Create the next CA, unless it is `given`. Return it in the forms that etcd stores."""
+    """Create the next CA, unless it is `given`. Return it in the forms that etcd stores.
+
+    `sealed` has its key, encrypted with a hash of the old CA's key. `endorsed` is its certificate
+    signed by the old CA, for clients that miss the rotation.
+    """
     old, now = _authority(directory), time.time()
     new = ClusterCa.decode(given) if given else new_authority(cluster, now)
     (old_certificate,), (certificate,) = map(
@@ -59,6 +63,7 @@ def prepare_rotation(directory: str, cluster: str, given: str) -> dict[str, str]
     )
     if certificate.subject == old_certificate.subject or new.key == old.key:
         raise pki.PkiError("the new CA must have another name and another key than the old one")
+    # Fail now if the new CA cannot sign.
     new.issue_worker(pki.public_key(pki.new_key()), "test", now, 1)
     encryption = serialization.BestAvailableEncryption(_password(old))
     key = pki.load_key(new.key).private_bytes(

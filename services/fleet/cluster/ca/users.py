@@ -1,4 +1,8 @@
-"""The routes that give people certificates, list them and revoke them."""
+"""The routes that give people certificates, list them and revoke them.
+
+A person's `Enrollment` stores the role, the public key, and in `proof` the hash of the secret with
+which the certificate is renewed. That secret is derived from the private key.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +22,9 @@ _PROOF_DIGEST = re.compile(r"[0-9a-f]{64}")
 
 
 async def add(member: Member, request: Request) -> HttpResponse:
+    """Enroll a person and issue a certificate, unless one for another key of that name is valid."""
     name, fields, now = request.name, request.json(), time.time()
-    role, digest = fields.get("role"), str(fields.get("proofDigest"))
+    role, proof_hash = fields.get("role"), str(fields.get("proofDigest"))
     ttl, key = wire.count(fields, "ttl", 0), records.USERS + name
     if not _NAME.fullmatch(name):
         hint = "use up to 59 letters, digits, dots, dashes, underscores and @"
@@ -28,27 +33,36 @@ async def add(member: Member, request: Request) -> HttpResponse:
         raise RequestError(400, f"the role must be one of {', '.join(USER_ROLES)}")
     if name == ADMIN_NAME and role != "admin":
         raise RequestError(400, f"{ADMIN_NAME} always has the role admin")
-    if not _PROOF_DIGEST.fullmatch(digest):
+    if not _PROOF_DIGEST.fullmatch(proof_hash):
         raise RequestError(400, "the field proofDigest is missing or invalid")
-    new = Enrollment(role, str(fields.get("publicKey")), digest, until=now + ttl if ttl else 0.0)
+    enrollment = Enrollment(
+        role, str(fields.get("publicKey")), proof_hash, until=now + ttl if ttl else 0.0
+    )
     common_name = records.user_common_name(name)
     async for state in member.attempts(key, records.TRUST):
-        old = state.users.get(name)
-        still_valid = old and old.proof != digest and old.has_valid_certificate(state.trust, now)
-        if old and still_valid and name != ADMIN_NAME:
+        previous = state.users.get(name)
+        other_key_is_valid = (
+            previous
+            and previous.proof != proof_hash
+            and previous.has_valid_certificate(state.trust, now)
+        )
+        if previous and other_key_is_valid and name != ADMIN_NAME:
             # etcd knows a certificate only by its name, so the old one would work again.
+            until = wire.timestamp(previous.expires)
             raise RequestError(
                 409,
-                f"a certificate for {name} exists and is valid until {wire.timestamp(old.expires)}",
+                f"a certificate for {name} exists and is valid until {until}",
                 "choose another name; a revoked name is free again after `fleetctl rotate-ca`",
             )
-        issued, new = await member.issue(common_name, new, admission.user_lifetime(new, now))
-        if await records.commit(member.store, state.change({key: new})):
+        issued, enrollment = await member.issue(
+            common_name, enrollment, admission.user_lifetime(enrollment, now)
+        )
+        if await records.commit(member.store, state.change({key: enrollment})):
             break
     await member.update_etcd_user(common_name)
     credentials = {"certificate": issued, "ca": state.trust.bundle, "members": state.trust.members}
-    notes = {"cluster": member.identity.name, "earlierCertificateValid": bool(still_valid)}
-    return reply(_describe(name, new, state.trust, now) | credentials | notes, 201)
+    notes = {"cluster": member.identity.name, "earlierCertificateValid": bool(other_key_is_valid)}
+    return reply(_describe(name, enrollment, state.trust, now) | credentials | notes, 201)
 
 
 async def list_all(member: Member, _request: Request) -> HttpResponse:
