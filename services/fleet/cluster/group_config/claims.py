@@ -49,6 +49,7 @@ def _describe(snapshot: Snapshot) -> Json:
         for node in snapshot.nodes().values()
         for group, stored in sorted(snapshot.histories.items())
         if (current := stored.current) and current.digest and node.belongs_to(group)
+        # With `granted`, only the metadata from its token or an administrator counts.
         if not replace(node, granted=snapshot.granted(node.id)).belongs_to(group)
     ]
     return {"allowed": not snapshot.binds_groups, "claims": claims}

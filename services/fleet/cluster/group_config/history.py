@@ -2,6 +2,8 @@
 
 The API appends revisions, and the leader records their outcomes. Only the newest revision can be
 pending. The newest one that was applied is the *good* one, which machines get outside a rollout.
+
+A *layer* is a revision as a machine runs it: the group, the number, the file's digest and the time.
 """
 
 from __future__ import annotations
@@ -55,7 +57,10 @@ class History:
     group: str
     revisions: tuple[Revision, ...] = ()
     lost: Mapping[str, Layer] = field(default_factory=dict)
-    """What machines go back to if the first rollout after a loss of the registry fails."""
+    """By machine ID, the layer that a machine had, and that a new or restored registry lacks.
+
+    The machine goes back to it if the first rollout after that loss fails.
+    """
 
     @cached_property
     def good(self) -> Revision | None:

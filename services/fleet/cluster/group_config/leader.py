@@ -1,4 +1,8 @@
-"""The loop in which the engine's leader runs the rollout. It acts only on a change or a timeout."""
+"""The loop in which the engine's leader runs the rollout. It acts only on a change or a timeout.
+
+A rollout brings a new revision of a group's config to its machines, one at a time. `Snapshot` is a
+copy of the keys that it depends on, and `Rollout.step` turns that copy into transactions.
+"""
 
 from __future__ import annotations
 
@@ -32,6 +36,7 @@ class Leader:
         self._snapshot = Snapshot()
         self._rollout = Rollout(self._snapshot, machine_id)
         self._read_at: dict[str, int] = {}
+        """The revision at which each prefix was first read. Earlier events are skipped."""
         self._changed = asyncio.Event()
 
     async def run(self) -> None:

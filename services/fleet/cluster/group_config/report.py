@@ -1,4 +1,9 @@
-"""The API's description of groups and their machines. It contains no config and no digest."""
+"""The API's description of groups and their machines. It contains no config and no digest.
+
+A group's `History` has its revisions, of which the newest may be *pending*, that is, being rolled
+out. A `Node` is a machine with its reported status. Its *layer* for a group is the revision that it
+runs, and its *target* has the layers that the leader has ordered it to run.
+"""
 
 from __future__ import annotations
 
@@ -46,9 +51,9 @@ def status_json(
     held = {layer.group for node in nodes.values() for layer in node.status.layers}
     found = []
     for group in sorted(only or snapshot.histories.keys() | held, key=groups.precedence):
-        stored = snapshot.history(group)
+        history = snapshot.history(group)
         machines = [
-            _node_json(snapshot, stored, node, wanted[node.id])
+            _node_json(snapshot, history, node, wanted[node.id])
             for node in nodes.values()
             if node.id not in older
             if node.layer(group) or groups.selects(group, node.metadata)
@@ -58,72 +63,75 @@ def status_json(
             for m in older.values()
             if groups.selects(group, m.metadata) and not snapshot.is_evicted(m.id)
         ]
-        found.append(_group_json(stored, sorted(machines, key=lambda each: each["id"])))
+        found.append(_group_json(history, sorted(machines, key=lambda each: each["id"])))
     return found
 
 
-def _group_json(stored: History, machines: list[Json]) -> Json:
+def _group_json(history: History, machines: list[Json]) -> Json:
     states = {machine["state"] for machine in machines}
     busy = not states.isdisjoint(_BUSY)
-    is_held = any(machine["revision"] for machine in machines)
-    if not stored.revisions:
-        state = "kept" if is_held else "absent"
-    elif stored.pending:
-        started = "current" in states or not stored.pending.digest
+    is_on_a_machine = any(machine["revision"] for machine in machines)
+    if not history.revisions:
+        state = "kept" if is_on_a_machine else "absent"
+    elif history.pending:
+        started = "current" in states or not history.pending.digest
         state = "rolling out" if busy or started else "waiting"
-    elif stored.revisions[-1].outcome is Outcome.FAILED:
+    elif history.revisions[-1].outcome is Outcome.FAILED:
         state = "reverting" if busy else "failed"
-    elif not stored.revisions[-1].digest and not is_held:
+    elif not history.revisions[-1].digest and not is_on_a_machine:
         state = "removed"
     else:
         state = "catching up" if busy else "applied"
     return {
-        "group": stored.group,
+        "group": history.group,
         "state": state,
-        "revision": stored.current.number if stored.current else 0,
-        "revisions": list(map(revision_json, stored.revisions)),
+        "revision": history.current.number if history.current else 0,
+        "revisions": list(map(revision_json, history.revisions)),
         "machines": machines,
     }
 
 
-def _node_json(snapshot: Snapshot, stored: History, node: Node, wanted: Iterable[Layer]) -> Json:
-    goal = _find(wanted, stored.group)
-    if awaits(node, stored):
-        goal = stored.layer(stored.pending)
-    status, state, detail = node.status, *_describe(snapshot, stored, node, goal)
+def _node_json(snapshot: Snapshot, history: History, node: Node, wanted: Iterable[Layer]) -> Json:
+    goal = _find(wanted, history.group)
+    if awaits(node, history):
+        goal = history.layer(history.pending)
+    status, state, detail = node.status, *_describe(snapshot, history, node, goal)
     fields = _machine_json(
-        node.id, status.address, status.hostname, node.layer(stored.group), state, detail
+        node.id, status.address, status.hostname, node.layer(history.group), state, detail
     )
     return fields | {"notes": list(status.notes), "templateErrors": list(status.templates)}
 
 
 def _describe(
-    snapshot: Snapshot, stored: History, node: Node, goal: Layer | None
+    snapshot: Snapshot, history: History, node: Node, goal: Layer | None
 ) -> tuple[str, str]:
-    """Return a machine's state with regard to one group, and the reason for it."""
-    own, status = node.layer(stored.group), node.status
-    last = stored.revisions[-1] if stored.revisions else None
-    blame = (
+    """Return a machine's state with regard to one group, and the reason for it.
+
+    `goal` is the layer that the machine should get, or None for no config of this group.
+    """
+    layer, status = node.layer(history.group), node.status
+    last = history.revisions[-1] if history.revisions else None
+    failure = (
         f"revision {last.number} failed: {last.reason}" if last and last.machine == node.id else ""
     )
     if status.state is State.UNSUPPORTED:
         return "unsupported", status.detail
-    if not (own or node.belongs_to(stored.group)):
+    if not (layer or node.belongs_to(history.group)):
         if node.granted is not None:
-            command = f"fleetctl metadata set {node.id[:8]} {stored.group}"
+            command = f"fleetctl metadata set {node.id[:8]} {history.group}"
             return "excluded", f"its join token does not name this group; to add it: {command}"
         assigned = ", ".join(sorted(node.assigned))
         return "excluded", f"its join token binds it to groups that name one of: {assigned}"
     if not node.live:
-        return "down", blame
+        return "down", failure
     undoing = last is not None and last.outcome is Outcome.FAILED
-    if node.busy and (node.target is None or _find(node.target.layers, stored.group) != own):
-        return "reverting" if undoing and own else "applying", blame
-    if own == goal:
-        if own and stored.has_lost(own):
+    if node.busy and (node.target is None or _find(node.target.layers, history.group) != layer):
+        return "reverting" if undoing and layer else "applying", failure
+    if layer == goal:
+        if layer and history.has_lost(layer):
             return "kept", "the registry has lost this revision"
-        return "reverted" if blame else "current", blame
-    if snapshot.has_given_up(node) and not awaits(node, stored):
+        return "reverted" if failure else "current", failure
+    if snapshot.has_given_up(node) and not awaits(node, history):
         return "failed", status.detail
     if node.unresponsive:
         return "postponed", "it did not respond"

@@ -1,5 +1,16 @@
 """The rollout: a state machine that turns a snapshot and the time into transactions.
 
+Each group of machines has numbered revisions of its config. The newest may be *pending*, and the
+newest whose rollout has succeeded is the *good* one. A machine (`Node`) runs one *layer* for each
+of its groups, which is such a revision. The leader changes them by writing the machine's *target*,
+and the machine answers in its status. A machine is
+
+    live          while its fleetd holds a lease
+    ordered       while it has a target that it has not taken yet
+    unresponsive  if it did not take its target in time, so that the target was withdrawn
+    passed over   if it is unresponsive, or has postponed its target, as during a reboot
+    stuck         if it has failed with layers that are good elsewhere
+
 At most one machine has the *turn*. It is given, in this order, to a machine that has a failed
 revision, to one that has missed a good revision, and to the next one of a pending revision. Only
 the last is a *trial*, whose failure fails the revision. A machine gets a pending revision only in
@@ -66,7 +77,7 @@ class _Survey:
     """Those that can take a target now, in the order in which they get the turn."""
     behind: list[_Order] = field(default_factory=list)
     """The orders that wait for the turn, apart from trials."""
-    prompt: dict[str, _Order] = field(default_factory=dict)
+    immediate: dict[str, _Order] = field(default_factory=dict)
     """The orders that need no turn, by machine."""
 
 
@@ -99,19 +110,19 @@ class Rollout:
             if not snapshot.has_given_up(node):
                 order = _Order(node, snapshot.wanted(node))
                 if self._needs_no_turn(node, order.layers):
-                    survey.prompt[node.id] = order
+                    survey.immediate[node.id] = order
                 elif order.layers != node.status.layers:
                     survey.behind.append(order)
         if snapshot.turn:
-            changes += self._follow(snapshot.turn, nodes.get(snapshot.turn.machine))
-            survey.prompt.pop(snapshot.turn.machine, None)
+            changes += self._end_turn(snapshot.turn, nodes.get(snapshot.turn.machine))
+            survey.immediate.pop(snapshot.turn.machine, None)
         elif finished := list(self._finish(survey)):
             changes += finished
         elif queue := [*survey.behind, *self._trials(survey)]:
             order = min(queue, key=lambda each: each.node.passed_over)
             changes.append(self._give(order, turn=True))
-            survey.prompt.pop(order.node.id, None)
-        return changes + [self._give(order, turn=False) for order in survey.prompt.values()]
+            survey.immediate.pop(order.node.id, None)
+        return changes + [self._give(order, turn=False) for order in survey.immediate.values()]
 
     # Machines
 
@@ -176,20 +187,23 @@ class Rollout:
             self._retries[node.id] = registration, self._retried(node) + 1
         serial = max(node.status.serial, node.target.serial if node.target else 0) + 1
         puts = [(keys.TARGETS + node.id, keys.encode_target(Target(serial, layers)))]
-        read = [prefix + node.id for prefix in (keys.TARGETS, keys.STATUSES, OVERRIDES)]
+        guarded_keys = [prefix + node.id for prefix in (keys.TARGETS, keys.STATUSES, OVERRIDES)]
         record = Turn(node.id, serial)
         if trial and trial.pending:
             record = Turn(node.id, serial, trial.group, trial.pending.number)
-            read.append(keys.GROUPS + trial.group)
+            guarded_keys.append(keys.GROUPS + trial.group)
+            # The registry has lost this machine's layer. Record it, to go back to it after a
+            # failure.
             if (own := node.layer(trial.group)) and trial.has_lost(own):
                 noted = replace(trial, lost={**trial.lost, node.id: own})
                 puts.append((keys.GROUPS + trial.group, history.encode(noted)))
         if turn:
-            read.append(keys.TURN)
+            guarded_keys.append(keys.TURN)
             puts.append((keys.TURN, keys.encode_turn(record)))
-        return Change(self._snapshot.unchanged(*read), tuple(puts))
+        return Change(self._snapshot.unchanged(*guarded_keys), tuple(puts))
 
     def _withdraw_if_ignored(self, node: Node) -> Iterator[Change]:
+        """Delete the target of a machine that is down, or withdraw one not taken in time."""
         target, status = keys.TARGETS + node.id, keys.STATUSES + node.id
         if not node.live:
             yield Change(self._snapshot.unchanged(target, status), (), (target,))
@@ -204,8 +218,11 @@ class Rollout:
 
     # Turns
 
-    def _follow(self, turn: Turn, node: Node | None) -> Iterator[Change]:
-        """End the turn if its machine has answered, has been passed over, or is overdue."""
+    def _end_turn(self, turn: Turn, node: Node | None) -> Iterator[Change]:
+        """End the turn if its machine has answered, has been passed over, or is overdue.
+
+        If it was a trial and the machine has failed or is lost, mark the revision as failed.
+        """
         reason = ""
         if node and node.ordered:
             return
@@ -216,9 +233,9 @@ class Rollout:
                 reason = self._why_lost(node)
                 if not reason:
                     return
-        read = (keys.TURN, keys.STATUSES + turn.machine, keys.TARGETS + turn.machine)
+        guarded_keys = (keys.TURN, keys.STATUSES + turn.machine, keys.TARGETS + turn.machine)
         if not (node and reason and turn.group):
-            yield Change(self._snapshot.unchanged(*read), (), (keys.TURN,))
+            yield Change(self._snapshot.unchanged(*guarded_keys), (), (keys.TURN,))
             return
         stored, key = self._snapshot.history(turn.group), keys.GROUPS + turn.group
         puts = []
@@ -233,7 +250,7 @@ class Rollout:
                 )
                 puts.append((key, history.encode(stored.update(failed))))
         deletes = keys.TURN, keys.TARGETS + node.id
-        yield Change(self._snapshot.unchanged(*read, key), tuple(puts), deletes)
+        yield Change(self._snapshot.unchanged(*guarded_keys, key), tuple(puts), deletes)
 
     def _why_lost(self, node: Node) -> str:
         """Return why a machine that is applying its target is given up, or an empty string."""
@@ -246,7 +263,9 @@ class Rollout:
     def _finish(self, survey: _Survey) -> Iterator[Change]:
         """Mark the pending revisions as applied that have no machine left to wait for."""
         for revision, stored in self._pending():
-            if _is_proven(stored, survey) and not any(awaits(n, stored) for n in survey.expected):
+            if _has_worked_once(stored, survey) and not any(
+                awaits(n, stored) for n in survey.expected
+            ):
                 done = replace(stored, lost={}).update(replace(revision, outcome=Outcome.APPLIED))
                 key = keys.GROUPS + stored.group
                 guards = self._snapshot.unchanged(key, keys.TURN)
@@ -258,8 +277,8 @@ class Rollout:
             expected = {node.id for node in survey.expected if awaits(node, stored)}
             ready = [node for node in survey.ready if awaits(node, stored)]
             regular = [node for node in ready if node.id in expected]
-            candidates = [node for node in regular if node.id not in survey.prompt]
-            if not candidates and not _is_proven(stored, survey):
+            candidates = [node for node in regular if node.id not in survey.immediate]
+            if not candidates and not _has_worked_once(stored, survey):
                 # Somebody has to be first, even a new machine or one that has failed before.
                 candidates = regular if expected else ready
             for node in candidates[:1]:
@@ -273,7 +292,7 @@ class Rollout:
         return sorted(found, key=lambda pair: (pair[0].time, pair[1].group))
 
 
-def _is_proven(stored: History, survey: _Survey) -> bool:
-    """Return whether a machine has applied a pending revision. A removal needs no proof."""
+def _has_worked_once(stored: History, survey: _Survey) -> bool:
+    """Return whether a machine has applied a pending revision. A removal counts as applied."""
     layer = stored.layer(stored.pending)
     return layer is None or any(layer in node.status.layers for node in survey.nodes)

@@ -1,4 +1,10 @@
-"""The decoded state that rollouts depend on, and the layers that each machine should have."""
+"""The decoded state that rollouts depend on, and the layers that each machine should have.
+
+A group's `History` has the revisions of its config. The newest may be *pending*, that is, being
+rolled out, and the newest whose rollout has succeeded is the *good* one. A machine runs one
+*layer*, which is such a revision, for each of its groups. The leader orders other layers in the
+machine's *target*, and the machine's *status* repeats the serial of the last target that it took.
+"""
 
 from __future__ import annotations
 
@@ -48,8 +54,10 @@ class Node:
         """Return whether a group selects it. With `assigned`, its own claims are not enough."""
         if self.granted is not None:
             return groups.selects(group, self.granted)
-        vouched = not self.assigned or group == groups.ALL or groups.names(group, self.assigned)
-        return vouched and groups.selects(group, self.metadata)
+        is_permitted = (
+            not self.assigned or group == groups.ALL or groups.names(group, self.assigned)
+        )
+        return is_permitted and groups.selects(group, self.metadata)
 
     @property
     def ordered(self) -> bool:
@@ -204,11 +212,12 @@ class Snapshot:
 
 
 def _wanted(node: Node, stored: History) -> Layer | None:
+    """Return the layer of one group that a machine should have, or None for none."""
     own = node.layer(stored.group)
-    if own and stored.has_lost(own):
+    if own and stored.has_lost(own):  # The machine knows more than a new or restored registry.
         return own
     failed = stored.outcomes.get(own) is Outcome.FAILED
-    if failed and node.id in stored.lost:
+    if failed and node.id in stored.lost:  # It goes back to the layer that the registry had lost.
         return stored.lost[node.id]
     if not node.belongs_to(stored.group):
         return None

@@ -1,4 +1,9 @@
-"""Reading and editing the stored configs, for the API. Every function may raise StoreError."""
+"""Reading and editing the stored configs, for the API. Every function may raise StoreError.
+
+Each group has a `History` of revisions, and a revision names its file, the *text*, by a digest. An
+edit only appends a revision. The leader then rolls it out, by writing each machine's *target*: the
+list of revisions (*layers*) that the machine is to run.
+"""
 
 from __future__ import annotations
 
@@ -129,6 +134,7 @@ async def _commit(
         after = _digests((snapshot.histories | {each.group: each for each in changed}).values())
         puts = [(keys.GROUPS + each.group, history.encode(each)) for each in changed]
         guards = (
+            # Every edit writes this key, so that none deletes a text that another has just used.
             Guard(keys.EDITED, revision=marker.revision if marker else 0),
             *snapshot.unchanged(*(key for key, _ in puts)),
         )
@@ -149,7 +155,10 @@ async def _commit(
 
 
 async def _retry(store: Store, snapshot: Snapshot, stored: History) -> int:
-    """Make the leader order the machines again that have failed to get a group's good revision."""
+    """Make the leader order the machines again that have failed to get a group's good revision.
+
+    Deleting a machine's target makes the leader forget its failure. Return the number deleted.
+    """
     targets = [
         keys.TARGETS + node.id
         for node in snapshot.nodes().values()

@@ -1,4 +1,17 @@
-"""Carries out the leader's targets and reports the machine's status; see `model`."""
+"""Applies the group configs that the cluster's leader orders, and reports the machine's status.
+
+A *target* is such an order. It has a serial number, and one *layer* for each of the machine's
+groups: a revision of that group's config, whose file, the *text*, is named by its digest.
+
+1. With each new lease, the machine writes its status, and a `live` key on that lease.
+2. It takes a target only if the serial is greater than its status's. A new machine adopts the
+   serial of a target that exists already, because that was meant for it before its reset.
+3. It fetches the texts, and writes `APPLYING` in a transaction that requires the same target.
+4. A job of the config service applies the layers, checks the machine's health, and reverts if that
+   is bad. The result becomes the status.
+
+The status is also kept on disk, in a `Record`, so that step 4 goes on after a restart of fleetd.
+"""
 
 from __future__ import annotations
 
@@ -42,8 +55,12 @@ class Follower:
         self._target, self._target_revision = Target(0), 0
         self._published: bytes | None = None
         self._writing = asyncio.Lock()
-        self._changed, self._ordered = asyncio.Event(), asyncio.Event()
-        self._announced, self._taken, self._done = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self._changed, self._target_read = asyncio.Event(), asyncio.Event()
+        self._announced, self._target_taken, self._target_done = (
+            asyncio.Event(),
+            asyncio.Event(),
+            asyncio.Event(),
+        )
         self._templates = Templates(host.etcd, jobs, self.refresh)
 
     def refresh(self) -> None:
@@ -58,11 +75,11 @@ class Follower:
                 async with asyncio.timeout(_JOIN_WAIT_S):
                     await self._announced.wait()
                 async with asyncio.timeout(_TARGET_WAIT_S):
-                    await self._taken.wait()
+                    await self._target_taken.wait()
             elif status.layers or status.state is not State.APPLYING:
                 return
             async with asyncio.timeout(_FIRST_CONFIG_WAIT_S):
-                await self._done.wait()
+                await self._target_done.wait()
 
     async def run(self) -> None:
         """Work until cancelled."""
@@ -85,7 +102,10 @@ class Follower:
             await asyncio.sleep(_RETRY_S)
 
     async def _announce(self, lease: int, is_live: bool) -> int:
-        """Write what the registry lacks. Return the revision from which to watch the target."""
+        """Write the status and the `live` key. Return the revision from which to watch the target.
+
+        `is_live` says that the key has been written with this lease before.
+        """
         _, response = await ranges.read(
             self._host.etcd, self._full_target_key, {"count_only": True}
         )
@@ -100,7 +120,7 @@ class Follower:
         if not (is_live and self._live_key in found):
             await self._store.commit([Change(puts=((self._live_key, b""),), lease=lease)])
         self._announced.set()
-        self._ordered.set()
+        self._target_read.set()
         return int(response["header"]["revision"])
 
     @property
@@ -123,7 +143,7 @@ class Follower:
                 await self._read_target()
                 if not self._target_revision:  # the status may have been deleted with it
                     await self._announce(lease, is_live=True)
-                self._ordered.set()
+                self._target_read.set()
 
     async def _publish_changes(self) -> None:
         while True:
@@ -138,14 +158,18 @@ class Follower:
                 self._published = value
 
     def _encode(self, state: Record) -> bytes:
+        """Return the status to publish. Its metadata omits what configs have set."""
         machine, status = self._host.machine(), state.status
         metadata = status.metadata if status.state is State.APPLYING else machine.metadata
-        taken = sorted(f"{key}={metadata[key]}" for key in state.shadowed if key in metadata)
-        note = f"{','.join(taken)} is a config's, and selects no group: see `fleetctl metadata`"
+        set_by_configs = sorted(
+            f"{key}={metadata[key]}" for key in state.shadowed if key in metadata
+        )
+        pairs = ",".join(set_by_configs)
+        note = f"{pairs} is a config's, and selects no group: see `fleetctl metadata`"
         return keys.encode_status(
             replace(
                 status,
-                notes=(*status.notes, note) if taken else status.notes,
+                notes=(*status.notes, note) if set_by_configs else status.notes,
                 metadata=model.own_metadata(metadata, state.shadowed),
                 address=machine.address,
                 hostname=machine.hostname,
@@ -159,17 +183,19 @@ class Follower:
         while True:
             if self._record.status.state is State.APPLYING:
                 await self._finish()
-            await self._ordered.wait()
-            self._ordered.clear()
+            await self._target_read.wait()
+            self._target_read.clear()
             if self._target.serial > self._record.status.serial:
                 await self._take(self._target, self._target_revision)
 
     async def _take(self, target: Target, revision: int) -> None:
         """Answer a target at once, or prepare everything for `_finish`."""
-        self._taken.set()
+        self._target_taken.set()
         status = self._record.status
         if target.layers == status.layers:
-            self._answer(Status(target.serial, State.APPLIED, status.layers, notes=status.notes))
+            self._answer_at_once(
+                Status(target.serial, State.APPLIED, status.layers, notes=status.notes)
+            )
             return
         try:
             for digest in {layer.digest for layer in target.layers}:
@@ -185,27 +211,31 @@ class Follower:
                     record.save(begun, self._jobs)
                     self._record, self._published = begun, put[1]
         except StrakeError as error:
-            self._answer(Status(target.serial, State.POSTPONED, status.layers, error.message))
+            self._answer_at_once(
+                Status(target.serial, State.POSTPONED, status.layers, error.message)
+            )
         except OSError as error:
             detail = f"cannot store the config: {(error.strerror or '').lower()}"
-            self._answer(Status(target.serial, State.POSTPONED, status.layers, detail))
+            self._answer_at_once(Status(target.serial, State.POSTPONED, status.layers, detail))
 
     async def _finish(self) -> None:
+        """Run the job that applies the target, or wait for it, and record its result."""
         result = await self._jobs.apply(self._record.status.serial)
         self._update(self._record.end(result, self._host.machine().metadata))
         self._templates.reload()
-        self._done.set()
+        self._target_done.set()
         status = self._record.status
         log.info("config %s%s", status.state, status.detail and f": {status.detail}")
         self._drop_texts()
 
     def _drop_texts(self) -> None:
+        """Delete the stored texts, except the recent ones, which a revert may need."""
         with suppress(OSError):
             self._jobs.keep_texts({digest for each in self._record.recent for digest in each})
 
-    def _answer(self, status: Status) -> None:
+    def _answer_at_once(self, status: Status) -> None:
         self._update(replace(self._record, status=status))
-        self._done.set()
+        self._target_done.set()
         self._drop_texts()
 
     def _update(self, new: Record) -> None:

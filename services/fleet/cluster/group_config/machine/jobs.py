@@ -1,6 +1,8 @@
 """Starts the jobs of the config service, and exchanges files with them.
 
-`services.config.group_config.store` describes the files.
+`APPLY` reads `request.json`, which lists the configs to apply by digest, and finds those files in
+`texts/`. It removes the request, and writes `result.json` with the request's serial number.
+`RENDER` renders the configs' templates again. `services.config.group_config.store` has the details.
 """
 
 from __future__ import annotations

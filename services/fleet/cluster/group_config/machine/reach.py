@@ -45,6 +45,7 @@ async def examine(host: FeatureHost, is_member: bool) -> Results:
 
 
 async def _ports(host: FeatureHost, others: Sequence[FleetMachine], is_member: bool) -> Results:
+    """Test the ports of etcd and the API: from a worker outwards, and on a member inwards."""
     identity = host.identity
     if identity and not identity.is_member:
         reached = await until_first_error(
@@ -71,6 +72,8 @@ async def _ask_to_connect(
     machines: Sequence[FleetMachine],
     ports: Sequence[int],
 ) -> Results:
+    """Have some `machines` connect to this one's ports. `who` names them in the results."""
+
     async def ask(machine: FleetMachine) -> list[int]:
         with suppress(TimeoutError):  # A worker's response needs a member's API too.
             return await journal_relay.open_ports(host.registry.store, machine.id, address, ports)
@@ -88,6 +91,7 @@ async def _ask_to_connect(
 
 
 async def _containers(host: FeatureHost, others: Sequence[FleetMachine]) -> Results:
+    """Test the container network from the host, and it and DNS from some containers."""
     peers, tests = _peers(others), dict[str, tuple[Path | None, Callable[[], bool], str]]()
     reaches = partial(_reaches_any, peers)
     if peers:
@@ -162,6 +166,7 @@ def _reaches_any(addresses: Sequence[str]) -> bool:
             while (left := end - time.monotonic()) > 0:
                 sock.settimeout(left)
                 packet, (sender, _) = sock.recvfrom(256)
+                # An echo reply has the ICMP type 0, which follows the IP header.
                 if sender in addresses and packet[4 * (packet[0] & 15) :][:1] == b"\0":
                     return True
     with suppress(ConnectionRefusedError):

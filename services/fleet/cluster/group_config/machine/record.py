@@ -1,4 +1,7 @@
-"""What fleetd remembers about the machine's config, across its own restarts and reboots."""
+"""What fleetd remembers about the machine's config, across its own restarts and reboots.
+
+A *target* is the leader's order to run some *layers*, which are revisions of groups' configs.
+"""
 
 from __future__ import annotations
 
@@ -18,13 +21,13 @@ _MAX_NOTES = 50
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """`status.metadata` is stored only while a target is applied: it is that from before."""
+    """The stored state. While a target is applied, `status.metadata` is that from before it."""
 
     status: Status = field(default_factory=Status)
     pending: tuple[Layer, ...] = ()
     """The layers of the target that is being applied."""
     shadowed: Mapping[str, str] = field(default_factory=dict)
-    """See `model.shadow`."""
+    """The original values of the metadata keys that layers have changed."""
     recent: tuple[tuple[str, ...], ...] = ()
     """The digests of the last few sets of layers, whose texts are kept for a revert."""
 

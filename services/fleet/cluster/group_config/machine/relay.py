@@ -1,4 +1,9 @@
-"""Reads from etcd for the jobs of the config service; see `services.config.group_config.agent`."""
+"""Reads from etcd for the jobs of the config service; see `services.config.group_config.agent`.
+
+A job sends one line of JSON, and gets one back. With names in `keys`, it gets the values of those
+keys and of all below them. With none, it learns whether etcd is reachable and runs on this machine.
+With `paths`, the network paths that a config must not cut are tested too.
+"""
 
 from __future__ import annotations
 
@@ -21,21 +26,21 @@ _MAX_KEYS = 20_000
 
 
 async def serve(host: FeatureHost, directory: Path) -> None:
-    """Answer questions on a socket in a directory that only root can enter, until cancelled."""
+    """Serve requests on a socket in a directory that only root can enter, until cancelled."""
 
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer), suppress(OSError, *keys.DECODE_ERRORS):
-            question = json.loads(await reader.readline())
+            request = json.loads(await reader.readline())
             try:
-                names = question["keys"]
-                answer = await _read(host, names) if names else await _probe(host)
-                if question.get("paths"):
+                names = request["keys"]
+                response = await _read(host, names) if names else await _probe(host)
+                if request.get("paths"):
                     from services.fleet.cluster.group_config.machine import reach
 
-                    answer["paths"] = await reach.examine(host, answer["is_member"])
+                    response["paths"] = await reach.examine(host, response["is_member"])
             except StoreError as error:
-                answer = {"error": error.message}
-            writer.write(json.dumps(answer).encode() + b"\n")
+                response = {"error": error.message}
+            writer.write(json.dumps(response).encode() + b"\n")
             await writer.drain()
 
     directory.mkdir(0o700, parents=True, exist_ok=True)
