@@ -48,15 +48,15 @@ class ContainerWatch:
         self.health: dict[str, Health] = {}
         """The health of each running container, by ID."""
         self._engines, self._changed, self._path, self._run = engines, changed, path, run
-        self._current: set[str] = set()
+        self._inspected: set[str] = set()
         """The keys about which no engine has to be asked."""
         self._retries: dict[str, tuple[float, int]] = {}
         """For other keys, the time of the next attempt and the number of failed ones."""
         self._process_fds: dict[str, int] = {}
-        self._users = {0}
+        self._followed_uids = {0}
         self._events: asyncio.Task[None] | None = None
         self._tasks = Owner()
-        self._wakeup, self._complaint = asyncio.Event(), ""
+        self._wakeup, self._logged_error = asyncio.Event(), ""
         with suppress(OSError, *inspection.ERRORS):
             saved, present = json.loads(path.read_bytes()), self._list()
             self.running = {key: inspection.restore(saved[key]) for key in saved if key in present}
@@ -64,14 +64,14 @@ class ContainerWatch:
 
     def inspect_again(self) -> None:
         """Ask the engines about all containers, because their addresses may have changed."""
-        self._current.clear()
+        self._inspected.clear()
         self._retries.clear()
         self._wakeup.set()
 
     def include_user(self, uid: int) -> None:
         """Also follow a user's rootless containers. Other users must not keep fleetd busy."""
-        if uid not in self._users:
-            self._users.add(uid)
+        if uid not in self._followed_uids:
+            self._followed_uids.add(uid)
             self._wakeup.set()
 
     async def run(self) -> None:
@@ -83,14 +83,15 @@ class ContainerWatch:
                     self._wakeup.clear()
                     watcher.watch(self._paths())
                     present = self._list()
-                    for key in {*self.running, *self._current, *self._retries} - present.keys():
+                    for key in {*self.running, *self._inspected, *self._retries} - present.keys():
                         self._forget(key)
-                        self._current.discard(key)
-                    if self._read_health() | (before != self.running):
+                        self._inspected.discard(key)
+                    has_health_changed = self._read_health()
+                    if has_health_changed or before != self.running:
                         before = dict(self.running)
                         self._save()
                         self._changed()
-                    self._follow_docker(bool(self._unlogged()))
+                    self._follow_docker(wanted=bool(self._without_health_file()))
                     if await self._inspect_due(present):
                         continue
                     due = min((when for when, _ in self._retries.values()), default=None)
@@ -99,7 +100,7 @@ class ContainerWatch:
                             await self._wakeup.wait()
         finally:
             self._follow_docker(wanted=False)
-            self._current.clear()
+            self._inspected.clear()
             for descriptor in self._process_fds.values():
                 loop.remove_reader(descriptor)
                 os.close(descriptor)
@@ -132,10 +133,11 @@ class ContainerWatch:
         loop = asyncio.get_running_loop()
         due = [
             key
-            for key in present.keys() - self._current
-            if present[key].uid in self._users and self._retries.get(key, (0, 0))[0] <= loop.time()
+            for key in present.keys() - self._inspected
+            if present[key].uid in self._followed_uids
+            and self._retries.get(key, (0, 0))[0] <= loop.time()
         ]
-        self._current.update(due)
+        self._inspected.update(due)
         for engine in {present[key] for key in due}:
             keys = {key.partition(" ")[0]: key for key in due if present[key] == engine}
             found = await self._inspect(engine, list(keys))
@@ -144,8 +146,10 @@ class ContainerWatch:
                 delay = _RETRY.delay(failures)
                 if found and container_id in found:
                     self._add(key, found[container_id])
-                elif found is None or delay < _RETRY.longest:  # Otherwise it is a leftover.
-                    self._current.discard(key)
+                elif found is None or delay < _RETRY.longest:
+                    # The engine has failed, or the container may still be starting. After the
+                    # longest delay, its directory counts as a leftover.
+                    self._inspected.discard(key)
                     self._retries[key] = loop.time() + delay, failures
         return bool(due)
 
@@ -160,12 +164,12 @@ class ContainerWatch:
             found = (inspection.parse(row, engine.uid) for row in json.loads(rows))
             return {container.id: container for container in found if container}
         except (ContainerError, *inspection.ERRORS) as error:
-            if str(error) != self._complaint:
+            if str(error) != self._logged_error:
                 log.warning("cannot inspect the containers of %s: %s", engine.program, error)
-            self._complaint = str(error)
+            self._logged_error = str(error)
             return None
 
-    def _unlogged(self) -> list[str]:
+    def _without_health_file(self) -> list[str]:
         """Return the keys of the containers whose health is in no file."""
         return [key for key, c in self.running.items() if c.health and not c.health_file]
 
@@ -177,7 +181,7 @@ class ContainerWatch:
             self._events = None
 
     def _on_event(self) -> None:
-        self._current.difference_update(self._unlogged())
+        self._inspected.difference_update(self._without_health_file())
         self._wakeup.set()
 
     def _add(self, key: str, container: Container) -> None:

@@ -1,4 +1,9 @@
-"""The rules for a unit's address and ports, and for whether it serves clients. There is no I/O."""
+"""The rules for a unit's address and ports, and for whether it serves clients. There is no I/O.
+
+A unit's `settings` have two kinds of ports. The `named` ones are declared for service discovery,
+and the `reserved` ones are the host's ports that `Ports=` reserves for scheduling. A container
+*exposes* the ports on which it listens, and *publishes* some of them as ports of the host.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +67,7 @@ def _container_ports(settings: Discovery, container: Container) -> tuple[str, ..
     # `Ports=` is about the host, and `fleetctl run` writes it without a protocol.
     taken = {outside.number for _, _, outside in _published(container)}
     reserved = [port for port in settings.reserved if port.number not in taken]
-    named = [inside.get(_bare(p), p)._replace(name=p.name) for p in settings.named]
+    named = [inside.get(_unnamed(p), p)._replace(name=p.name) for p in settings.named]
     published = sorted(port for port, _, _ in _published(container))
     return _texts(
         named, [_well_known(port, port) for port in (*published, *reserved, *exposed)[:MAX_PORTS]]
@@ -85,25 +90,25 @@ def _machine_ports(
     reachable = {outside: outside for _, outside in pairs} | dict(pairs)
     has_own_network = containers and all(found.network != "host" for found in containers)
     named = [
-        reachable.get(_bare(port), port)._replace(name=port.name)
+        reachable.get(_unnamed(port), port)._replace(name=port.name)
         for port in settings.named
-        if _bare(port) in reachable or not has_own_network
+        if _unnamed(port) in reachable or not has_own_network
     ]
     return _texts(named, [_well_known(outside, port) for port, outside in pairs[:MAX_PORTS]])
 
 
 def _texts(named: Sequence[Port], others: Sequence[Port]) -> tuple[str, ...]:
     """List each port once, the named ones first. Their names are not given to other ports."""
-    numbers, names = set(map(_bare, named)), {(port.name, port.protocol) for port in named}
+    numbers, names = set(map(_unnamed, named)), {(port.name, port.protocol) for port in named}
     rest = (
-        _bare(port) if (port.name, port.protocol) in names else port
+        _unnamed(port) if (port.name, port.protocol) in names else port
         for port in others
-        if _bare(port) not in numbers
+        if _unnamed(port) not in numbers
     )
     return tuple(map(str, dict.fromkeys((*named, *rest))))[:MAX_PORTS]
 
 
-def _bare(port: Port) -> Port:
+def _unnamed(port: Port) -> Port:
     return port._replace(name="")
 
 
@@ -116,6 +121,7 @@ def _ports(texts: Iterable[str]) -> list[Port]:
 
 
 def _published(container: Container) -> list[tuple[Port, str, Port]]:
+    """Return each published port of a container, with the host's address and the host's port."""
     return sorted(
         (port, address, Port(number, port.protocol))
         for inside, address, number in container.published

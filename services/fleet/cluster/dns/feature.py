@@ -1,4 +1,9 @@
-"""Service discovery as a feature of fleetd."""
+"""Service discovery as a feature of fleetd.
+
+`LocalUnits` adds the health, address and ports to the states that this machine reports. One elected
+machine publishes those as records in etcd. `Mirror` copies all records into this machine's `Zone`,
+from which its DNS server answers.
+"""
 
 from __future__ import annotations
 
@@ -46,11 +51,11 @@ class ServiceDiscovery:
         self._resolves = asyncio.Event()
         self.routes = routes.create(self._zone)
         self._units = LocalUnits(
-            lambda: host.machine().address, self._amend, STATE_DIR, Containers()
+            lambda: host.machine().address, self._update_unit_states, STATE_DIR, Containers()
         )
-        self._amend()
+        self._update_unit_states()
         host.units.observe(self._on_unit)
-        host.on_reload.append(self._amend)
+        host.on_reload.append(self._update_unit_states)
         host.start_barrier.append(self._until_resolving)
         moves.listeners.append(self._units.containers.inspect_again)
 
@@ -68,7 +73,8 @@ class ServiceDiscovery:
         finally:
             await self._units.close()
 
-    def _amend(self) -> None:
+    def _update_unit_states(self) -> None:
+        """Have the agent pass all unit states through `LocalUnits.amend`, now and from now on."""
         self._host.units.amend(self._units.amend)
 
     def _on_unit(self, name: str) -> None:

@@ -31,7 +31,11 @@ async def follow(
         gives_up = (
             loop.time() >= end_of_start if health is Health.STARTING else failures >= FAILURES
         )
-        verdict = Health.OK if not problem else Health.UNHEALTHY if gives_up else health
+        verdict = health
+        if not problem:
+            verdict = Health.OK
+        elif gives_up:
+            verdict = Health.UNHEALTHY
         if verdict is not health:
             log.info("%s is %s", unit, f"unhealthy: its check {problem}" if problem else "healthy")
             report(health := verdict)

@@ -1,4 +1,8 @@
-"""The health, the address and the ports of this machine's units."""
+"""The health, the address and the ports of this machine's units.
+
+A unit with containers gets its address and ports from them, and counts as starting until one of
+them runs. Its health is the worst of its containers' and that of its own `HealthCheck=`.
+"""
 
 from __future__ import annotations
 
@@ -47,6 +51,7 @@ class _Run:
     uid: int = 0
     """The unit's `User=`. The rootless containers of others cannot belong to it."""
     wait_until: float = 0.0
+    """The deadline for a container to appear, or 0 while none is being waited for."""
     checked: Health = Health.STARTING
     """The result of `HealthCheck=`."""
     check: asyncio.Task[None] | None = None
@@ -90,7 +95,7 @@ class LocalUnits:
             return replace(state, health=Health.OK, address="", ports=())
         run = self._run_of(unit, state)
         containers = list(self._containers_of(unit.name, run))
-        is_detached = state.sub == "exited"
+        is_detached = state.sub == "exited"  # As after `docker run -d` with `RemainAfterExit=`.
         if not containers and not is_detached and self._awaits_container(run):
             self._stop_check(run)
             return replace(state, health=Health.STARTING, address="", ports=())
@@ -113,6 +118,7 @@ class LocalUnits:
             self._save(run)
 
     def _run_of(self, unit: Unit, state: UnitState) -> _Run:
+        """Return a unit's current run. If the unit has started again, begin a new one."""
         identity, run = f"{state.hash} {state.since}", self._runs.get(unit.name)
         if run is None or run.identity != identity or run.restarts < state.restarts:
             saved = self._saved.get(unit.name)
@@ -126,6 +132,7 @@ class LocalUnits:
         return run
 
     def _containers_of(self, name: str, run: _Run) -> Iterator[Container]:
+        """Yield a unit's running containers. Finding one ends the run's wait for a container."""
         running = self.containers.running.values()
         for found in running:
             is_named = found.unit == name or found.name in run.container_names
@@ -147,6 +154,7 @@ class LocalUnits:
         return now() < run.wait_until
 
     def _change_at(self, when: float) -> None:
+        """Call `changed` just after a time, if that is in the future."""
         if when > now():
             asyncio.get_running_loop().call_later(when - now() + 0.01, self._changed)
 

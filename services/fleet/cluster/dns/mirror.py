@@ -2,6 +2,9 @@
 
 A registry that is new or was restored knows too few records at first. The former ones are then
 *held* until their units are published again, or until the machines have had time to report.
+
+A registry counts as replaced if etcd's cluster ID has changed, if its revision has gone back, or if
+its *marker* has changed. That is a key with a random value, which is written once in a registry.
 """
 
 from __future__ import annotations
@@ -91,6 +94,7 @@ class Mirror:
             await asyncio.sleep(_RETRY_DELAY_S)
 
     async def _read(self) -> None:
+        """Read etcd's records into the zone. If the registry was replaced, hold the old ones."""
         found, marker = dict[str, Record](), ""
 
         def receive(item: Item) -> None:
@@ -104,12 +108,9 @@ class Mirror:
 
         revision = await self._store.scan(records.MARKER, receive)
         cluster = await self._store.cluster_id(records.MARKER)
-        if (
-            self._marker not in ("", marker)
-            or self._cluster not in ("", cluster)
-            or revision < self._revision
-            or await self._has_other_history(found)
-        ):
+        is_other_registry = self._marker not in ("", marker) or self._cluster not in ("", cluster)
+        has_gone_back = revision < self._revision
+        if is_other_registry or has_gone_back or await self._has_other_history(found):
             self._hold()
         for record in list(self._zone):
             if record.key not in found and record.key not in self._held.get(record.unit, ()):

@@ -2,6 +2,9 @@
 
 It has an election of its own, because the engine's leader may be a fleetd that knows no records.
 The records have no lease, so they stay while there is no publisher.
+
+A *copy* is one unit on one machine. `Catalog` takes in the machines, assignments and unit states,
+and says which record each copy should have. This module writes the differences.
 """
 
 from __future__ import annotations
@@ -43,6 +46,8 @@ async def run(
 
 
 class _Term:
+    """One period as the publisher. Every write has `guard`, which holds while the period lasts."""
+
     def __init__(self, store: PagedStore, guard: Guard) -> None:
         self._store, self._guard = store, guard
         self._published: dict[Copy, Record] = {}
@@ -55,14 +60,16 @@ class _Term:
         kept = (copy for copy, record in self._published.items() if record.kept)
         self._catalog = Catalog((*kept, *former()))
         self._catalog.changed.update(self._published)
-        restored, since = await self._store.read(records.RESTORED)
+        restored, restored_revision = await self._store.read(records.RESTORED)
         self._catalog.is_restored = bool(restored)
         revisions = [await self._store.scan(kind, self._catalog.apply) for kind in SOURCES]
-        watches = map(self._follow, SOURCES, revisions)
-        ends = self._until_replaced(revision), *([self._end_belief(since)] if restored else ())
-        await until_first_error(self._write(), *ends, *watches)
+        work = [self._write(), self._until_replaced(revision)]
+        if restored:
+            work.append(self._follow_restored_key(restored_revision))
+        await until_first_error(*work, *map(self._follow, SOURCES, revisions))
 
-    async def _end_belief(self, revision: int) -> None:
+    async def _follow_restored_key(self, revision: int) -> None:
+        """Stop trusting the machines' own lists of units when the key of a restore expires."""
         async for _ in self._store.watch(records.RESTORED, revision + 1, only_deletes=True):
             self._catalog.is_restored = False
 
@@ -87,6 +94,7 @@ class _Term:
             raise StoreError("this machine no longer publishes the DNS records")
 
     async def _write(self) -> None:
+        """Delete invalid keys, write all records and this registry's marker, then each change."""
         await self._commit([Change((self._guard,), deletes=(key,)) for key in self._invalid])
         await self._publish()
         marker = ((records.MARKER, os.urandom(8).hex().encode()),)
@@ -105,6 +113,7 @@ class _Term:
             await self._commit([change for copy in copies if (change := self._change(copy))])
 
     def _change(self, copy: Copy) -> Change | None:
+        """Return the transaction that updates a copy's record, and count that as published."""
         old, new = self._published.pop(copy, None), self._catalog.record(copy)
         if new:
             self._published[copy] = new

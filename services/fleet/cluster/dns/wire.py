@@ -92,14 +92,15 @@ def respond(message: bytes, look_up: Callable[[Name, int], Answer], *, tcp: bool
     except (ValueError, IndexError, struct.error):
         query, answer = _Query(), Answer(Code.NOTIMP if flags & _OPCODE else Code.FORMERR)
     else:
-        code = _objection(query, flags)
+        code = _error_code(query, flags)
         answer = Answer(code) if code else look_up(query.name, query.type)
     udp_bytes = min(max(query.edns[0], _UDP_BYTES), _EDNS_BYTES) if query.edns else _UDP_BYTES
     return _encode(identifier, flags, query, answer, _TCP_BYTES if tcp else udp_bytes)
 
 
-def _objection(query: _Query, flags: int) -> Code:
-    if query.edns and query.edns[1] >> 16 & 0xFF:
+def _error_code(query: _Query, flags: int) -> Code:
+    """Return the code with which to refuse a query, or NOERROR."""
+    if query.edns and query.edns[1] >> 16 & 0xFF:  # The EDNS version is not 0.
         return Code.BADVERS
     if flags & _OPCODE:
         return Code.NOTIMP
@@ -116,7 +117,7 @@ def _parse(message: bytes) -> _Query:
     type_, class_ = _QUESTION.unpack_from(message, offset)
     offset += _QUESTION.size
     question, edns = message[_HEADER.size : offset], None
-    for index in range(-answers - authorities, additionals):
+    for index in range(-answers - authorities, additionals):  # From 0 on, the additional section.
         start = offset
         _, offset = _read_name(message, offset, may_point=True)
         kind, size, ttl, length = _RECORD.unpack_from(message, offset)

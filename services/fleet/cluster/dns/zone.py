@@ -7,6 +7,8 @@
     _SERVICE._PROTOCOL            SRV records for all ports of a service with that protocol
 
 The first three have address records, and SRV records for all ports.
+
+A *copy* is one unit on one machine, and has one `Record`.
 """
 
 from __future__ import annotations
@@ -69,7 +71,7 @@ class Zone:
         labels = [label.decode("latin-1") for label in name[: -len(self._origin)]]
         if not labels:
             apex = self._soa, ResourceRecord(name, Type.NS, self._server)
-            return self._found([record for record in apex if type_ in (record.type, Type.ANY)])
+            return self._existing([record for record in apex if type_ in (record.type, Type.ANY)])
         if not self.is_loaded:
             return Answer(Code.SERVFAIL)
         if any(label in _PROTOCOLS for label in labels[:2]):
@@ -78,17 +80,17 @@ class Zone:
         if not copies:
             return Answer(Code.NXDOMAIN, authority=(self._soa,))
         if type_ == Type.SRV:
-            return self._locations(name, copies, lambda _: True)
+            return self._srv_answer(name, copies, lambda _: True)
         addresses = _sample(list({copy.address for copy in copies}))
         records = (_address_record(name, address) for address in addresses)
-        return self._found([record for record in records if type_ in (record.type, Type.ANY)])
+        return self._existing([record for record in records if type_ in (record.type, Type.ANY)])
 
     def _look_up_port(self, name: Name, labels: list[str], type_: int) -> Answer:
         """Answer for a name that has a protocol as its first or second label."""
         service = "" if labels[0] in _PROTOCOLS else labels.pop(0)
         protocol, *rest = labels
         if not (service or rest):
-            return self._found(())
+            return self._existing(())
 
         def matches(port: Port) -> bool:
             named = not (service and rest) or service in (f"_{port.number}", f"_{port.name or 0}")
@@ -100,8 +102,8 @@ class Zone:
             return Answer(Code.NXDOMAIN, authority=(self._soa,))
         # `_tcp.SERVICE` has no records, but it exists because names below it do (RFC 8020).
         if not service or type_ not in (Type.SRV, Type.ANY):
-            return self._found(())
-        return self._locations(name, copies, matches)
+            return self._existing(())
+        return self._srv_answer(name, copies, matches)
 
     def _copies(self, labels: Sequence[str]) -> list[Record]:
         records = self._services.get(labels[-1], {}).values()
@@ -114,7 +116,7 @@ class Zone:
             r for r in records if r.name == name or (name.endswith(r.name) and r.target == name)
         ]
 
-    def _locations(
+    def _srv_answer(
         self, name: Name, copies: list[Record], wanted: Callable[[Port], bool]
     ) -> Answer:
         """Return SRV records, with the addresses of their targets as additional records."""
@@ -128,10 +130,10 @@ class Zone:
         return (
             Answer(records=list(records), additional=list(additional))
             if records
-            else self._found(())
+            else self._existing(())
         )
 
-    def _found(self, records: Sequence[ResourceRecord]) -> Answer:
+    def _existing(self, records: Sequence[ResourceRecord]) -> Answer:
         """Answer for a name that exists. Without records, that is NODATA (RFC 2308)."""
         return Answer(records=records, authority=() if records else (self._soa,))
 

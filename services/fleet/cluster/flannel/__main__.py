@@ -1,4 +1,9 @@
-"""flanneld: it brings the network up, and then runs it whenever fleetd does not."""
+"""flanneld: it brings the network up, and then runs it whenever fleetd does not.
+
+Once the network is up, flanneld hands it over to fleetd, so that no second Python process stays. It
+replaces itself with a shell that waits on its connection to fleetd. If fleetd ends, that shell runs
+flanneld again, with the variable `handover.RESUMED`.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +29,7 @@ from services.lib.systemd.notify import sd_notify
 
 _PROGRAM = "/usr/bin/flanneld"
 _MAX_SAID = 50
-"""It keeps the request within fleetd's limit for a line."""
+"""How many logged messages fleetd is told not to repeat. More could exceed its limit for a line."""
 
 
 def _say(message: str) -> None:
@@ -47,6 +52,7 @@ async def _run(given: Options) -> tuple[socket.socket, list[str]]:
         await (await started).ready.wait()
         sd_notify("READY=1\nSTATUS=flanneld follows the leases")
         while (connection := handover.connect()) is None:
+            # A fleetd that starts sends a datagram.
             await loop.sock_recv(knocks, 1)
         return connection
 

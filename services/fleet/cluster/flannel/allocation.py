@@ -90,21 +90,21 @@ def choose(snapshot: Snapshot, config: NetworkConfig, claim: Claim, *, secure: b
     """
     present, owners = snapshot.under(SUBNETS), snapshot.under(OWNERS)
     mine = [name for name in present if _is_mine(snapshot, name, claim, secure)]
-    recorded = [name for name in owners if snapshot.last_owner(name) == claim.machine]
+    once_owned = [name for name in owners if snapshot.last_owner(name) == claim.machine]
     others = filter(None, (leases.subnet_of(name) for name in present if name not in mine))
     taken = [*claim.avoid, *(subnet for subnet in others if subnet.subnet_of(config.network))]
     reserved = [name for name in mine if not present[name].lease]
-    wishes = (
+    preferred = (
         *map(leases.subnet_of, reserved),
         *(subnet for subnet in map(leases.subnet_of, mine) if subnet == claim.previous),
         *map(leases.subnet_of, mine),
         claim.previous,
-        *map(leases.subnet_of, recorded),
+        *map(leases.subnet_of, once_owned),
     )
-    usable = (s for s in wishes if s and config.admits(s) and not any(map(s.overlaps, taken)))
+    usable = (s for s in preferred if s and config.admits(s) and not any(map(s.overlaps, taken)))
     subnet = next(usable, None) or _pick(config, taken, owners, claim)
     kept = {leases.name_of(subnet), *(() if secure else reserved)}
-    return Choice(subnet, tuple(n for n in dict.fromkeys((*mine, *recorded)) if n not in kept))
+    return Choice(subnet, tuple(n for n in dict.fromkeys((*mine, *once_owned)) if n not in kept))
 
 
 def holds(snapshot: Snapshot, name: str, machine: str, *, secure: bool) -> bool:
@@ -128,6 +128,7 @@ def _is_mine(snapshot: Snapshot, name: str, claim: Claim, secure: bool) -> bool:
 def _pick(
     config: NetworkConfig, taken: Sequence[IPv4Network], owners: dict[str, Entry], claim: Claim
 ) -> IPv4Network:
+    """Return a random free subnet, if possible one that has never had an owner."""
     free = list(islice(_free(config, taken), _CANDIDATES + len(owners)))
     if not free:
         problem = f"no subnet is free between {config.subnet_min} and {config.subnet_max}"

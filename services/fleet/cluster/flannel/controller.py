@@ -1,6 +1,14 @@
 """Keeps this machine's lease, follows those of the others, and applies the result.
 
 Whatever etcd does, the last state stays in force until there is a complete new one.
+
+One task keeps a `Snapshot` of flannel's keys in etcd current. After each change, another makes a
+*pass*: it renews or acquires this machine's lease, derives the `State` (the config, the subnet and
+all leases), saves it, and has `Local` apply it to the kernel and the container engines. A pass
+appends its messages to `notes`, and each is logged once for as long as it holds.
+
+The file `paths.settled` exists once this machine has acquired its lease since flanneld started.
+From then on, it keeps its subnet even if a new config excludes it.
 """
 
 from __future__ import annotations
@@ -104,6 +112,7 @@ class Controller:
             await asyncio.sleep(next(delays))
 
     async def _reconcile(self, follower: asyncio.Task[None]) -> None:
+        """Make a pass after each change or deadline, and retry a failed one with backoff."""
         loop, failures = asyncio.get_running_loop(), 0
         wait_until = loop.time() + _UPLINK_TIMEOUT_S
         while not follower.done():
@@ -182,19 +191,21 @@ class Controller:
 
     async def _synchronize(self, snapshot: Snapshot, survey: Survey, notes: list[str]) -> bool:
         """Update the state and this machine's lease. Return False if that is not complete."""
-        if snapshot.revision < self._written_at:
+        if snapshot.revision < self._written_at:  # The watch has yet to deliver our own write.
             return True
-        self._take_peers(snapshot)
-        held = self._holds_lease(snapshot)
+        self._update_peers(snapshot)
+        has_lease = self._holds_lease(snapshot)
         previous = self.state.subnet if self.state else None
-        own = snapshot.entries[SUBNETS + leases.name_of(previous)] if held and previous else None
-        if own:
-            await self._renew(own.lease)
-        config = self._config(snapshot, held, notes)
+        own_entry = (
+            snapshot.entries[SUBNETS + leases.name_of(previous)] if has_lease and previous else None
+        )
+        if own_entry:
+            await self._renew(own_entry.lease)
+        config = self._config(snapshot, has_lease, notes)
         if config is None:
             return True
         endpoint = await _in_thread(self._local.endpoint, config.backend, survey.uplink)
-        is_current = own is not None and own.value == endpoint.encode()
+        is_current = own_entry is not None and own_entry.value == endpoint.encode()
         if self.state and is_current and not self.must_claim and self._paths.settled.exists():
             self.state = replace(self.state, config=config)
             return True
@@ -202,16 +213,17 @@ class Controller:
         if now < self._next_claim:  # Another writer of the key must not cause a storm.
             return False
         self._next_claim, self.must_claim = now + _RETRY.first, True
-        avoid = survey.host.attached(config.network, survey.uplink, previous)
-        acquired = await self._acquire(Claim(self._machine_id, endpoint, previous, avoid))
+        host_networks = survey.host.attached(config.network, survey.uplink, previous)
+        acquired = await self._acquire(Claim(self._machine_id, endpoint, previous, host_networks))
         if not config.admits(acquired.subnet):
             config = self._parse(await self._subnets.read())
         if previous and previous != acquired.subnet:
             self._say(f"warning: the subnet changes from {previous} to {acquired.subnet}")
-        elif previous and not held:
+        elif previous and not has_lease:
             self._say(f"the lease of {previous} was lost, and has been acquired again")
         known = self.state.leases if self.state else _values(snapshot)
-        known = tuple(item for item in known if not held or leases.subnet_of(item[0]) != previous)
+        if has_lease:  # This machine's previous lease must not be routed as a peer's.
+            known = tuple(item for item in known if leases.subnet_of(item[0]) != previous)
         self.state = State(self._options, config, acquired.subnet, known)
         self._written_at, self.must_claim = acquired.revision, False
         self._paths.settled.touch()
@@ -221,7 +233,8 @@ class Controller:
         name = leases.name_of(self.state.subnet) if self.state else ""
         return snapshot.owner(name) == self._machine_id
 
-    def _take_peers(self, snapshot: Snapshot) -> None:
+    def _update_peers(self, snapshot: Snapshot) -> None:
+        """Copy the leases into the state. If etcd has lost ours, keep missing ones for a while."""
         if self.state is None:
             return
         now, values = asyncio.get_running_loop().time(), _values(snapshot)
@@ -237,7 +250,9 @@ class Controller:
             )
         self.state = replace(self.state, leases=values)
 
-    def _config(self, snapshot: Snapshot, held: bool, notes: list[str]) -> NetworkConfig | None:
+    def _config(
+        self, snapshot: Snapshot, has_lease: bool, notes: list[str]
+    ) -> NetworkConfig | None:
         """Return the config to run under, or None if there is none."""
         key = self._subnets.prefix + CONFIG
         if CONFIG not in snapshot.entries:
@@ -246,7 +261,9 @@ class Controller:
             return None
         config = self._parse(snapshot)
         notes += [f"warning: {key}: {note}" for note in config.notes]
-        in_use = self.state.subnet if self.state and held and self._paths.settled.exists() else None
+        in_use = (
+            self.state.subnet if self.state and has_lease and self._paths.settled.exists() else None
+        )
         if in_use and not config.admits(in_use):
             notes.append(
                 f"warning: {key} no longer includes {in_use}. This machine keeps the previous"
@@ -265,6 +282,7 @@ class Controller:
             raise ConfigError(f"{where} is invalid: {error.message}", error.hint) from None
 
     async def _renew(self, lease: int) -> None:
+        """Renew the etcd lease of this machine's subnet if that is due. A reservation has none."""
         now = asyncio.get_running_loop().time()
         if lease and (lease != self._renewed or now >= self._renew_at):
             ttl = await self._subnets.renew(lease)

@@ -1,6 +1,10 @@
 """fleetd's part: it runs the network for flanneld, and a member leases subnets to the workers.
 
 The rest of the package is imported only when it is needed.
+
+flanneld brings the network up, connects to fleetd's socket, and sends its options as a line of
+JSON. fleetd then runs the network for as long as that connection lasts, and writes its log messages
+back to it.
 """
 
 from __future__ import annotations
@@ -56,7 +60,7 @@ class Flannel:
         loop = asyncio.get_running_loop()
         with handover.bind(handover.FLEETD_SOCKET, socket.SOCK_STREAM) as listener:
             listener.listen()
-            handover.knock()
+            handover.knock()  # A flanneld that is running already then connects.
             while True:
                 connection, _ = await loop.sock_accept(listener)
                 reader, writer = await asyncio.open_unix_connection(sock=connection)
@@ -67,6 +71,7 @@ class Flannel:
     async def _serve(
         self, line: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
+        """Run the network with the options in `line`, until flanneld closes the connection."""
         from services.fleet.cluster.flannel import session
         from services.fleet.cluster.flannel.options import Options
 
@@ -94,6 +99,7 @@ class Flannel:
             task.cancel()
 
     async def _lease(self, request: Request) -> HttpResponse:
+        """The route with which a worker acquires a subnet. It cannot create the key itself."""
         from services.fleet.cluster.flannel.allocation import ExhaustedError
         from services.fleet.cluster.flannel.local import describe
         from services.fleet.cluster.flannel.network_config import ConfigError

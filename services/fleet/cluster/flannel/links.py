@@ -77,17 +77,16 @@ def tables(config: NetworkConfig, peers: Sequence[Lease], host: HostNetwork) -> 
 def device_commands(backend: Backend, own: Lease, uplink: Uplink, host: HostNetwork) -> list[str]:
     """Return the `ip` commands that create or correct the device, and delete previous ones."""
     name, kind = backend.device, _kind(backend, uplink)
-    alias = (
-        f"{_MARK}{kind}, {own.endpoint.mac}, {uplink.interface.index}"
-        if own.endpoint.mac
-        else (f"{_MARK}{kind}")
-    )
-    commands = [
-        f"link delete {found.name}"
-        for found in host.interfaces
-        if (found.alias != alias if found.name == name else found.alias.startswith(_MARK))
-    ]
-    if not name:
+    alias = f"{_MARK}{kind}"
+    if own.endpoint.mac:
+        alias += f", {own.endpoint.mac}, {uplink.interface.index}"
+    commands = []
+    for found in host.interfaces:
+        has_other_parameters = found.name == name and found.alias != alias
+        is_of_previous_backend = found.name != name and found.alias.startswith(_MARK)
+        if has_other_parameters or is_of_previous_backend:
+            commands.append(f"link delete {found.name}")
+    if not name:  # host-gw has no device.
         return commands
     device, mtu = host.interface(name), backend.inner_mtu(uplink.interface.mtu)
     mac = f" address {own.endpoint.mac}" if own.endpoint.mac else ""
@@ -124,6 +123,7 @@ def route_commands(
     networks: Sequence[IPv4Network],
 ) -> Iterator[str]:
     """Yield the `ip` commands that correct the routes into the present and previous `networks`."""
+    # These are the routes that this module may have added.
     present = {
         route.destination: route
         for route in host.routes
@@ -144,6 +144,7 @@ def route_commands(
 def apply_vxlan_entries(device: str, wanted: Tables) -> None:
     """Correct the neighbours and the forwarding entries. Raises LinkError or ProgramError."""
     entries = ip_json("bridge", "fdb", "show", "dev", device)
+    # The forwarding entries map MACs to PublicIPs.
     present = {e["mac"]: e["dst"] for e in entries if e.get("state") == "permanent" and "dst" in e}
     commands = [
         f"fdb delete {mac} dev {device}" for mac in present.keys() - wanted.forwarding.keys()

@@ -1,4 +1,8 @@
-"""Applies a state to this machine. Every call blocks, and may raise StrakeError or OSError."""
+"""Applies a state to this machine. Every call blocks, and may raise StrakeError or OSError.
+
+A `State` has flannel's network config, this machine's subnet, and the leases of all machines. The
+*uplink* is the interface that carries the traffic between machines.
+"""
 
 from __future__ import annotations
 
@@ -65,21 +69,21 @@ class Local:
         host = uplink.read()
         return Survey(host, uplink.choose(host, self._options, self._members))
 
-    def endpoint(self, backend: Backend, found: Uplink) -> Endpoint:
+    def endpoint(self, backend: Backend, chosen: Uplink) -> Endpoint:
         """Return the value of this machine's lease. Only the address ever changes."""
         if backend.type == "vxlan":
             digest = hashlib.sha256(f"flannel {self._machine_id}".encode()).digest()
             mac = bytes((digest[0] & 0xFC | 0x02, *digest[1:6])).hex(":")  # local and unicast
-            return Endpoint(found.public, backend.type, backend.vni, mac)
+            return Endpoint(chosen.public, backend.type, backend.vni, mac)
         if backend.type == "wireguard":
             key = self._key_pair().public
-            return Endpoint(found.public, backend.type, public_key=key, port=backend.port)
-        if found.public != found.address:
+            return Endpoint(chosen.public, backend.type, public_key=key, port=backend.port)
+        if chosen.public != chosen.address:
             raise UplinkError(
-                f"host-gw does not work through NAT, but --public-ip is not {found.address}",
+                f"host-gw does not work through NAT, but --public-ip is not {chosen.address}",
                 "use vxlan or wireguard",
             )
-        return Endpoint(found.public, backend.type)
+        return Endpoint(chosen.public, backend.type)
 
     def _key_pair(self) -> wireguard.KeyPair:
         if self._keys is None:
@@ -89,14 +93,14 @@ class Local:
 
     def apply(self, state: State, survey: Survey) -> Outcome:
         """Make the machine match a state. The subnet file is written last."""
-        config, found = state.config, survey.uplink
-        own = Lease(state.subnet, self.endpoint(config.backend, found))
-        attached = survey.host.attached(config.network, found, state.subnet)
+        config, chosen_uplink = state.config, survey.uplink
+        own = Lease(state.subnet, self.endpoint(config.backend, chosen_uplink))
+        attached = survey.host.attached(config.network, chosen_uplink, state.subnet)
         peers, notes = leases.select_peers(state.leases, config, own, attached)
         notes += _warnings(state, survey)
         self._firewall.apply_nat(firewall.nat_rules(state, attached))
         notes += self._route(state, own, peers, survey)
-        mtu, moved = config.backend.inner_mtu(found.interface.mtu), False
+        mtu, moved = config.backend.inner_mtu(chosen_uplink.interface.mtu), False
         forwarded = config.network if state.options.iptables_forward_rules else None
         try:
             self._firewall.apply_forward(forwarded)
@@ -116,6 +120,7 @@ class Local:
         return Outcome(peers, notes, moved)
 
     def _route(self, state: State, own: Lease, peers: Sequence[Lease], survey: Survey) -> list[str]:
+        """Set up the tunnel device and the peers' routes. Return notes on those that failed."""
         backend, host = state.config.backend, survey.host
         settings = self._paths.root / "proc/sys/net"
         (settings / "ipv4/ip_forward").write_text("1")

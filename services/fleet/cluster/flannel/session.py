@@ -46,7 +46,7 @@ def etcd_config(options: Options, identity: Identity | None) -> GatewayConfig:
 
 
 def is_left_from_open_cluster(options: Options) -> bool:
-    """Return whether all endpoints are plain HTTP, as in the old config of a closed cluster."""
+    """Return whether all endpoints are plain HTTP, as in a config from before the cluster's TLS."""
     urls = options.etcd_endpoints
     return bool(urls) and all(url.startswith("http://") for url in urls)
 
@@ -83,8 +83,10 @@ async def run(
         options = replace(options, etcd_endpoints=(), etcd_username="", etcd_password="")
     config = etcd_config(options, identity)
     # With other credentials or another prefix, the owner has granted the permissions.
-    is_own = _has_credentials(options) or options.etcd_prefix.rstrip("/") != PREFIX
-    secure = None if is_own else identity
+    is_owners_setup = _has_credentials(options) or options.etcd_prefix.rstrip("/") != PREFIX
+    # Otherwise a secure cluster's rule applies: only a member allocates subnets, and it grants each
+    # worker the key of its lease.
+    secure = None if is_owners_setup else identity
     async with AsyncExitStack() as stack:
         while (lock := try_lock(PATHS.owner_lock)) is None:
             await asyncio.sleep(_LOCK_RETRY_S)

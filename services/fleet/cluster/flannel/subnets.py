@@ -1,4 +1,9 @@
-"""flannel's keys in etcd: reading and watching them, and acquiring and releasing leases."""
+"""flannel's keys in etcd: reading and watching them, and acquiring and releasing leases.
+
+`subnets/NAME` is a subnet's lease, and `owners/NAME` has the ID of the machine that leased it last.
+A `Claim` is a machine's request for a subnet. In a secure cluster, a worker may write only the key
+of its own lease, so each change of a lease also changes those permissions.
+"""
 
 from __future__ import annotations
 
@@ -89,9 +94,11 @@ class Subnets:
             config = network_config.parse(snapshot.entries[CONFIG].value)
             choice = allocation.choose(snapshot, config, claim, secure=self._secure)
             name = leases.name_of(choice.subnet)
-            for lost in (name, *choice.dropped):
-                if (owner := snapshot.last_owner(lost)) and (lost, owner) != (name, claim.machine):
-                    await self._revoke(owner, lost)
+            # The chosen subnet's previous owner loses its key, and this machine its other subnets'.
+            for subnet_name in (name, *choice.dropped):
+                owner = snapshot.last_owner(subnet_name)
+                if owner and (subnet_name, owner) != (name, claim.machine):
+                    await self._revoke(owner, subnet_name)
             if revision := await self._write(snapshot, claim, name, choice.dropped):
                 if self._permissions is not None:
                     await self._permissions.grant_key(claim.machine, self.prefix + SUBNETS + name)
@@ -151,6 +158,7 @@ class Subnets:
     async def _transact(
         self, revisions: dict[str, int], puts: Sequence[Json], deletes: Sequence[str]
     ) -> int:
+        """Write if the keys still have these `revisions`. Return the new revision, or else 0."""
         request = {
             "compare": [
                 {"key": self._key(key), "target": "MOD", "mod_revision": str(revision)}
