@@ -41,13 +41,13 @@ class Contents:
     units: tuple[Unit, ...]
 
 
-def run(snapshot: Path, found: MemberSeed, prefix: str, work: Path) -> Contents:
+def run(snapshot: Path, member_seed: MemberSeed, prefix: str, work: Path) -> Contents:
     """Restore a snapshot below `work`, and read it with certificates from the backup's CA.
 
-    `found` has the cluster's settings and CA, and `prefix` is the prefix of fleet's keys.
+    `member_seed` has the cluster's settings and CA, and `prefix` is the prefix of fleet's keys.
     """
     paths, data = Paths(work / "identity"), work / "data"
-    member.prepare(found, LOOPBACK, _MACHINE_ID, time.time(), paths)
+    member.prepare(member_seed, LOOPBACK, _MACHINE_ID, time.time(), paths)
     client_url, peer_url = (member_url(LOOPBACK, port) for port in _free_ports())
     cluster = (
         *("--name", _NAME, "--data-dir", str(data), "--initial-cluster", f"{_NAME}={peer_url}"),
@@ -67,7 +67,7 @@ def run(snapshot: Path, found: MemberSeed, prefix: str, work: Path) -> Contents:
     with _etcd(options, log) as etcd:
         while True:
             try:
-                return asyncio.run(_read(config, prefix, found))
+                return asyncio.run(_read(config, prefix, member_seed))
             except StoreError as error:
                 if etcd.poll() is not None or time.monotonic() > end:
                     lines = log.read_text(errors="replace").splitlines()
@@ -95,13 +95,13 @@ def _etcd(options: list[str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
             etcd.kill()
 
 
-async def _read(config: GatewayConfig, prefix: str, found: MemberSeed) -> Contents:
+async def _read(config: GatewayConfig, prefix: str, member_seed: MemberSeed) -> Contents:
     with closing(GatewayClient(config)) as etcd:
         everything = {"key": "AA==", "range_end": "AA==", "count_only": True}
         keys = int((await etcd.call("kv/range", everything)).get("count", 0))
         registry = Registry(GatewayStore(etcd, prefix))
         trust = (await records.read(registry.store, records.TRUST)).trust
-        if found.ca_fingerprint not in trust.cas:
+        if member_seed.ca_fingerprint not in trust.cas:
             raise BackupError(
                 f"the data under {prefix} is not that of a cluster with this CA",
                 "run the drill on a machine with the cluster's config, or on a member",

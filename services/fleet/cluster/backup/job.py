@@ -51,6 +51,7 @@ def _to_directory(
     stored: Sequence[str],
     paths: Paths,
 ) -> Outcome:
+    """Save a backup in a directory, and delete the oldest of those that are this cluster's."""
     directory = Path(schedule.destination)
     existing = next(each for each in (directory, *directory.parents) if each.exists())
     is_mounted = existing.stat().st_dev != paths.directory.stat().st_dev

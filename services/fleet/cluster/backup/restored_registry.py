@@ -52,9 +52,9 @@ async def prepare(
         # Otherwise their units would be started elsewhere as soon as their leases have expired.
         lease, puts = await store.grant(grace) if grace else 0, []
         for item in (await store.read("machines/"))[0]:
-            holder = active.get(item.key.removeprefix("machines/"))
-            if holder and holder.role == WORKER and item.value:
-                stranded.append(holder.address)
+            enrollment = active.get(item.key.removeprefix("machines/"))
+            if enrollment and enrollment.role == WORKER and item.value:
+                stranded.append(enrollment.address)
                 unchanged = Guard(item.key, revision=item.revision)
                 puts.append(Change((unchanged,), ((item.key, _awaited(item.value)),), (), lease))
         if grace and puts:
@@ -62,6 +62,7 @@ async def prepare(
     # Without its marker, an agent keeps the units that the registry would make it stop.
     if markers := [Change(deletes=(item.key,)) for item in (await store.read("seen/"))[0]]:
         await store.commit(markers)
+    # Step 4: tell service discovery.
     restored = ((dns.RESTORED, b""),)
     await store.commit(
         [Change((), restored, (dns.MARKER, dns.PUBLISHER), await store.grant(_NAMES_S))]

@@ -3,9 +3,10 @@
 A restored cluster always starts with one member and a new cluster ID, so no earlier member can take
 part with its old data. The others join as learners. Nothing is deleted: earlier data is set aside.
 
-A *seed*, which the functions take as `found`, has the cluster's settings, its members' addresses
-and its CA with the key. It comes from the backup, or from this machine. A *marker* is a small file
-that tells the machine's setup services what has happened, such as that a join is under way.
+A *seed*, which the functions take as `member_seed`, has the cluster's settings, its members'
+addresses and its CA with the key. It comes from the backup, or from this machine. A *marker* is a
+small file that tells the machine's setup services what has happened, such as that a join is under
+way.
 
 For example, with `--members 10.0.1.1,10.0.1.2`, the first machine calls `restore`. That writes new
 certificates and etcd's data, starts etcd, prepares fleet's keys, and starts fleet. The second
@@ -62,8 +63,8 @@ def local_seed() -> MemberSeed | None:
     """Return the cluster's settings and CA, if this machine is a member or has such a config."""
     own = identity.load()
     if own and own.is_member:
-        found = seed.of_running(own, Trust(PATHS.ca.read_text(), members=own.members))
-        return replace(found, bootstrap=seed.load_bootstrap())
+        member_seed = seed.of_running(own, Trust(PATHS.ca.read_text(), members=own.members))
+        return replace(member_seed, bootstrap=seed.load_bootstrap())
     return given if isinstance(given := seed.load(), MemberSeed) else None
 
 
@@ -78,11 +79,11 @@ def choose_ca(manifest: Manifest, local: MemberSeed | None, origin: str) -> Memb
     return manifest.seed
 
 
-def look_around(found: MemberSeed, hosts: Sequence[str], address: str) -> Survey:
+def look_around(member_seed: MemberSeed, hosts: Sequence[str], address: str) -> Survey:
     """Ask other hosts for their etcd's state, with temporary certificates from a seed's CA."""
     with tempfile.TemporaryDirectory(dir="/run") as directory:
         paths = Paths(Path(directory))
-        member.prepare(found, address, read_machine_id(), time.time(), paths)
+        member.prepare(member_seed, address, read_machine_id(), time.time(), paths)
         return survey.take((host for host in hosts if host != address), paths)
 
 
@@ -112,7 +113,7 @@ def revision_bump(revision: int, now: float) -> int:
 def restore(
     snapshot: Path,
     work: Path,
-    found: MemberSeed,
+    member_seed: MemberSeed,
     address: str,
     *,
     network: bool,
@@ -125,22 +126,26 @@ def restore(
     `network` is whether to enable flanneld if the cluster has a container network. `pause_backups`
     is for data that may be older than the newest backup, or a copy of a cluster that still runs.
     """
-    machine_id, peer_url, new = read_machine_id(), member_url(address, PEER_PORT), work / "data"
+    machine_id, peer_url, new_data = (
+        read_machine_id(),
+        member_url(address, PEER_PORT),
+        work / "data",
+    )
     status = json.loads(etcdutl("snapshot", "status", str(snapshot), "--write-out", "json"))
     bump = revision_bump(status["revision"], time.time())
     etcdutl(
-        *("snapshot", "restore", str(snapshot), "--data-dir", str(new), "--name", address),
+        *("snapshot", "restore", str(snapshot), "--data-dir", str(new_data), "--name", address),
         *("--initial-cluster", f"{address}={peer_url}", "--initial-advertise-peer-urls", peer_url),
         *("--initial-cluster-token", secrets.token_hex(8)),
         *("--bump-revision", str(bump), "--mark-compacted"),
     )
     with _replacing_state(say):
         own = member.prepare(
-            replace(found, members=(address,)), address, machine_id, time.time(), PATHS
+            replace(member_seed, members=(address,)), address, machine_id, time.time(), PATHS
         )
         system.admit_etcd(etcd_settings.environment(own, InitialCluster(own.members, True)))
         system.end_admission()
-        _install_data(new)
+        _install_data(new_data)
         markers.HAD_DATA.set(PATHS)
         markers.JOINING.clear(PATHS)
         own.save()
@@ -148,8 +153,8 @@ def restore(
     etcd, prefix = Etcd(LOOPBACK, PATHS), system.registry_prefix()
     system.start_etcd()
     _wait(lambda: bool(etcd.members()), "etcd has not started", "journalctl -u etcd")
-    findings = asyncio.run(_prepare_registry(prefix, machine_id, address, grace, pause_backups))
-    if found.ca_fingerprint in findings.trust.retired:
+    restored = asyncio.run(_prepare_registry(prefix, machine_id, address, grace, pause_backups))
+    if member_seed.ca_fingerprint in restored.trust.retired:
         system.stop(system.ETCD)
         raise BackupError(
             "the CA of this machine's config had been replaced when the snapshot was taken",
@@ -167,17 +172,18 @@ def restore(
         return is_current and bool(etcd.get(f"{prefix}machines/{machine_id}"))
 
     _wait(is_published, "fleet has not taken over the cluster", "journalctl -u fleet")
-    return findings
+    return restored
 
 
-def join(found: MemberSeed, address: str, network: bool, say: Say) -> None:
+def join(member_seed: MemberSeed, address: str, network: bool, say: Say) -> None:
     """Join the members of a seed under a new ID in etcd, and wait until this machine is a voter."""
     with _replacing_state(say):
         is_running = identity.load() and markers.JOINING.get(PATHS) in ("", Stage.AGAIN)
-        own = member.prepare(found, address, read_machine_id(), time.time(), PATHS)
+        own = member.prepare(member_seed, address, read_machine_id(), time.time(), PATHS)
         markers.JOINING.set(PATHS, Stage.AGAIN if is_running else Stage.NEW)
         own.save()
-    say(f"Joining the members at {', '.join(host for host in found.members if host != address)}")
+    others = (host for host in member_seed.members if host != address)
+    say(f"Joining the members at {', '.join(others)}")
     systemctl.run("start", system.JOIN_UNIT)
     _start_fleet(network)
     shown = ""
@@ -198,6 +204,7 @@ def join(found: MemberSeed, address: str, network: bool, say: Say) -> None:
 
 @contextmanager
 def _replacing_state(say: Say) -> Iterator[None]:
+    """Set etcd's data aside, and lock the setup services out while the state is rewritten."""
     system.stop(system.JOIN_UNIT)
     with system.exclusive():
         if aside := system.set_aside_etcd_data():

@@ -57,7 +57,7 @@ class Scheduler:
     ) -> None:
         self._store, self._own, self._lease = store, own, lease
         self._etcd = replace(etcd, servers=etcd.servers[:1])
-        self._in_turn = asyncio.Lock()
+        self._local_lock = asyncio.Lock()
         self._unrecorded: list[Attempt] = []
         """The last attempts that etcd has not taken: a good one, a failed one, or both."""
         self._superseded: Attempt | None = None
@@ -79,7 +79,7 @@ class Scheduler:
 
     async def run_if_due(self) -> None:
         """Make a backup if one is due, and if it is this member's turn."""
-        async with self._in_turn:
+        async with self._local_lock:
             await self._flush()
         if not await self._due():
             return
@@ -157,6 +157,7 @@ class Scheduler:
         raise RequestError(409, "the cluster has no schedule for backups", hint)
 
     async def _due(self) -> Report | None:
+        """Return the records if a backup is due now, or else None."""
         report = await self.report()
         now = self._now_for(report.scheduled)
         if report.schedule is None:
@@ -212,6 +213,7 @@ class Scheduler:
         return outcome
 
     async def _record(self, schedule: Schedule, outcome: Outcome, before: Report) -> None:
+        """Keep an attempt in memory, and try to write it. `before` has the earlier records."""
         attempt = Attempt(
             time.time(),
             self._own.address,
@@ -254,8 +256,9 @@ class Scheduler:
         await self._store.commit([Change((), puts, () if schedule else (status.SCHEDULE,))])
 
     def _turn(self, etcd: OwnEtcd) -> AbstractAsyncContextManager[None]:
+        """Return the cluster's lock, or only this member's if etcd is too full to take it."""
         if etcd.is_full:
-            return self._in_turn
+            return self._local_lock
         return self._locked()
 
     @asynccontextmanager
@@ -271,7 +274,7 @@ class Scheduler:
                 self._store, Change((guard,), ((guard.key, own),), (), lease)
             )
 
-        async with self._in_turn:
+        async with self._local_lock:
             while not (await take(is_free) or await take(is_own)):
                 await asyncio.sleep(_LOCK_POLL_S)
             try:

@@ -168,35 +168,39 @@ def problem(report: Report, issuer: str, now: float, is_full: bool = False) -> P
 
     `is_full` is whether etcd refuses writes, and so the records may be outdated.
     """
-    schedule, last, good = report.schedule, report.scheduled, report.last_good
-    if schedule and last and last.error and last.schedule == schedule.created:
-        message = f"the scheduled backup of {_when(last.time)} failed: {last.error}"
-        return Problem(message, f"{_remedy(last)}, then run `fleetctl backup run`", True)
+    schedule, scheduled, good = report.schedule, report.scheduled, report.last_good
+    if schedule and scheduled and scheduled.error and scheduled.schedule == schedule.created:
+        message = f"the scheduled backup of {_when(scheduled.time)} failed: {scheduled.error}"
+        return Problem(
+            message, f"{_remedy(scheduled)}, then run `fleetctl backup run`", failing=True
+        )
     if report.paused:
         message = f"the scheduled backups to {report.paused.destination} are paused since a restore"
-        return Problem(message, RESUME_HINT, False)
-    when = due(report, issuer, now)
-    if is_full and when is not None:
+        return Problem(message, RESUME_HINT, failing=False)
+    due_at = due(report, issuer, now)
+    if is_full and due_at is not None:
         message = (
             "etcd is full, so backups are not recorded; only etcd's leader makes and lists them"
         )
         hint = "run `fleetctl backup save FILE` before you delete keys; see `fleetctl health`"
-        return Problem(message, hint, now > when)
-    allowed = min(max(schedule.every if schedule else 0, _MIN_OVERDUE_S), _MAX_OVERDUE_S)
-    if when is not None and now > when + allowed:
-        message = f"the scheduled backup has been due since {_when(when)}"
-        return Problem(message, "see `journalctl -u fleet` on the members", True)
+        return Problem(message, hint, failing=now > due_at)
+    grace = min(max(schedule.every if schedule else 0, _MIN_OVERDUE_S), _MAX_OVERDUE_S)
+    if due_at is not None and now > due_at + grace:
+        message = f"the scheduled backup has been due since {_when(due_at)}"
+        return Problem(message, "see `journalctl -u fleet` on the members", failing=True)
     save = "run `fleetctl backup run`" if schedule else "run `fleetctl backup save FILE`"
     if good is None:
         hint = save if schedule else f"{save}, or `fleetctl backup schedule DESTINATION`"
-        return Problem("the cluster has no backup", hint, False)
+        return Problem("the cluster has no backup", hint, failing=False)
     if good.ca != issuer:
-        return Problem("the last backup is from before the CA was rotated", save, False)
+        return Problem("the last backup is from before the CA was rotated", save, failing=False)
     if good.time > now + MAX_SKEW_S:
         message = f"the last backup is dated {_when(good.time)}, which is in the future"
-        return Problem(message, "check the members' clocks: see `fleetctl health`", False)
+        return Problem(message, "check the members' clocks: see `fleetctl health`", failing=False)
     if good.warning:
-        return Problem(good.warning, "let the members delete files at the destination", False)
+        return Problem(
+            good.warning, "let the members delete files at the destination", failing=False
+        )
     return None
 
 

@@ -34,7 +34,9 @@ class ConflictSearch:
         state = await records.read(store, records.TRUST)
         state.apply((await store.read(records.MACHINES))[0])
         self._trust = state.trust
-        enrolled = {holder.address for holder in state.machines.values() if holder.role == MEMBER}
+        enrolled = {
+            machine.address for machine in state.machines.values() if machine.role == MEMBER
+        }
         self._former = enrolled - {"", *state.trust.members}
         found = []
         for item in (await store.read(records.CLONES))[0]:
@@ -58,9 +60,10 @@ class ConflictSearch:
         """Ask the former members, and the present ones that are `unhealthy`, for their cluster."""
         hosts = sorted({*self._former, *unhealthy} - {self._own.address})
         found = await asyncio.gather(*(asyncio.to_thread(self._examine, host) for host in hosts))
-        return _rated([problem for problem in found if problem])
+        return _escalate_if_several([problem for problem in found if problem])
 
     def _examine(self, host: str) -> Problem | None:
+        """Return a problem if a host runs another cluster's etcd. A former member is told too."""
         other = Etcd(host, self._own.paths)
         try:
             theirs = other.cluster_id()
@@ -91,8 +94,10 @@ class ConflictSearch:
     def _with_retired_ca(self, other: Etcd) -> Problem | None:
         """An evicted member refuses all requests, but its certificate names an earlier CA."""
         with suppress(MembershipError, ValueError):
-            endorsed = token.fingerprints(self._trust.succession).values()
-            retired = {certificate.read(pem).issuer for pem in endorsed}
+            # `succession` has each later CA signed by the one before it, so its issuers are the
+            # earlier CAs.
+            later_cas = token.fingerprints(self._trust.succession).values()
+            retired = {certificate.read(pem).issuer for pem in later_cas}
             if certificate.read(other.certificate_at(CLIENT_PORT)).issuer in retired:
                 message = (
                     f"the former member {other.host} still serves etcd, so units may run twice"
@@ -102,7 +107,7 @@ class ConflictSearch:
         return None
 
 
-def _rated(found: Collection[Problem]) -> list[Problem]:
+def _escalate_if_several(found: Collection[Problem]) -> list[Problem]:
     """One evicted member may just have missed its eviction. Several may have a quorum."""
     if len(found) > 1:
         return [problem._replace(severity="critical") for problem in found]

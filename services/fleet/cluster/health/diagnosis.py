@@ -42,7 +42,8 @@ def of_etcd(members: Sequence[EtcdMember], secure: bool) -> list[Problem]:
     if not has_quorum(members):
         return [_no_quorum(members, secure)]
     voters = [each for each in members if not each.learner]
-    # More members than this client can see are up, so it says nothing that it cannot see one.
+    # There is a quorum, but this client sees no majority. So its own view is incomplete, and a
+    # member that it cannot reach may well be up.
     is_partial = 2 * sum(each.state is State.HEALTHY for each in voters) <= len(voters)
     found = [
         problem._replace(severity="warning") if is_partial and each.state is State.DOWN else problem

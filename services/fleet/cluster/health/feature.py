@@ -2,6 +2,10 @@
 
 A member surveys etcd itself. A worker asks a member, and surveys etcd only if that fails or a
 person asks, so that a large cluster does not keep etcd busy with handshakes.
+
+A *survey* asks each etcd member for its own state, which works without a quorum. Each check
+collects its problems in a `Report`, to which the private methods append. A problem is identified by
+its kind and its subject, and stays hidden until its `not_before`.
 """
 
 from __future__ import annotations
@@ -50,9 +54,11 @@ _OF_THIS_MACHINE = (
     "certificate-expiry",
     "own-clock",
 )
+"""The kinds of problems that are a member's own, so that a worker does not copy them."""
 _CUT_OFF = ("etcd-quorum", "etcd-access", "no-registry")
 _NOT_AT_LOGIN = ("no-backup", "group-claims", "etcd-learner", "metadata-overridden", "machine-disk")
 _POSTED_BY_ETCD = {"cluster-full": "etcd-nospace", "cluster-corrupt": "etcd-corrupt"}
+"""The kinds that etcd puts into the login message itself, with its names for them."""
 _NOT_FOUND = 404
 
 
@@ -82,6 +88,7 @@ class Monitor:
                 host.identity, host.settings().etcd_key_prefix
             )
         self._seen: set[tuple[str, str]] = set()
+        """The problems of the previous check."""
         self._logged: dict[tuple[str, str], Problem] = {}
         self._posted: list[Problem] | None = None
         self.current: dict[tuple[str, str], Problem] = {}
@@ -136,6 +143,7 @@ class Monitor:
         """Log and post what two checks in a row have found. Return False if one is unconfirmed."""
         now, by_key = time.time(), {(each.kind, each.subject): each for each in found}
         due = {key: each for key, each in by_key.items() if each.not_before <= now}
+        not_yet_due = [each for each in by_key.values() if each.not_before > now]
         confirmed = {key: each for key, each in due.items() if key in self._seen}
         for key, each in confirmed.items():
             told = self._logged.get(key)
@@ -147,15 +155,19 @@ class Monitor:
             for key in self._logged.keys() - due.keys():
                 log.info("no longer a problem: %s", self._logged.pop(key).message)
         self.current, self._seen = confirmed, set(due)
-        others = {each.kind for each in problems.posted(now, self._directory)}
+        self._post_for_login([*confirmed.values(), *not_yet_due], now)
+        return len(confirmed) == len(due)
+
+    def _post_for_login(self, found: Iterable[Problem], now: float) -> None:
+        """Store the problems for the login message, except minor ones and those that etcd shows."""
+        posted_kinds = {each.kind for each in problems.posted(now, self._directory)}
         posting = [
             each
-            for each in (*confirmed.values(), *(p for p in by_key.values() if p.not_before > now))
-            if each.kind not in _NOT_AT_LOGIN and _POSTED_BY_ETCD.get(each.kind) not in others
+            for each in found
+            if each.kind not in _NOT_AT_LOGIN and _POSTED_BY_ETCD.get(each.kind) not in posted_kinds
         ]
         if posting != self._posted and problems.post("fleet-health", posting, self._directory):
             self._posted = posting
-        return len(confirmed) == len(due)
 
     async def check(self, fresh: bool = False) -> Report:
         """Examine the cluster. With `fresh`, nothing is taken from an earlier check."""
@@ -238,6 +250,7 @@ class Monitor:
         return next((item.value for item in items if item.key == key), None)
 
     async def _check_registration(self, report: Report) -> None:
+        """Check that this machine is registered, and that no override hides its own metadata."""
         host = self._host
         stored, overrides = await until_first_error(
             *(self._value(f"{kind}/{host.machine_id}") for kind in ("machines", "changed"))
@@ -268,6 +281,7 @@ class Monitor:
                     )
 
     async def _check_scheduler(self, report: Report) -> None:
+        """Check that there is a scheduler, and that workers cannot choose their group configs."""
         leader = (await self._value("engine") or b"").decode(errors="replace").partition(" ")[0]
         report.facts["scheduler"] = leader
         layout = (await self._value("version") or b"").decode(errors="replace")

@@ -1,6 +1,9 @@
 """Asks every etcd member for its state, over a connection of its own.
 
 fleetd's usual client is of no use here: it fails over, and it refuses a member without a leader.
+
+The survey asks the configured servers first, takes etcd's member list from a reply, and then asks
+the other members at the URLs in that list.
 """
 
 from __future__ import annotations
@@ -95,6 +98,7 @@ class Surveyor:
         self._config = config
         self._tls = ClientTls(config.cafile, config.certfile, config.keyfile)
         self._listed: list[Json] = []
+        """The entries of etcd's member list."""
         self._quotas: dict[str, int] = {}
 
     async def survey(self, servers: Sequence[str], fresh: bool = True) -> list[EtcdMember]:
@@ -108,12 +112,16 @@ class Surveyor:
         replies |= await self._ask_all(url for url in advertised if url not in replies)
         if self._listed:
             found = [self._match(entry, replies) for entry in self._listed]
-            peers = [urlsplit([*entry.get("peerURLs", ()), ""][0]).port for entry in self._listed]
+            peer_ports = [
+                urlsplit([*entry.get("peerURLs", ()), ""][0]).port for entry in self._listed
+            ]
         else:
             found = [each.member for each in replies.values()]
             found = [each for each in found if each.host != "127.0.0.1"] or found
-            peers = [PEER_PORT if urlsplit(each.url).port == CLIENT_PORT else 0 for each in found]
-        found = list(await until_first_error(*map(_with_peer_port, found, peers)))
+            peer_ports = [
+                PEER_PORT if urlsplit(each.url).port == CLIENT_PORT else 0 for each in found
+            ]
+        found = list(await until_first_error(*map(_with_peer_port, found, peer_ports)))
         return sorted(found, key=lambda member: (member.host, member.url))
 
     def _urls(self, entry: Json) -> list[str]:
@@ -147,6 +155,7 @@ class Surveyor:
         return dict(zip(unique, await until_first_error(*map(self._ask, unique)), strict=True))
 
     async def _ask(self, url: str) -> _Reply:
+        """Return the state of the member at a URL, with its member list if it gives one."""
         member = EtcdMember(url, State.DOWN, host=urlsplit(url).hostname or "")
         try:
             async with asyncio.timeout(self._config.request_timeout):
@@ -167,6 +176,7 @@ class Surveyor:
                 if has_leader:  # A member may still name a leader that it has lost.
                     await session.call("cluster/member/list", {"linearizable": True})
                     member = replace(member, state=State.HEALTHY)
+                # Only the metrics have the quota. They are read again once half of it is used.
                 if member.size * 2 >= self._quotas.get(url, 0):
                     found = _QUOTA.search(await session.send("GET", "/metrics"))
                     self._quotas[url] = int(float(found[1])) if found else 0

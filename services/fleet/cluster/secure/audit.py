@@ -1,4 +1,7 @@
-"""What a cluster that has just been secured contains, apart from what the procedure has added."""
+"""What a cluster that has just been secured contains, apart from what the procedure has added.
+
+Anybody could write to the cluster while it was open, so its owner has to review these findings.
+"""
 
 from __future__ import annotations
 
@@ -25,11 +28,15 @@ async def audit(
     members: Sequence[str],
     workers: Sequence[str],
 ) -> dict[str, list[str]]:
-    """Return the findings by kind. `members` and `workers` are machine IDs. Raises StoreError."""
+    """Return the findings by kind. Raises StoreError.
+
+    `prefix` is that of fleet's keys, and `ca` is the fingerprint of the cluster's CA. `seed` has
+    the administrator, token and grants of `cluster init`. `members` and `workers` are machine IDs.
+    """
     store = GatewayStore(etcd, prefix)
     state = await records.read(store)
     peers = await etcd_members.addresses(etcd)
-    known = {state.machines[each].etcd_id for each in members if each in state.machines}
+    expected_etcd_ids = {state.machines[each].etcd_id for each in members if each in state.machines}
 
     async def names(directory: str) -> list[str]:
         return [item.key.removeprefix(directory) for item in (await store.read(directory))[0]]
@@ -37,7 +44,9 @@ async def audit(
     return {
         "units": await names("units/"),
         "config groups": await names(config_keys.GROUPS),
-        "etcd members": [address for each, address in peers.items() if each not in known],
+        "etcd members": [
+            address for each, address in peers.items() if each not in expected_etcd_ids
+        ],
         "etcd users": await _users(etcd, members, workers),
         "etcd roles": await _roles(etcd, prefix, seed.grants, workers),
         "machines": sorted(state.machines.keys() - {*members, *workers}),
@@ -56,6 +65,7 @@ async def audit(
 async def _users(
     etcd: GatewayClient, members: Collection[str], workers: Sequence[str]
 ) -> list[str]:
+    """Return the etcd users that are unexpected, or that have a role too many."""
     expected = {name: {ROOT} for name in (ROOT, *(MACHINE_PREFIX + each for each in members))}
     for name in (MACHINE_PREFIX + each for each in workers):
         expected[name] = {name, WORKER_ROLE, grants.ROLE}
@@ -70,6 +80,7 @@ async def _users(
 async def _roles(
     etcd: GatewayClient, prefix: str, granted: Sequence[str], workers: Sequence[str]
 ) -> list[str]:
+    """Return the etcd roles that are unexpected, or that have a permission too many."""
     expected: dict[str, list[Permission]] = {
         ROOT: [],
         WORKER_ROLE: permissions.shared(prefix),

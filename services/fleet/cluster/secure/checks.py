@@ -1,4 +1,8 @@
-"""The reasons not to begin securing a cluster."""
+"""The reasons not to begin securing a cluster.
+
+Among a machine's facts, `origin` is the fingerprint of the CA that it has from an earlier attempt,
+if any, and `is_closed` tells whether its etcd already has the final settings.
+"""
 
 from __future__ import annotations
 
@@ -14,9 +18,9 @@ def of_machines(
     ca: str, members: Sequence[str], machines: Mapping[str, MachineFacts], allow_outage: bool
 ) -> Iterator[str]:
     """Yield the problems of the machines, which are given by host. `ca` is the new fingerprint."""
-    hosts: dict[str, str] = {}
+    host_by_machine_id: dict[str, str] = {}
     for host, facts in machines.items():
-        if (other := hosts.setdefault(facts.machine_id, host)) != host:
+        if (other := host_by_machine_id.setdefault(facts.machine_id, host)) != host:
             yield f"{other} and {host} have the same machine ID: name each machine once"
         if facts.origin not in ("", ca):
             yield f"{host} already has the CA of another `cluster init`: pass that directory"

@@ -1,4 +1,7 @@
-"""The steps that read or change etcd's contents. They run on a member, and raise StoreError."""
+"""The steps that read or change etcd's contents. They run on a member, and raise StoreError.
+
+They are steps of `fleetctl secure`, which gives a running cluster TLS and authentication.
+"""
 
 from __future__ import annotations
 
@@ -36,11 +39,12 @@ class EtcdSteps:
         self._store, self._auth = GatewayStore(etcd, prefix), EtcdAuth(etcd)
 
     async def describe(self) -> dict[str, Any]:
+        """Return the `ClusterFacts`. If etcd keeps this client out, they have only its members."""
         members = (await self._etcd.call("cluster/member/list", {"linearizable": True}))["members"]
         hosts = {each["ID"]: urlsplit(each["peerURLs"][0]).hostname or "" for each in members}
         learners = [each["ID"] for each in members if each.get("isLearner")]
         if await self._has_auth() is None:
-            return asdict(ClusterFacts(hosts, {}, True, learners))
+            return asdict(ClusterFacts(hosts, {}, has_auth=True, learners=learners))
         live, holders = await self._read("machines/"), await self._read("holder/")
         # Grants from before the procedure began are not the owner's, and will be removed.
         has_begun = await self._store.get([records.BOOTSTRAPPED])
@@ -109,9 +113,10 @@ class EtcdSteps:
             if not (keys := (await self._etcd.call("kv/range", request)).get("kvs")):
                 break
             top = _top_directory(b64decode(keys[0]["key"]), own)
-            start = (
-                top[:-1] + b"0" if top.endswith(b"/") and not _is_above(top, own) else top + b"\0"
-            )
+            if top.endswith(b"/") and not _is_above(top, own):
+                start = top[:-1] + b"0"  # Skip the whole directory: "0" follows "/".
+            else:
+                start = top + b"\0"  # Go on with the next key.
             if top not in own and not _is_above(top + b"/", own):  # v2 stores its directories
                 found.append(top.decode(errors="backslashreplace"))
         return found

@@ -79,7 +79,7 @@ async def restart(unit: str) -> None:
 def etcd() -> GatewayClient:
     """Return a client for this member's etcd, which is root once there is TLS."""
     variables = etcd_variables()
-    if etcd_overrides.DEFERRED in variables:
+    if etcd_overrides.DEFERRED in variables:  # `fleetctl secure` sets this when it adds TLS.
         tls = str(PATHS.ca), str(PATHS.root_certificate), str(PATHS.key)
         return GatewayClient(
             GatewayConfig((member_url("127.0.0.1", CLIENT_PORT),), _REQUEST_TIMEOUT_S, *tls)

@@ -1,4 +1,10 @@
-"""The steps that examine or change one machine. They raise StrakeError or OSError."""
+"""The steps that examine or change one machine. They raise StrakeError or OSError.
+
+`fleetctl secure` runs them over SSH, to give a running cluster TLS and authentication. A member's
+etcd gets its new settings as variables in a drop-in. One of them, `etcd_overrides.DEFERRED`, shows
+the progress: it is absent at first, `true` while etcd serves clients both with and without TLS, and
+`false` once it requires certificates.
+"""
 
 from __future__ import annotations
 
@@ -37,6 +43,7 @@ _UNSUPPORTED = {
 
 
 async def describe(member: bool) -> dict[str, Any]:
+    """Return this machine's `MachineFacts`. `member` says that it is meant to run etcd."""
     running = local.process(ETCD) if member else None
     problem, etcd_id = obstacle(running) if member else "", ""
     if member and not problem:
@@ -136,6 +143,7 @@ async def finish() -> None:
 
 
 async def _override(variables: Mapping[str, str]) -> None:
+    """Give etcd these variables, and restart it unless it runs with them already."""
     etcd_overrides.write(variables)
     etcd_overrides.write_drop_in(etcd_overrides.MEMBER)
     systemctl.run("daemon-reload")

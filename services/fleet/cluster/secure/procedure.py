@@ -1,4 +1,9 @@
-"""The order of the steps that secure a cluster."""
+"""The order of the steps that secure a cluster.
+
+`fleetctl secure` runs them on the machines over SSH, while the cluster keeps working. Every step
+may be repeated, so an interrupted procedure simply starts again. A machine has an `origin`, the
+fingerprint of its CA, if an earlier attempt has got as far as giving it certificates.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +62,9 @@ class Procedure:
         if not any(survey.machines[host].origin for host in members):
             for name in self._in_etcd("clear-reserved")["removed"]:
                 self.say(f"Removed {name}, which only a secure cluster may have")
-        for host in () if survey.cluster.has_auth else members:
+        # Once authentication is enabled, all members have taken the steps here.
+        unfinished_members = () if survey.cluster.has_auth else members
+        for host in unfinished_members:
             self._await_members()
             self.say(f"Member {host}: adding TLS to etcd and fleetd")
             self.call(host, "add-tls", {"seed": self.seed.encode(), "address": host})
@@ -69,7 +76,7 @@ class Procedure:
             self._in_etcd("store-token", token_id=TOKEN_ID, digest=secret.hash, limit=len(workers))
             self._on_workers(workers, "join", "joined", token=secret.encode())
         self._in_etcd("delete-token", token_id=TOKEN_ID)
-        for host in () if survey.cluster.has_auth else members:
+        for host in unfinished_members:
             self._await_members()
             self.say(f"Member {host}: moving its peers to TLS")
             self.call(host, "move-peer-url", {})

@@ -3,6 +3,17 @@
 `fleet-setup.service` runs before etcd and fleetd at every boot, and never waits for the network.
 If there is work that does, it starts `fleet-join.service`, which retries until that work is done.
 Later, fleetd starts that service for a new address or role, and etcd's unit for lost data.
+
+The *seed* is the secret file from the machine's config: a join token for a worker, or the cluster's
+settings and CA for a member. The result is the machine's `Identity`, called `own` here. Progress is
+kept in *markers*, small files that survive a reboot:
+
+    JOINING         a join is unfinished. With `Stage.AGAIN`, fleetd may run meanwhile
+    HAD_DATA        this member's etcd has run, so an empty data directory means lost data
+    WANTED_ROLE     an administrator has ordered the machine to become a member or a worker
+    CLONE           the machine is a copy of a running member, and stays out
+    LEFT            the machine has left its cluster, and does not use its seed again
+    OVERRIDES_SEED  a command has changed the machine's place, so its seed no longer applies
 """
 
 from __future__ import annotations
@@ -81,6 +92,7 @@ class Setup:
         return own.is_member and interfaces.is_elsewhere(own.address)
 
     def _keep_trying(self, probe_server: BootstrapProbeServer) -> int:
+        """Repeat `_attempt` until it works or fails for good. Return the exit status."""
         reported, delays = "", _delays()
         while True:
             try:
@@ -90,17 +102,18 @@ class Setup:
                 if joined:
                     self._announce(joined)
             except (StrakeError, OSError) as error:
+                # Tell the other founding members meanwhile that this one has no data either.
                 if isinstance(error, membership.FoundersMissing):
                     with suppress(OSError):  # This machine's etcd has the port, and answers.
                         probe_server.start()
-                final = isinstance(error, SeedError) or (
+                is_permanent = isinstance(error, SeedError) or (
                     isinstance(error, JoinError) and error.permanent
                 )
-                state = "cannot join" if final else "is still trying to join"
+                state = "cannot join" if is_permanent else "is still trying to join"
                 line = f"This machine {state} its cluster: {system.describe(error)}"
                 if line != reported:
                     self._report(reported := line)
-                if final:
+                if is_permanent:
                     return 1
                 self.sleep(next(delays))
             else:
@@ -110,7 +123,7 @@ class Setup:
     def _attempt(self, probe_server: BootstrapProbeServer) -> Identity | None:
         """Return the machine's identity if this attempt has got it a place in the cluster."""
 
-        def admit(variables: Mapping[str, str]) -> None:
+        def configure_etcd(variables: Mapping[str, str]) -> None:
             probe_server.stop()
             system.admit_etcd(variables)
 
@@ -118,11 +131,11 @@ class Setup:
         if own is None:
             if markers.LEFT.get(self.paths):
                 return None
-            own, is_admitted = self._first_join(admit), True
+            own, is_admitted = self._first_join(configure_etcd), True
         if clones.is_clone(own, self.sleep):
             raise clones.stay_out(own, seed.own_subnet(self.paths, self.seeds))
         own = self._change_role(own)
-        has_joined = own.is_member and self._settle(own, admit, is_admitted)
+        has_joined = own.is_member and self._enter_etcd(own, configure_etcd, is_admitted)
         system.start_skipped()
         if not own.is_member and markers.JOINING.get(self.paths):
             worker.confirm(own)
@@ -152,7 +165,8 @@ class Setup:
                 return all(map(Etcd(host, self.paths).machine_can_read, keys))
         return False
 
-    def _first_join(self, admit: member.ConfigureEtcd) -> Identity:
+    def _first_join(self, configure_etcd: member.ConfigureEtcd) -> Identity:
+        """Join as the seed says: as a worker with a token, or as a member."""
         found = seed.load(self.seeds)
         if found is None:
             raise SeedError(f"there is no seed in {self.seeds}")
@@ -166,7 +180,7 @@ class Setup:
                 "to run the cluster with that data, use `sudo fleetctl member recover`; to secure"
                 " an open cluster, use `fleetctl secure`; or move the data away and reboot",
             )
-        return member.join(found, read_machine_id(), time.time(), admit, self.paths)
+        return member.join(found, read_machine_id(), time.time(), configure_etcd, self.paths)
 
     def _change_role(self, own: Identity) -> Identity:
         wanted = markers.WANTED_ROLE.get(self.paths)
@@ -182,10 +196,13 @@ class Setup:
         markers.WANTED_ROLE.clear(self.paths)
         return own
 
-    def _settle(self, own: Identity, admit: member.ConfigureEtcd, is_admitted: bool) -> bool:
+    def _enter_etcd(
+        self, own: Identity, configure_etcd: member.ConfigureEtcd, is_admitted: bool
+    ) -> bool:
         """Bring a member's etcd into the cluster, at the address that the machine has now.
 
-        Return whether it had to join.
+        Return whether it had to join. `is_admitted` says that this attempt has just configured a
+        new etcd, which is expected to have no data.
         """
         paths, machine_id = self.paths, read_machine_id()
         stage, subnet = markers.JOINING.get(paths), seed.own_subnet(paths, self.seeds)
@@ -193,7 +210,7 @@ class Setup:
             if not stage:
                 log.warning("etcd has lost its data, so it joins again as a new member")
                 markers.JOINING.set(paths, stage := Stage.AGAIN)
-            own = member.enter_again(own, subnet, machine_id, time.time(), admit)
+            own = member.enter_again(own, subnet, machine_id, time.time(), configure_etcd)
         elif member.has_lost_address(own):
             own = self._move(own, subnet, machine_id)
         if not stage:
@@ -216,6 +233,7 @@ class Setup:
         return False
 
     def _confirm(self, own: Identity) -> tuple[str, ...]:
+        """Wait until this member votes in etcd, and return the addresses of all voters."""
         prefix = system.registry_prefix()
         try:
             for _ in range(_QUIET_CONFIRMATIONS):
@@ -231,6 +249,7 @@ class Setup:
             raise
 
     def _move(self, own: Identity, subnet: str, machine_id: str) -> Identity:
+        """Give this member its new address, and restart the services that use it."""
         moved, etcd = member.move(
             own, subnet, machine_id, time.time(), system.configure_etcd, system.etcd_member_id()
         )

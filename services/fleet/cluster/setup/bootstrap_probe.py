@@ -2,6 +2,8 @@
 
 It answers `GET /members` at etcd's peer port with an empty list. Only a holder of the CA's key can
 ask or answer.
+
+A *founder* is one of the members with which a new cluster starts.
 """
 
 from __future__ import annotations

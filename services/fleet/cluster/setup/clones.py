@@ -3,6 +3,9 @@
 Both find their address gone. But the copy finds a member with its own private key, or hears from
 the other members that they still reach one with its etcd member ID.
 It stays out for good, or it would take the original's place during the original's next reboot.
+
+A *witness* is another member that has a quorum, and can thus tell which peers it reaches.
+`interfaces.is_elsewhere` tells that an address is not one of this machine's.
 """
 
 from __future__ import annotations
@@ -51,6 +54,7 @@ def find_original(own: Identity, sleep: Callable[[float], None] = time.sleep) ->
         return twin
     if not _reached_by(witness):
         return ""
+    # The connection may be left over from this machine's own old address, so ask again later.
     sleep(_STALE_CONNECTION_S)
     return _reached_by(witness)
 

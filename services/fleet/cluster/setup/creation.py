@@ -119,9 +119,8 @@ class Plan:
                 raise CreationError(f"the member {host} is listed twice")
             ip = ip_address(host) if addresses.is_ip(host) else None
             local = ip.is_loopback if ip else host == "localhost"
-            if (local and len(self.members) > 1) or (
-                ip and (ip.is_unspecified or ip.is_multicast or ip.is_link_local)
-            ):
+            is_special = ip and (ip.is_unspecified or ip.is_multicast or ip.is_link_local)
+            if is_special or (local and len(self.members) > 1):
                 raise CreationError(f"other machines cannot reach a member at {host}")
 
     def _check_network(self) -> None:
@@ -153,13 +152,13 @@ def longest_lifetime(authority: ClusterCa, now: float) -> int:
 
 def render(plan: Plan, authority: ClusterCa, now: float) -> tuple[dict[str, str], Bootstrap]:
     """Return the contents of a new cluster's files by name, and what its members will store."""
-    first = token.generate(authority.fingerprint, plan.members, plan.discovery)
+    first_token = token.generate(authority.fingerprint, plan.members, plan.discovery)
     key = pki.new_key()
     public_key = pki.public_key(key)
     certificate = authority.issue_user(public_key, ADMIN_NAME, now, USER_LIFETIME_S)
     bootstrap = Bootstrap(
-        token_id=first.id,
-        token_hash=first.hash,
+        token_id=first_token.id,
+        token_hash=first_token.hash,
         token_expires=math.ceil(now + plan.token_lifetime) if plan.token_lifetime else 0,
         token_metadata=dict(plan.metadata),
         grants=plan.grants,
@@ -184,7 +183,7 @@ def render(plan: Plan, authority: ClusterCa, now: float) -> tuple[dict[str, str]
     shared = plan.ssh_keys, bool(plan.network)
     return {
         plan.member_file: configs.member_config(seed, *shared, butane=plan.butane),
-        plan.worker_file: configs.worker_config(first.encode(), *shared, butane=plan.butane),
+        plan.worker_file: configs.worker_config(first_token.encode(), *shared, butane=plan.butane),
         CA_FILE: authority.certificate,
         CERTIFICATE_FILE: certificate,
         KEY_FILE: key,

@@ -17,6 +17,7 @@ DIRECTORY = Path("/var/lib/fleet/closing")
 ENVIRONMENT = DIRECTORY / "etcd.env"
 DROP_IN = Path("/etc/systemd/system/etcd.service.d/zz-closed.conf")
 DEFERRED = "ETCD_STRICT_CERT_AUTH_DEFERRED"
+"""While this is true, etcd still accepts clients without a certificate."""
 
 MEMBER = f"[Service]\nEnvironmentFile={ENVIRONMENT}\n"
 NO_PROXY = f"[Unit]\nConditionPathExists={PATHS.peer_certificate}\n"

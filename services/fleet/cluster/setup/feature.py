@@ -1,4 +1,8 @@
-"""The part of this package that runs in fleetd, on the machines of a secure cluster."""
+"""Creates the part of the cluster's setup that runs in fleetd, on the machines of a secure cluster.
+
+That `Watch` notices an order to change the machine's role, and on a member a lost address or a
+removal from etcd. It then starts `fleet-join.service`, or shows the problem at login.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""Turning a machine into a member, and keeping its certificates and its address right."""
+"""Turning a machine into a member, and keeping its certificates and its address right.
+
+A member runs etcd and has the CA's key. Its *seed* is the secret file with the cluster's settings
+and CA. Its `Identity` is the file with its role and the members' addresses, and is saved last,
+because etcd may start once that exists. A *founder* is one of the members with which a new cluster
+starts, and only a founder has the `token` that etcd calls the initial cluster token.
+"""
 
 from __future__ import annotations
 
@@ -123,8 +129,9 @@ def refresh(identity: Identity, machine_id: str, now: float) -> bool:
         pass
     else:
         margin = identity.certificate_lifetime / 2
+        are_fresh = all(each.not_before <= now < each.not_after - margin for each in (own, *others))
         if (
-            all(each.not_before <= now < each.not_after - margin for each in (own, *others))
+            are_fresh
             and own.common_name == MACHINE_PREFIX + machine_id
             and own.hosts >= {identity.address, *interfaces.own_addresses(), *identity.extra_names}
         ):

@@ -7,6 +7,11 @@ that safe, and `membership_test` checks them:
   it ran, and most founders have no data either.
 - Every other machine joins as a learner, which has no vote. It is promoted when it has caught up,
   and while all voters respond, so it never costs the cluster its quorum.
+
+A *founder* is one of the members with which a new cluster starts. The decisions rest on a `Survey`
+of the other hosts: `quorum` is one that has a quorum, with its member list; `views` are the lists
+of all whose etcd runs; `blank` hosts have no data; `without_etcd` run only fleetd; and `refusals`
+are failed TLS handshakes.
 """
 
 from __future__ import annotations
@@ -46,15 +51,15 @@ def enter(address: str, hosts: Sequence[str], token: str, paths: Paths) -> Initi
 
     Args:
         hosts: the members that the machine knows of.
-        token: the token with which `hosts` found the cluster, or "" if this machine must not.
+        token: etcd's initial cluster token, or "" if this machine must not found a cluster.
     """
     others = [host for host in hosts if host != address]
-    seen = survey.take(others, paths)
+    surveyed = survey.take(others, paths)
     may_found = bool(token) and address in hosts
     founding = InitialCluster(tuple(hosts), existing=False, token=token)
-    if seen.quorum:
-        etcd, members = seen.quorum
-        own = _at(address, members)
+    if surveyed.quorum:
+        etcd, members = surveyed.quorum
+        own = _member_at(address, members)
         if own and own.has_started:
             _check_is_gone(etcd, own, members)
         if own and (own.has_started or (own.is_founder and not may_found)):
@@ -70,15 +75,20 @@ def enter(address: str, hosts: Sequence[str], token: str, paths: Paths) -> Initi
         elif own.is_founder and may_found:
             return founding
         return _existing(members)
-    entries = [_at(address, view) for view in seen.views.values()]
-    if seen.refusals or seen.without_etcd or any(not own or own.has_started for own in entries):
-        raise _no_quorum(seen, others)
+    # No member has a quorum. This machine may start only where all that run expect it as new.
+    entries = [_member_at(address, view) for view in surveyed.views.values()]
+    is_unexpected = any(not own or own.has_started for own in entries)
+    if surveyed.refusals or surveyed.without_etcd or is_unexpected:
+        raise _no_quorum(surveyed, others)
     if entries and not any(own and own.is_founder for own in entries):
-        return _existing(next(iter(seen.views.values())))  # `etcdctl member add` has made a place.
+        return _existing(
+            next(iter(surveyed.views.values()))
+        )  # `etcdctl member add` has made a place.
     if not may_found:
-        raise _no_quorum(seen, others)
-    if not entries and 1 + len(seen.blank) <= len(hosts) // 2:
-        silent = ", ".join(host for host in others if host not in seen.blank)
+        raise _no_quorum(surveyed, others)
+    most_are_blank = 1 + len(surveyed.blank) > len(hosts) // 2  # This machine counts too.
+    if not entries and not most_are_blank:
+        silent = ", ".join(host for host in others if host not in surveyed.blank)
         raise FoundersMissing(
             f"it is waiting for a quorum of the members, and {silent} did not respond",
             f"start them, and open their ports {CLIENT_PORT} and {PEER_PORT}",
@@ -97,11 +107,11 @@ def confirm(address: str, hosts: Sequence[str], prefix: str, paths: Paths) -> tu
         # etcd opens its client port when it has caught up.
         has_caught_up = not isinstance(error, UnreachableError)
     others = [host for host in hosts if host != address]
-    seen = survey.take(others, paths)
-    if not seen.quorum:
-        raise _no_quorum(seen, others)
-    etcd, members = seen.quorum
-    if (own := _at(address, members)) is None:
+    surveyed = survey.take(others, paths)
+    if not surveyed.quorum:
+        raise _no_quorum(surveyed, others)
+    etcd, members = surveyed.quorum
+    if (own := _member_at(address, members)) is None:
         raise Removed(f"the cluster has no member at {address} any more")
     if not (has_caught_up and own.is_learner):
         raise MembershipError(
@@ -123,18 +133,18 @@ def move(member_id: int, old: str, new: str, others: Sequence[str], paths: Paths
     Its entry is found by `member_id`, because a replacement may have the old address. Only if the
     ID is unknown, and so 0, the address decides. Raises MembershipError.
     """
-    seen = survey.take((*others, LOOPBACK), paths)
-    if not seen.quorum:
+    surveyed = survey.take((*others, LOOPBACK), paths)
+    if not surveyed.quorum:
         raise MembershipError(
             f"the address changed from {old} to {new}, but no member with a quorum responds",
             "if most members have new addresses, run `sudo fleetctl member recover` on one, and"
             " `sudo fleetctl member rejoin ADDRESS` with its address on the others",
         )
-    etcd, members = seen.quorum
+    etcd, members = surveyed.quorum
     if member_id:
         own = next((member for member in members if member.id == member_id), None)
     else:
-        own = _at(old, members) or _at(new, members)
+        own = _member_at(old, members) or _member_at(new, members)
     if own is None:
         raise Removed(
             f"the cluster no longer has the member that this machine was at {old}",
@@ -167,7 +177,7 @@ def _check_is_gone(etcd: Etcd, member: Member, members: Sequence[Member]) -> Non
         )
 
 
-def _at(address: str, members: Sequence[Member]) -> Member | None:
+def _member_at(address: str, members: Sequence[Member]) -> Member | None:
     return next((member for member in members if member.address == address), None)
 
 
@@ -179,13 +189,13 @@ def _existing(members: Sequence[Member]) -> InitialCluster:
     return InitialCluster(tuple(member.address for member in members), existing=True)
 
 
-def _no_quorum(seen: Survey, others: Sequence[str]) -> MembershipError:
-    if running := (*seen.views, *seen.without_etcd):
+def _no_quorum(surveyed: Survey, others: Sequence[str]) -> MembershipError:
+    if running := (*surveyed.views, *surveyed.without_etcd):
         return MembershipError(
             f"it is waiting for a quorum, which the member {running[0]} does not have",
             f"start the others, and check the ports {CLIENT_PORT} and {PEER_PORT}; {RECOVER}",
         )
-    for refusal in seen.refusals.values():
+    for refusal in surveyed.refusals.values():
         return refusal
     if not others:
         return MembershipError("its etcd has no data, and there is no other member", RESTORE)

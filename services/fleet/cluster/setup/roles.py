@@ -1,6 +1,9 @@
 """A machine's part in its promotion or demotion. See `ca.roles` for the members' part.
 
 Each function can be repeated after an interruption, and raises StrakeError or OSError.
+
+An administrator's order takes effect when the machine *accepts* it through a member's API. A future
+member gets a seed in response, with the cluster's settings and the CA's key.
 """
 
 from __future__ import annotations
@@ -42,6 +45,7 @@ def demote(own: Identity, machine_id: str) -> Identity:
     """Turn a member into a worker, and delete what only members may have."""
     paths = own.paths
     if own.is_member:
+        # Only a worker gets a certificate, so a refusal shows that the order is not accepted yet.
         try:
             admission = _renew(own, machine_id)
         except JoinError as error:

@@ -46,7 +46,7 @@ def take(hosts: Iterable[str], paths: Paths) -> Survey:
         answers = list(zip(servers, current, known, fleets, strict=True))
     quorum: tuple[Etcd, list[Member]] | None = None
     views, blank, without_etcd, refusals, running = {}, [], [], {}, []
-    for etcd, members, view, fleet in answers:
+    for etcd, members, view, fleet_error in answers:
         if any(each and not isinstance(each, UnreachableError) for each in (members, view)):
             running.append(etcd.host)
         if isinstance(members, list):
@@ -55,15 +55,16 @@ def take(hosts: Iterable[str], paths: Paths) -> Survey:
             views[etcd.host] = view
         elif isinstance(view, list):
             blank.append(etcd.host)
-        elif fleet is None:
+        elif fleet_error is None:
             without_etcd.append(etcd.host)
-        for answer in (members, view, fleet):
+        for answer in (members, view, fleet_error):
             if isinstance(answer, CertificateError):
                 refusals[etcd.host] = answer
     return Survey(quorum, views, tuple(blank), tuple(without_etcd), refusals, tuple(running))
 
 
 def _outcome(call: Callable[[], _T]) -> _T | MembershipError:
+    """Return a call's result, or the error that it has raised."""
     try:
         return call()
     except MembershipError as error:

@@ -1,4 +1,8 @@
-"""Notices what a machine would otherwise notice only when it boots, and starts `fleet-join`."""
+"""Notices what a machine would otherwise notice only when it boots, and starts `fleet-join`.
+
+`fleet-join.service` does the work. This module only leaves it a *marker*, a small file, where that
+is needed to say what has happened.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +48,7 @@ class Watch:
         parts = {"the watch for a new role": self._follow_orders}
         if self._own.is_member:
             parts["the check of the member's address"] = self._check_address
-            parts["the check of the member's place"] = self._check_place
+            parts["the check of the member's place"] = self._check_etcd_health
         await until_first_error(*(supervise(name, part) for name, part in parts.items()))
 
     async def _follow_orders(self) -> None:
@@ -58,6 +62,7 @@ class Watch:
             await asyncio.sleep(_RETRY_S)
 
     async def _obey(self, items: Sequence[Item]) -> None:
+        """Have `fleet-join` carry out the latest order, if it is new and has not expired."""
         with suppress(ValueError, IndexError):
             order, own = RoleOrder.decode(items[-1].value or b""), identity.load(self._paths)
             if own and order.role != own.role and not order.accepted and time.time() < order.until:
@@ -76,11 +81,12 @@ class Watch:
             if await asyncio.to_thread(interfaces.is_elsewhere, address):
                 await _start_joining()
 
-    async def _check_place(self) -> None:
+    async def _check_etcd_health(self) -> None:
         while True:
             await asyncio.sleep(_PLACE_POLL_S)
             is_shown = system.shown_problem(self._paths) == _REMOVED
-            if not await self._host.etcd.health(member_url(LOOPBACK, CLIENT_PORT)):
+            etcd_problem = await self._host.etcd.health(member_url(LOOPBACK, CLIENT_PORT))
+            if not etcd_problem:
                 if is_shown:
                     system.show_problem(self._paths, "")
             elif not system.shown_problem(self._paths):
