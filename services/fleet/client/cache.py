@@ -69,7 +69,8 @@ class Cache:
     def states(self, names: Collection[str]) -> Mapping[str, Sequence[Json]]:
         """Return the reported states of each unit."""
         missing: dict[str, dict[str, Json]] = {n: {} for n in names if n not in self._states}
-        for name in ("",) if len(missing) > MAX_SINGLE_FETCHES else tuple(missing):
+        queries = ("",) if len(missing) > MAX_SINGLE_FETCHES else tuple(missing)  # "" is all units.
+        for name in queries:
             for state in self._client.states(name):
                 if state["name"] in missing:
                     missing[state["name"]][state.get("machineID", "")] = state

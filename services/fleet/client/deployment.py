@@ -71,6 +71,7 @@ class Cluster:
         """Create or replace a unit, and wait until it is up and healthy."""
         contents, wait = normalized(name, text), _wait(timeout)
         with _connected() as client:
+            # An unfinished update may still change the stored unit file.
             is_settled = name not in updates.unsettled_units(client)
             old = client.cache.units([name])[name]
             is_same = old is not None and units.unit_contents(old) == contents
@@ -78,7 +79,8 @@ class Cluster:
             outcomes = submit(client, changes, "start", wait, alone=True)
             found = units.find(client, [name])
             lifecycle.activate(client, found, outcomes, "start", wait)
-            if changes and any(waiting.runs_nowhere(client, unit) for unit in found if old):
+            was_replaced = changes and old
+            if was_replaced and any(waiting.runs_nowhere(client, unit) for unit in found):
                 message = f"Unit {name} has the new unit file, but goes on waiting for a machine"
                 raise FleetError(message, command=f"fleetctl explain {name}")
 

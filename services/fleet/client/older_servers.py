@@ -72,13 +72,13 @@ def replace(client: Client, old: Sequence[Json], new: Sequence[Json], wait: Wait
         return desired(pair[1]) == "inactive", pair[1]["name"] in down
 
     failures: list[FleetError] = []
-    proven: set[str] = set()
+    working_files: set[str] = set()
     """The new unit files that are up on some machine."""
     for done, (before, unit) in enumerate(sorted(zip(old, new, strict=True), key=rank)):
-        keep = unit["name"] in down and unit_contents(unit) in proven
+        keep = unit["name"] in down and unit_contents(unit) in working_files
         try:
-            if _replace(client, wait, before, unit, keep):
-                proven.add(unit_contents(unit))
+            if _replace(client, wait, before, unit, keep=keep):
+                working_files.add(unit_contents(unit))
         except _StillDownError as error:
             failures.append(error)
         except FleetError:
@@ -115,8 +115,8 @@ def _replace(client: Client, wait: Wait, old: Json, new: Json, keep: bool) -> bo
         _send(client, new)
         waiting.for_current(client, wait, [name], state)
         return False
-    before = client.cache.states([name])[name]
-    was_up = any(map(verdicts.is_up, before)) and old.get("desiredState") == "launched"
+    old_states = client.cache.states([name])[name]
+    was_up = any(map(verdicts.is_up, old_states)) and old.get("desiredState") == "launched"
     was_waiting = waiting.runs_nowhere(client, old)
     _send(client, new)
     if not wait.block:
@@ -125,7 +125,7 @@ def _replace(client: Client, wait: Wait, old: Json, new: Json, keep: bool) -> bo
     goal = verdicts.ExpectedState(
         launched=state == "launched",
         is_global=is_global(new),
-        before=waiting.start_times([s for s in before if s.get("hash") != _digest(new)]),
+        before=waiting.start_times([s for s in old_states if s.get("hash") != _digest(new)]),
         digest=_digest(new),
         strict=True,
         must_stay_up=was_up and not is_meant_to_end(new),

@@ -101,12 +101,8 @@ def for_current(client: Client, wait: Wait, names: Sequence[str], target: str) -
     Raises:
         FleetError: the deadline passed, or a unit was destroyed.
     """
-    deadline, waiting, explained, last_progress = (
-        Deadline(client, wait),
-        dict.fromkeys(names),
-        False,
-        0.0,
-    )
+    deadline, waiting = Deadline(client, wait), dict.fromkeys(names)
+    explained, last_progress = False, 0.0
     while waiting:
         for name, unit in client.cache.units(waiting).items():
             if unit is None:
@@ -216,18 +212,19 @@ def for_goals(client: Client, wait: Wait, goals: Mapping[str, ExpectedState]) ->
     watches = {name: _Watch(client, name, goal) for name, goal in goals.items()}
     failures: list[FleetError] = []
     while watches:
-        slow = deadline.new_attempt()
+        is_new_attempt = deadline.new_attempt()
         for name, states in client.cache.states(watches).items():
             try:
-                if watches[name].is_done(states, deadline.attempts, slow):
+                if watches[name].is_done(states, deadline.attempts, is_new_attempt):
                     del watches[name]
             except FleetError as error:
                 failures.append(error)
                 del watches[name]
         pending = [name for name, watch in watches.items() if watch.up_since is None]
-        if failures and (len(pending) == len(watches) or slow):
+        # A unit is pending until it is up. After that, it only has to stay up for a while.
+        if failures and (len(pending) == len(watches) or is_new_attempt):
             break  # Units that fail together are reported together.
-        if pending and slow and deadline.attempts >= _STUCK_ATTEMPTS:
+        if pending and is_new_attempt and deadline.attempts >= _STUCK_ATTEMPTS:
             _check_obstacles(client, pending)
         if watches and not deadline.pause(overtime=not pending):
             message = f"timed out waiting for unit {pending[0]} to report active state"
@@ -245,33 +242,36 @@ class _Watch:
     def __init__(self, client: Client, name: str, goal: ExpectedState) -> None:
         self.up_since: float | None = None
         self._client, self._name, self._goal = client, name, goal
-        self._run: object = None
+        self._starts: object = None
+        """When and how often the unit has started on each machine. A change resets `up_since`."""
         self._targets: Collection[str] | None = None
         """The machines on which a global unit is expected, if the server has named them."""
-        self._explained, self._absent = False, 0
+        self._explained, self._unplaced_attempts = False, 0
         if goal.is_global:
             self._targets = reasons(client, name).get("machineIDs")
 
-    def is_done(self, states: Sequence[Json], attempts: float, slow: bool) -> bool:
-        """Judge the current states. `slow` allows extra requests. Raises FleetError."""
+    def is_done(self, states: Sequence[Json], attempts: float, is_new_attempt: bool) -> bool:
+        """Judge the current states. Raises FleetError.
+
+        Requests for missing states are costly, and are only made if `is_new_attempt`.
+        """
         verdicts = [judge(state, self._goal, attempts * ATTEMPT_S) for state in states]
         # A global unit may use a condition to run on only some of the machines.
-        tolerated = self._goal.is_global and set(verdicts) != {Verdict.SKIPPED}
+        may_skip = self._goal.is_global and set(verdicts) != {Verdict.SKIPPED}
         machines = {state.get("machineID") for state in states}
-        complete = bool(states) and machines.issuperset(self._targets or ())
+        all_have_reported = bool(states) and machines.issuperset(self._targets or ())
         for state, verdict in zip(states, verdicts, strict=True):
-            if verdict.is_failure and not (
-                verdict is Verdict.SKIPPED and (tolerated or not complete)
-            ):
+            is_excused = verdict is Verdict.SKIPPED and (may_skip or not all_have_reported)
+            if verdict.is_failure and not is_excused:
                 raise self._failure(state, verdict)
-        if not complete or Verdict.PENDING in verdicts:
+        if not all_have_reported or Verdict.PENDING in verdicts:
             self.up_since = None
-            if slow and not complete:
+            if is_new_attempt and not all_have_reported:
                 self._on_missing_states(states)
             return False
-        run = [(s.get("machineID"), s.get("since"), s.get("restarts")) for s in states]
-        if self.up_since is None or sorted(run) != self._run:
-            self.up_since, self._run = time.monotonic(), sorted(run)
+        starts = [(s.get("machineID"), s.get("since"), s.get("restarts")) for s in states]
+        if self.up_since is None or sorted(starts) != self._starts:
+            self.up_since, self._starts = time.monotonic(), sorted(starts)
         if Verdict.UP in verdicts:
             return time.monotonic() >= self.up_since + MIN_HEALTHY_S
         if states[0].get("outcome") == Outcome.EXITED:
@@ -279,14 +279,16 @@ class _Watch:
         return True
 
     def _on_missing_states(self, states: Sequence[Json]) -> None:
+        """Explain once why a machine has not reported. Raises NoMachineError if none fits."""
         found = reasons(self._client, self._name)
         self._targets = found.get("machineIDs")
         unit = self._client.cache.units([self._name])[self._name] or {}
         unplaced = not (states or self._targets or unit.get("machineID"))
-        self._absent = self._absent + 1 if unplaced else 0
-        # A new unit waits for a machine, as in fleet 1.0. Here, further units wait for this one.
+        self._unplaced_attempts = self._unplaced_attempts + 1 if unplaced else 0
+        # A new unit may wait for a machine, as in fleet 1.0. One that is being replaced or
+        # restarted may not, because the units after it wait for it.
         holds_up = self._goal.digest or self._goal.restarted
-        if self._targets == [] or (holds_up and self._absent >= _STUCK_ATTEMPTS):
+        if self._targets == [] or (holds_up and self._unplaced_attempts >= _STUCK_ATTEMPTS):
             details = "".join(f": {reason}" for reason in found.get("reasons", ())[1:2])
             message = f"Unit {self._name} fits no machine{details}"
             raise NoMachineError(message, command=f"fleetctl explain {self._name}")
@@ -324,6 +326,7 @@ def for_stopped(client: Client, wait: Wait, names: Sequence[str], gone: bool) ->
 
 
 def _check_stopping(client: Client, state: Json, gone: bool, deadline: Deadline) -> None:
+    """Raise FleetError if it is clear that a unit which still runs is not going to stop."""
     name, stopping = state["name"], state.get("systemdActiveState") == "deactivating"
     # Any other cause, such as a restart loop, is about the run that is ending.
     if stopping and state.get("cause", "").startswith(CANNOT_STOP):

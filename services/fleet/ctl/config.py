@@ -88,6 +88,7 @@ def set_configs(client: Client, flags: Arguments) -> int:
     except ApiError as error:
         if error.code != 422:
             raise
+        # Each line begins with a group. Name that group's file instead.
         lines = (line.partition(": line ") for line in error.message.split("\n"))
         named = (config_files.label(files.get(head, head)) + "".join(rest) for head, *rest in lines)
         raise FleetError("\n".join(dict.fromkeys(named)), error.hint) from error
@@ -142,12 +143,9 @@ def claims(client: Client, flags: Arguments) -> int:
         else f"Claims are denied: {denied}"
     )
     for claim in found["claims"]:
-        label, verb = machine_label(claim["id"], claim["primaryIP"]), "has claimed"
-        print(
-            replace_unprintable(
-                f"{label} {verb if found['allowed'] else 'leaves'} {claim['group']}"
-            )
-        )
+        label = machine_label(claim["id"], claim["primaryIP"])
+        verb = "has claimed" if found["allowed"] else "leaves"
+        print(replace_unprintable(f"{label} {verb} {claim['group']}"))
     return 0
 
 
@@ -193,6 +191,7 @@ def diff(client: Client, flags: Arguments) -> int:
     group, rest = split(flags.args, 2)
     if not rest:
         last = _status(client, group)["groups"][0]["revisions"][-2:]
+        # A side is a name and a text. A first revision is compared with an empty one.
         sides = [("/dev/null", ""), *(_side(client, group, r["revision"]) for r in last)][-2:]
         if not last:
             raise FleetError(f"the registry has lost the revisions of {group}")
@@ -203,8 +202,10 @@ def diff(client: Client, flags: Arguments) -> int:
     else:
         new = config_files.label(rest[0]), config_files.to_text(config_files.read(rest[0]))
         sides = [_side(client, group, None), new]
-    (old_name, old), (new_name, text) = sides
-    lines = difflib.unified_diff(old.splitlines(True), text.splitlines(True), old_name, new_name)
+    (old_name, old_text), (new_name, new_text) = sides
+    lines = difflib.unified_diff(
+        old_text.splitlines(True), new_text.splitlines(True), old_name, new_name
+    )
     end = "\n\\ No newline at end of file\n"
     output = "".join(line if line.endswith("\n") else line + end for line in lines)
     if flags.json:

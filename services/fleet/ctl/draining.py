@@ -1,4 +1,8 @@
-"""`fleetctl drain`, which states the goal and shows how the engine gets on with it."""
+"""`fleetctl drain`, which states the goal and shows how the engine gets on with it.
+
+The *engine* is the cluster's scheduler, which moves the units. Time is counted in *attempts* of two
+seconds. A *single writer* is a unit with `CutOff=stay`, whose data is on its machine.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +24,7 @@ _PLACEMENT_ATTEMPTS = 60
 _QUIET_ATTEMPTS = 5
 """After this many attempts without progress, a drain says what it is waiting for."""
 _BY_CHOICE = "stays with its data"
+"""How the reason ends for a unit that `--keep-single-writers` leaves. That is no failure."""
 
 
 def drain(client: Client, flags: Arguments) -> int:
@@ -78,6 +83,7 @@ class _Display:
         return True
 
     def _follow(self, goal: MachineDrain) -> None:
+        """Wait until every unit that can move has left, and is up again if it was up before."""
         deadline, progress_at = waiting.Deadline(self._client, wait_of(self._flags)), 0.0
         while True:
             here = {unit["name"] for unit in goal.units}

@@ -121,8 +121,9 @@ def _ask_all(options: Options, cleanup: ExitStack) -> list[_Server]:
 
 
 def _examine(options: Options, servers: Sequence[_Server]) -> _Health:
+    """Collect the best server's report, the other servers' errors, and what the registry shows."""
     best, found = servers[0], _Health()
-    if best.error and not best.is_older and is_local(options) and (outside := _outside()):
+    if best.error and not best.is_older and is_local(options) and (outside := _why_not_joined()):
         return _Health(problems=[outside])
     if best.report:
         found.facts, found.problems = best.report, decode(best.report["problems"])
@@ -140,11 +141,11 @@ def _examine(options: Options, servers: Sequence[_Server]) -> _Health:
             )
     is_readable = not found.members or diagnosis.has_quorum(found.members)
     if best.client and responds and is_readable:
-        _examine_registry(best.client, found, best.is_older)
+        _examine_registry(best.client, found, is_older=best.is_older)
     return found
 
 
-def _outside() -> Problem | None:
+def _why_not_joined() -> Problem | None:
     """Return why this machine has no cluster, if it has left one or is waiting to join one."""
     with suppress(OSError):
         if markers.LEFT.get(PATHS):
@@ -165,7 +166,7 @@ def _examine_without_report(options: Options, server: _Server, found: _Health) -
             rows = server.client.call("GET", "etcd", wait=_WAIT_S)["members"]
     if config := _etcd_config(options, [row["url"] for row in rows]):
         found.members = tasks.run(Surveyor(config).survey(config.servers))
-    found.members = max(found.members, list(map(_from_summary, rows)), key=_insight)
+    found.members = max(found.members, list(map(_from_summary, rows)), key=_completeness)
     if all(each.state is State.DENIED for each in found.members):
         found.members = ()  # Only an administrator may use etcd.
     if found.members:
@@ -173,13 +174,14 @@ def _examine_without_report(options: Options, server: _Server, found: _Health) -
         found.problems += diagnosis.of_etcd(found.members, is_secure)
 
 
-def _insight(members: Sequence[EtcdMember]) -> tuple[bool, ...]:
+def _completeness(members: Sequence[EtcdMember]) -> tuple[bool, ...]:
     """Rank a view of etcd by how much of it works."""
     states = {each.state for each in members}
     return State.HEALTHY in states, State.NO_QUORUM in states, State.DOWN in states
 
 
 def _etcd_config(options: Options, known: Sequence[str]) -> GatewayConfig | None:
+    """Return the settings for asking etcd directly, or None if there are no credentials for it."""
     if options.tunnel:
         return None
     if is_local(options):
@@ -210,6 +212,11 @@ def _from_summary(row: Json) -> EtcdMember:
 
 
 def _examine_registry(client: Client, found: _Health, is_older: bool) -> None:
+    """Add to `found` what the ordinary routes say of machines, units, configs and access.
+
+    `is_older` says that the server has no health report, so its scheduler is judged here too.
+    """
+
     def attempt(what: str, call: Callable[[], _T]) -> _T | None:
         try:
             return call()
@@ -230,7 +237,7 @@ def _examine_registry(client: Client, found: _Health, is_older: bool) -> None:
         units = [unit for unit in attempt("the units", client.units) or () if not is_global(unit)]
         found.problems += diagnosis.of_units(units, found.machines)
     if configs:
-        found.problems += _of_configs(configs, is_older and is_writable)
+        found.problems += _of_configs(configs, judge_scheduler=is_older and is_writable)
     if (found.secure is not False) and (enrolled := get("cluster/machines")):
         found.secure, found.enrolled = True, enrolled["machines"]
         out = {each.host for each in found.members if each.state is not State.HEALTHY}
@@ -240,6 +247,8 @@ def _examine_registry(client: Client, found: _Health, is_older: bool) -> None:
         granted = {each["prefix"]: each["readOnly"] for each in listed}
         wider = {p: grants.covering(p, granted, writable=True) for p in granted if granted[p]}
         found.problems += diagnosis.of_grants({p: other for p, other in wider.items() if other})
+        # A fleetd that reports on backups has judged the claims too. For an older one, the missing
+        # route shows that workers can still choose their own config groups.
         if "backup" not in found.facts and not get("cluster/group-claims"):
             found.problems.append(diagnosis.open_claims("a member's fleetd is too old"))
         found.open_claims = any(each.kind == "group-claims" for each in found.problems)
@@ -252,7 +261,8 @@ def _examine_registry(client: Client, found: _Health, is_older: bool) -> None:
 
 def _of_configs(configs: Json, judge_scheduler: bool) -> Iterator[Problem]:
     if configs["stalled"].startswith("no machine"):
-        yield from [diagnosis.no_scheduler()] if judge_scheduler else ()
+        if judge_scheduler:
+            yield diagnosis.no_scheduler()
     elif configs["stalled"] and configs["groups"]:
         message = f"rollouts of configs are paused: {configs['stalled']}"
         yield Problem("configs-paused", message, "see `fleetctl config status`")
@@ -358,11 +368,12 @@ def _summary(found: _Health) -> Iterator[tuple[str, str]]:
     yield "Machines", ", ".join(f"{n} {state}" for state, n in states.most_common())
     if found.secure is False:
         return
-    ends = [f"the next machine's expires on {end[:10]}" for end in [_next_expiry(found)] if end]
-    ends += [
-        f"the CA expires on {diagnosis.date(end)[:10]}" for end in [facts.get("caExpires")] if end
-    ]
-    yield "Certificates", "; ".join(ends)
+    expiries = []
+    if next_expiry := _next_expiry(found):
+        expiries.append(f"the next machine's expires on {next_expiry[:10]}")
+    if ca_expiry := facts.get("caExpires"):
+        expiries.append(f"the CA expires on {diagnosis.date(ca_expiry)[:10]}")
+    yield "Certificates", "; ".join(expiries)
     if backup := facts.get("backup"):
         how = "encrypted" if backup["encrypted"] else "not encrypted"
         yield "Last backup", f"{diagnosis.date(backup['time'])}, {how}, to {backup['destination']}"

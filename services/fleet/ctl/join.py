@@ -32,6 +32,7 @@ def join(flags: Arguments) -> int:
             _check_state(given, flags.force)
             before = identity.load()
             joined, network = worker.join(given, read_machine_id())
+            # Tell later boots that the machine's config no longer describes its cluster.
             if markers.LEFT.get(PATHS) or flags.force:
                 markers.OVERRIDES_SEED.set(PATHS)
                 markers.LEFT.clear(PATHS)
@@ -68,10 +69,10 @@ def read_token(source: str) -> Token:
 def _check_state(given: Token, force: bool) -> None:
     """Allow only a machine outside any cluster, or a worker that joins its own again."""
     own = identity.load()
-    is_seeded = (
+    will_be_member = (
         not (own or markers.LEFT.get(PATHS)) and (seed.DIRECTORY / seed.MEMBER_FILE).exists()
     )
-    if (own and own.is_member) or is_seeded:
+    if (own and own.is_member) or will_be_member:
         hint = "use `fleetctl member demote` or `fleetctl leave`, or reset it"
         raise StrakeError("this machine is a member of a cluster", hint)
     if systemctl.value("etcd.service", "MainPID") != "0":

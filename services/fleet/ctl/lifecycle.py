@@ -46,6 +46,7 @@ def stop(client: Client, flags: Arguments) -> int:
         return 0
     named = set(map(from_argument, flags.args))
     units = [unit for unit in units if desired(unit) != "inactive" or unit["name"] in named]
+    # The units before the first inactive one are stopped, and that one is then an error.
     states = list(map(desired, units))
     first_inactive = states.index("inactive") if "inactive" in states else len(units)
     launched = [unit for unit in units[:first_inactive] if desired(unit) == "launched"]
@@ -117,17 +118,21 @@ def _warn_if_empty(args: Sequence[str]) -> bool:
 def _find_or_warn(
     client: Client, args: Sequence[str], templates: bool = False
 ) -> list[Json] | None:
+    """Return the units that the arguments select, or None after a warning if there are none.
+
+    Raises FleetError for a unit that a machine keeps running after a loss of the registry.
+    """
     if _warn_if_empty(args):
         return None
     units, machines = find(client, args, templates), client.machines_by_id.values()
     kept = [name for machine in machines for name in machine.get("kept", ())]
-    waiting.check_not_kept(machines, [n for n in kept if any(_names(a, n) for a in args)])
+    waiting.check_not_kept(machines, [n for n in kept if any(_selects(a, n) for a in args)])
     if not units:
         print("Units not found in registry", file=sys.stderr)
     return units or None
 
 
-def _names(argument: str, name: str) -> bool:
+def _selects(argument: str, name: str) -> bool:
     return matches(name, argument) if is_pattern(argument) else from_argument(argument) == name
 
 

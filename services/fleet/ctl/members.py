@@ -122,6 +122,7 @@ def _order(client: Client, flags: Arguments, role: str) -> tuple[Json, Json]:
 
 
 def _await_role(client: Client, flags: Arguments, machine: Json, role: str) -> Json:
+    """Wait until a machine is up in its new role, and return the cluster's list of machines."""
     deadline = time.monotonic() + _FINISH_S
     for listing in rotation.poll(client, flags, "machines"):
         found = eviction.find(listing["machines"], machine["id"])
@@ -193,10 +194,10 @@ def leave(flags: Arguments) -> int:
         if own.is_member and own.members == (own.address,):
             raise StrakeError("this is the only member", "first promote or add another")
         machine_id = read_machine_id()
-        if not _is_retired():
-            result = _depart(own, LocalMachine(machine_id), flags.force)
+        if not _has_stopped_units():
+            result = _drain_and_evict(own, LocalMachine(machine_id), flags.force)
             say("Stopping the remaining units")
-            _await_retirement()
+            _await_stopped_units()
             if result["losesOwnCA"]:
                 print(eviction.LOSES_OWN_CA, file=sys.stderr)
         markers.LEFT.set(PATHS)
@@ -218,7 +219,7 @@ def leave(flags: Arguments) -> int:
     return 0
 
 
-def _depart(own: identity.Identity, machine: LocalMachine, force: bool) -> Json:
+def _drain_and_evict(own: identity.Identity, machine: LocalMachine, force: bool) -> Json:
     """Move the units and evict this machine. After a failure, it takes units as it did before."""
     was_cordoned = machine.is_cordoned()
     try:
@@ -238,14 +239,15 @@ def _depart(own: identity.Identity, machine: LocalMachine, force: bool) -> Json:
         raise
 
 
-def _is_retired() -> bool:
+def _has_stopped_units() -> bool:
+    """Return whether fleetd has posted the login message that follows its last unit's stop."""
     return system.shown_problem(PATHS).endswith("evicted from its cluster")
 
 
-def _await_retirement() -> None:
+def _await_stopped_units() -> None:
     """Wait until fleetd has noticed the eviction, and has stopped its units."""
     deadline = time.monotonic() + _FINISH_S
-    while not _is_retired():
+    while not _has_stopped_units():
         if time.monotonic() > deadline:
             hint = "see `journalctl -u fleet`, and run this command again"
             raise StrakeError("the cluster has removed this machine, but its units still run", hint)

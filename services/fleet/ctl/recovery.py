@@ -7,8 +7,8 @@
 
 No command changes anything until it has checked that no working cluster would lose its quorum.
 
-A *seed*, which is called `found` here, has the cluster's settings, its members' addresses and its
-CA with the key. It comes from the backup, from this member's own files, or from a member's config.
+A *seed* has the cluster's settings, its members' addresses and its CA with the key. It comes from
+the backup, from this member's own files, or from a member's config.
 """
 
 from __future__ import annotations
@@ -43,12 +43,13 @@ _DRILL = "to test the backup without any risk, use `fleetctl backup drill`"
 
 
 def restore(flags: Arguments) -> int:
+    """On the first of `--members`, start a new cluster from a backup. On the others, join it."""
     name, members = arguments.expect(flags, "file"), local.hosts(flags.members)
     grace = arguments.seconds(flags.worker_grace, "--worker-grace")
     with local.reporting("restore the backup"):
         local.require_root("a machine that is to become a member")
         with restoring.workspace() as work:
-            snapshot, manifest, found = _read(flags, name, work)
+            snapshot, manifest, seed = _read(flags, name, work)
             own = identity.load()
             if (own or system.etcd_data()) and not flags.force:
                 raise BackupError(
@@ -57,22 +58,23 @@ def restore(flags: Arguments) -> int:
                     else "this machine has etcd data",
                     f"{_DRILL}. Pass --force to replace that data, which is set aside, not deleted",
                 )
-            address, found = _place(found, members)
-            network = not restoring.local_seed()  # Otherwise a config has decided that.
+            address, seed = _choose_address(seed, members)
+            # Whether to enable flanneld. On a member, or with a member's config, that is settled.
+            network = not restoring.local_seed()
             if members and address != members[0]:
                 _require_stopped_etcd()
                 network = network and bool(manifest and manifest.network)
-                restoring.join(replace(found, members=members), address, network, say)
-                say(f"This machine has joined {members[0]} as a member of the cluster {found.name}")
+                restoring.join(replace(seed, members=members), address, network, say)
+                say(f"This machine has joined {members[0]} as a member of the cluster {seed.name}")
                 return 0
-            _require_silence(
-                found, (*found.members, *members, *(own.members if own else ())), address
+            _require_no_running_member(
+                seed, (*seed.members, *members, *(own.members if own else ())), address
             )
-            say(f"Restoring the cluster {found.name}, with {address} as its first member")
-            findings = restoring.restore(
+            say(f"Restoring the cluster {seed.name}, with {address} as its first member")
+            restored = restoring.restore(
                 snapshot,
                 work,
-                found,
+                seed,
                 address,
                 network=network,
                 grace=grace,
@@ -80,15 +82,15 @@ def restore(flags: Arguments) -> int:
                 say=say,
             )
     since = backups.timestamp(manifest.time) if manifest else "the snapshot"
-    say(f"The cluster {found.name} is running. Everything written after {since} is lost.")
+    say(f"The cluster {seed.name} is running. Everything written after {since} is lost.")
     say("Evict the machines, and revoke the users, tokens and grants, that you had removed since")
-    if lost := [host for host in findings.other_members if host not in members]:
+    if lost := [host for host in restored.other_members if host not in members]:
         say(f"Do not start etcd with its old data on {', '.join(lost)}: units would run twice")
     if members[1:]:
         say(f"Now run the same command on {', '.join(members[1:])}")
     else:
         say(f"To add members, run it on them with --members {address},THEIR-ADDRESS")
-    _advise(findings, address, flags.worker_grace)
+    _advise(restored, address, flags.worker_grace)
     return 0
 
 
@@ -101,13 +103,13 @@ def drill(flags: Arguments) -> int:
         snapshot = Path(directory, archive.SNAPSHOT)
         try:
             unpacked = _unpack(flags, name, snapshot)
-            found, saved_at = unpacked.seed, backups.timestamp(unpacked.time)
+            seed, saved_at = unpacked.seed, backups.timestamp(unpacked.time)
         except archive.PlainSnapshot:
             local.require_root("a member, which has the CA that a snapshot lacks")
-            snapshot, _, found = _read(flags, name, Path(directory))
+            snapshot, _, seed = _read(flags, name, Path(directory))
             saved_at = "unknown"
-        say(f"Restoring the cluster {found.name} into a temporary etcd")
-        contents = drills.run(snapshot, found, system.registry_prefix(), Path(directory))
+        say(f"Restoring the cluster {seed.name} into a temporary etcd")
+        contents = drills.run(snapshot, seed, system.registry_prefix(), Path(directory))
     launched = sum(unit.desired is JobState.LAUNCHED for unit in contents.units)
     print(f"Time:      {saved_at}")
     print(f"Keys:      {contents.keys}")
@@ -133,13 +135,14 @@ def _read(flags: Arguments, name: str, work: Path) -> tuple[Path, Manifest | Non
         say(f"{name} is a snapshot of etcd, so the CA is the one that this machine has")
         return Path(name).expanduser().absolute(), None, own
     origin = PATHS.origin.read_text() if identity.load() else ""
-    found = restoring.choose_ca(manifest, own, origin)
-    if found != manifest.seed:
+    seed = restoring.choose_ca(manifest, own, origin)
+    if seed != manifest.seed:
         say("The CA has been rotated since the backup, and this member keeps the newer one")
-    return snapshot, manifest, found
+    return snapshot, manifest, seed
 
 
 def recover(flags: Arguments) -> int:
+    """Start a new cluster from a survivor's data, with this machine as its only member."""
     arguments.expect(flags)
     given, grace = (
         local.hosts(flags.address),
@@ -147,45 +150,46 @@ def recover(flags: Arguments) -> int:
     )
     with local.reporting("recover the cluster"):
         local.require_root("a member that has survived")
-        found = _own_seed()
+        seed = _own_seed()
         data, wal = (Path(flags.data_dir), None) if flags.data_dir else system.etcd_directories()
         if not (data / "member/identity").exists():
             hint = "run this on a member that has its data, or use `fleetctl backup restore`"
             if flags.data_dir:
                 hint = "name a whole copy of /var/lib/etcd, which has the directory `member`"
             raise BackupError(f"{data} has no data of an etcd member", hint)
-        address, found = _place(found, given)
-        alive = _require_lost_quorum(found, address, flags.force)
+        address, seed = _choose_address(seed, given)
+        alive = _require_lost_quorum(seed, address, flags.force)
         with restoring.workspace() as work:
-            say(f"Recovering {found.name} from {data}, with {address} as its only member")
+            say(f"Recovering {seed.name} from {data}, with {address} as its only member")
             snapshot = restoring.snapshot_of(data.absolute(), wal, work)
             network = bool(flags.data_dir) and not MEMBER_SEED.exists()
-            findings = restoring.restore(
+            restored = restoring.restore(
                 snapshot,
                 work,
-                found,
+                seed,
                 address,
                 network=network,
                 grace=grace,
                 pause_backups=bool(flags.data_dir),
                 say=say,
             )
-    say(f"The cluster {found.name} is running. Writes that had not reached this member are lost.")
-    if others := alive or findings.other_members:
+    say(f"The cluster {seed.name} is running. Writes that had not reached this member are lost.")
+    if others := alive or restored.other_members:
         say(f"Do not start etcd with its old data on {', '.join(others)}")
         say(f"On each that survives, run: sudo fleetctl member rejoin {address}")
-    _advise(findings, address, flags.worker_grace)
+    _advise(restored, address, flags.worker_grace)
     return 0
 
 
 def rejoin(flags: Arguments) -> int:
+    """Set this member's data aside and join again, if the others have a quorum without it."""
     given, own_address = local.hosts(*flags.args), local.hosts(flags.address)
     with local.reporting("join again"):
         local.require_root("a member that the cluster has lost")
         if (own := identity.load()) and (original := clones.find_original(own)):
             raise clones.ClonedMemberError(original)
-        address, found = _place(known := _own_seed(), own_address, given)
-        seen = restoring.look_around(found, given or known.members, address)
+        address, seed = _choose_address(known := _own_seed(), own_address, given)
+        seen = restoring.look_around(seed, given or known.members, address)
         if seen.quorum is None:
             for refusal in seen.refusals.values():
                 raise refusal
@@ -194,53 +198,53 @@ def rejoin(flags: Arguments) -> int:
                 "give the address of a running member, or run `sudo fleetctl member recover`",
             )
         voters = tuple(each.address for each in seen.quorum[1] if not each.is_learner)
-        if address in voters and restoring.look_around(found, [LOOPBACK], address).quorum:
-            say(f"This machine is a working member of the cluster {found.name} already")
+        if address in voters and restoring.look_around(seed, [LOOPBACK], address).quorum:
+            say(f"This machine is a working member of the cluster {seed.name} already")
             return 0
-        running = restoring.look_around(found, voters, address).views
+        running = restoring.look_around(seed, voters, address).views
         if len(running) <= len(voters) // 2:
             raise BackupError(
                 "the cluster may need this machine's vote, because other members are down",
                 "start them, or check that this machine can reach their port 2380",
             )
-        restoring.join(replace(found, members=voters), address, False, say)
-    say(f"This machine is a member of the cluster {found.name} again")
+        restoring.join(replace(seed, members=voters), address, network=False, say=say)
+    say(f"This machine is a member of the cluster {seed.name} again")
     return 0
 
 
 def _own_seed() -> MemberSeed:
-    if (found := restoring.local_seed()) is None:
+    if (seed := restoring.local_seed()) is None:
         raise BackupError(
             "this machine is not a member, and does not have a member's config",
             f"a member keeps the CA's key in {PATHS.directory}: copy that directory too",
         )
-    return found
+    return seed
 
 
-def _place(
-    found: MemberSeed, given: Sequence[str], others: Sequence[str] = ()
+def _choose_address(
+    seed: MemberSeed, given: Sequence[str], others: Sequence[str] = ()
 ) -> tuple[str, MemberSeed]:
     """Return this machine's address, and the seed without a subnet that no longer applies."""
-    if found.subnet:
+    if seed.subnet:
         try:
-            interfaces.choose(found.subnet, ())
+            interfaces.choose(seed.subnet, ())
         except AddressError:
-            say(f"The members' subnet {found.subnet} no longer applies: this machine is not in it")
-            found = replace(found, subnet="")
+            say(f"The members' subnet {seed.subnet} no longer applies: this machine is not in it")
+            seed = replace(seed, subnet="")
     if given:
         if (address := interfaces.listed(given)) is None:
             own = ", ".join(interfaces.own_addresses())
             raise UsageError(f"this machine is not among {', '.join(given)}", f"it has {own}")
-        return address, found
+        return address, seed
     own_identity = identity.load()
     if own_identity and own_identity.is_member and not member.has_lost_address(own_identity):
         member.check_host_name(own_identity)
-        return own_identity.address, found
+        return own_identity.address, seed
     try:
-        return member.own_address(found.subnet, others or found.members), found
+        return member.own_address(seed.subnet, others or seed.members), seed
     except AddressError as error:
         if len(candidates := interfaces.own_addresses()) == 1:
-            return candidates[0], found
+            return candidates[0], seed
         hint = "name it with --members for `backup restore`, and otherwise with --address"
         raise BackupError(error.message, hint) from None
 
@@ -254,9 +258,9 @@ def _require_stopped_etcd() -> None:
         )
 
 
-def _require_silence(found: MemberSeed, hosts: Sequence[str], address: str) -> None:
+def _require_no_running_member(seed: MemberSeed, hosts: Sequence[str], address: str) -> None:
     """Refuse to start a second cluster beside members that are still running."""
-    seen = restoring.look_around(found, [h for h in hosts if not interfaces.is_own(h)], address)
+    seen = restoring.look_around(seed, [h for h in hosts if not interfaces.is_own(h)], address)
     if seen.running:
         raise BackupError(
             f"etcd is still running on {', '.join(seen.running)}, so there would be two clusters",
@@ -265,12 +269,12 @@ def _require_silence(found: MemberSeed, hosts: Sequence[str], address: str) -> N
         )
 
 
-def _require_lost_quorum(found: MemberSeed, address: str, force: bool) -> tuple[str, ...]:
+def _require_lost_quorum(seed: MemberSeed, address: str, force: bool) -> tuple[str, ...]:
     """Refuse to recover a cluster that works, or could. Return the other members that run."""
-    others = [host for host in found.members if not interfaces.is_own(host)]
+    others = [host for host in seed.members if not interfaces.is_own(host)]
     for attempt in range(_QUORUM_CHECKS):
         time.sleep(_QUORUM_PAUSE_S if attempt else 0)
-        seen = restoring.look_around(found, (LOOPBACK, *others), address)
+        seen = restoring.look_around(seed, (LOOPBACK, *others), address)
         if seen.quorum:
             raise BackupError(
                 "the cluster has its quorum, and needs no recovery",
@@ -279,7 +283,7 @@ def _require_lost_quorum(found: MemberSeed, address: str, force: bool) -> tuple[
     alive = tuple(
         host for host in dict.fromkeys((*seen.running, *seen.without_etcd)) if host in others
     )
-    if alive and 1 + len(alive) > len(found.members) // 2 and not force:
+    if alive and 1 + len(alive) > len(seed.members) // 2 and not force:
         raise BackupError(
             f"most members are up: {', '.join(alive)} and this one",
             "start their etcd and repair the network, which loses no write; or pass --force",
@@ -287,18 +291,18 @@ def _require_lost_quorum(found: MemberSeed, address: str, force: bool) -> tuple[
     return alive
 
 
-def _advise(findings: RestoredCluster, address: str, grace: str) -> None:
-    if findings.stranded:
-        say(f"Within {grace}, or their units move, run this on {', '.join(findings.stranded)}:")
+def _advise(restored: RestoredCluster, address: str, grace: str) -> None:
+    if restored.stranded:
+        say(f"Within {grace}, or their units move, run this on {', '.join(restored.stranded)}:")
         say(f"    sudo fleetctl member refresh {address}")
-    if address not in findings.trust.members:
+    if address not in restored.trust.members:
         say(f"With your own credentials, run: fleetctl member refresh {address}")
     say("`fleetctl recover` lists the units that keep running although the data lacks them")
-    if findings.paused_backups_to:
-        say(f"Scheduled backups to {findings.paused_backups_to} are paused: {status.RESUME_HINT}")
-    if findings.other_members:
+    if restored.paused_backups_to:
+        say(f"Scheduled backups to {restored.paused_backups_to} are paused: {status.RESUME_HINT}")
+    if restored.other_members:
         print(
-            f"WARNING: the earlier members {', '.join(findings.other_members)} have the CA's key."
+            f"WARNING: the earlier members {', '.join(restored.other_members)} have the CA's key."
             " Use `fleetctl evict` on those that do not come back.",
             file=sys.stderr,
         )

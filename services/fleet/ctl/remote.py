@@ -216,7 +216,7 @@ def _machines(client: Client, unit: Json) -> list[str]:
 
 
 def _lookup(client: Client, argument: str) -> str:
-    """Return the IP address of the machine that `word` names, or of the named unit's machine."""
+    """Return the IP address of the machine that `argument` names, or of the named unit's."""
     unit = client.unit(from_argument(argument))
     try:
         machine = find_machine(client, argument)

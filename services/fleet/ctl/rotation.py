@@ -78,7 +78,7 @@ def poll(client: Client, flags: Arguments, path: str) -> Iterator[Json]:
         except ApiError as error:
             if error.code not in (0, 401, 503) or time.monotonic() > answered + _MAX_OUTAGE_S:
                 raise
-            if not error.code:
+            if not error.code:  # There was no response, perhaps because the TLS handshake failed.
                 _renew(client, flags)
         else:
             answered = time.monotonic()

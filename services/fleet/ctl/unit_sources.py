@@ -36,6 +36,7 @@ class _LocalFile(NamedTuple):
     path: Path
     contents: str
     kind: str
+    """For messages: the word `template ` if the file is the unit's template, or else empty."""
 
 
 class _Unchanged(NamedTuple):
@@ -45,7 +46,11 @@ class _Unchanged(NamedTuple):
 
 
 def submit(client: Client, flags: Arguments, command: str) -> dict[str, Outcome]:
-    """Submit the new and changed units among the arguments, and return the outcome for each."""
+    """Submit the new and changed units among the arguments, and return the outcome for each.
+
+    A unit is *unsettled* if an unfinished update may still change it. It is then replaced even if
+    it has the local file's contents now.
+    """
     replacing = getattr(flags, "replace", False)
     unsettled = updates.unsettled_units(client) if replacing else ()
     arguments, templates = _expand(client, flags.args, replacing)
@@ -78,9 +83,11 @@ def _plan_submissions(
     Raises:
         FleetError: a unit cannot be found, or its file is invalid.
     """
-    named = {name: _template(name) for name in map(units.from_argument, arguments)}
-    known = dict(client.cache.units([name for name in named if named[name] is not None]))
-    templates = {named[name] or name for name, unit in known.items() if unit is None}
+    template_of = {name: _template(name) for name in map(units.from_argument, arguments)}
+    known = dict(
+        client.cache.units([name for name in template_of if template_of[name] is not None])
+    )
+    templates = {template_of[name] or name for name, unit in known.items() if unit is None}
     known.update(client.cache.units(templates - known.keys()))
     found = [
         _plan_submission(known, argument, command, replace, unsettled)
@@ -100,6 +107,7 @@ def _template(name: str) -> str | None:
 def _plan_submission(
     known: _Known, argument: str, command: str, replace: bool, unsettled: Collection[str]
 ) -> Submission | _Unchanged | None:
+    """Return what one argument calls for, or None if the registry's unit stays as it is."""
     name = units.from_argument(argument)
     parts = _checked(name)
     if parts.is_template and command != "submit":
@@ -230,7 +238,8 @@ def _templates_of(client: Client, paths: Sequence[str]) -> list[str]:
             named.add(name)
     if not files:
         return []
-    others = {unit["name"] for unit in client.units()} - named
-    left_out = {_template(name) for name in others - files.keys()}
-    wanted = (files.keys() & others) - left_out - set(map(units.from_argument, paths))
+    other_units = {unit["name"] for unit in client.units()} - named
+    with_other_instances = {_template(name) for name in other_units - files.keys()}
+    submitted = files.keys() & other_units
+    wanted = submitted - with_other_instances - set(map(units.from_argument, paths))
     return [str(files[template]) for template in sorted(wanted)]
