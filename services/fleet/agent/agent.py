@@ -1,7 +1,14 @@
 """The agent loop: renew the machine's lease, watch its assignments, apply them and report states.
 
 While the registry is unreachable or the lease may have expired, units are left unchanged, except
-those with `CutOff=stop`. See `reconcile`, and `continuity` for a registry that has been replaced.
+those with `CutOff=stop`. The pure function `reconcile` decides on the steps for each unit.
+
+If the registry is new or was restored from a backup, it may be wrong about the units that run here.
+`RegistryLossGuard` notices that. It *keeps* those units running, and announces them in the
+registry, until the registry agrees with the machine or an operator has decided.
+
+A unit is *released* when the agent confirms to the registry that it has unloaded it, so that
+another machine may start it.
 """
 
 from __future__ import annotations
@@ -107,7 +114,7 @@ class Agent:
         ttl: float = 30.0,
         last: LastAddress | None = None,
     ) -> None:
-        self._last, self._started = last, now()
+        self._last_address, self._started = last, now()
         self._registry, self._store = registry, registry.store
         self._machine, self._units, self._record = machine, units, record
         self._ttl = math.ceil(_LEASE_FRACTION * ttl)
@@ -124,9 +131,10 @@ class Agent:
         self.start_barrier: list[Callable[[], Awaitable[None]]] = []
         """What has to return before the first unit is loaded."""
         self._may_load = asyncio.Event()
-        self._current = False
+        self._is_in_sync = False
+        """Whether the assignments were read under the current lease and are being watched."""
         machine_id = self._registered.id
-        self._continuity = RegistryLossGuard(self._store, machine_id, record, self._wakeup.set)
+        self._loss_guard = RegistryLossGuard(self._store, machine_id, record, self._wakeup.set)
         self._assignments = Assignments(
             self._store, machine_id, self._on_assignment, self._wakeup.set
         )
@@ -135,7 +143,9 @@ class Agent:
         self._released: dict[str, int] = {}
         """For each released unit, the revision of the assignment that requested the release."""
         self._busy: set[str] = set()
+        """The units that have steps in progress."""
         self._lingering: set[str] = set()
+        """The units that are reported as stopping, but serve until their DNS records are gone."""
         self._reporting = False
         units.changed = self._wakeup.set
 
@@ -158,9 +168,9 @@ class Agent:
 
     async def retire(self) -> None:
         """Stop and unload all units, because the cluster has evicted this machine."""
-        self._current = False
+        self._is_in_sync = False
         self._assigned.clear()
-        while self._units.local and not self._current:
+        while self._units.local and not self._is_in_sync:
             names = self._units.local.keys() - self._busy
             self._busy.update(names)
             steps = Stop(), Unload()
@@ -177,7 +187,7 @@ class Agent:
         stopping = [as_stopping(state) for state in states if state.active in RUNNING]
         if not (stopping and self._lease):
             return
-        kept = self._continuity.kept
+        kept = self._loss_guard.kept
         try:
             async with asyncio.timeout(_SHUTDOWN_REPORT_S):
                 await self._store.commit(
@@ -226,38 +236,42 @@ class Agent:
                 self.join_attempted.set()
                 if disconnected:
                     log.info("reconnected to the registry")
-                disconnected, self._current = False, True
+                disconnected, self._is_in_sync = False, True
                 retry.reset()
                 self._wakeup.set()
                 await until_first_error(
                     self._keep_alive(),
                     self._watch_registration(revision),
                     self._assignments.follow(revision),
-                    self._continuity.run(announced, self._report_again),
+                    self._loss_guard.run(announced, self._report_again),
                 )
             except StoreError as error:
                 if not disconnected:
                     prefix = "" if self.join_error or is_denial(error) else _HEARTBEAT_FAILED
                     log.warning("%sunits keep running without the registry: %s", prefix, error)
-                disconnected, self._current = True, False
+                disconnected, self._is_in_sync = True, False
                 self.join_attempted.set()
                 self._wakeup.set()
                 await retry.pause(error)
 
     async def _connect(self) -> tuple[int, int]:
-        """Join, and verify the registry. Return the revisions of the assignments and kept units."""
+        """Join, and check the registry against the local units.
+
+        Return the revisions at which the assignments were read and the kept units were announced.
+        """
         await self._renew(register=True)
         revision = await self._assignments.read()
-        if not await self._continuity.verify(self._units.local, self._assigned):
+        if not await self._loss_guard.verify(self._units.local, self._assigned):
             await self._registry.open()
             self._lease = 0  # A backup has the old lease, with outdated keys attached to it.
             await self._renew()
         self._reported.clear()
         self._released.clear()
-        self._continuity.review(self._units.local, self._assigned)
-        return revision, await self._continuity.announce(self._units.local, self._lease)
+        self._loss_guard.review(self._units.local, self._assigned)
+        return revision, await self._loss_guard.announce(self._units.local, self._lease)
 
     async def _keep_alive(self) -> None:
+        """Renew the lease after a third of its TTL, or when the machine's properties change."""
         lease, loop = self._lease, asyncio.get_running_loop()
         while lease == self._lease:
             due = loop.time() + self._ttl / 3
@@ -272,7 +286,7 @@ class Agent:
             raise StoreError("the machine's registration has been removed")
 
     def _describe(self) -> FleetMachine:
-        return replace(self._machine(), kept=tuple(sorted(self._continuity.kept)))
+        return replace(self._machine(), kept=tuple(sorted(self._loss_guard.kept)))
 
     async def _renew(self, register: bool = False) -> None:
         """Renew the lease. If it has expired, obtain a new lease and register the machine again."""
@@ -285,14 +299,14 @@ class Agent:
             )
             if duplicate:
                 raise StoreError(self.join_error, "give each machine its own /etc/machine-id")
-            self._current = False  # The units may have been reassigned to other machines.
+            self._is_in_sync = False  # The units may have been reassigned to other machines.
             self._lease = await self._store.grant(self._ttl)
             self._reported.clear()
         if register or not alive or machine != self._registered:
             await self._registry.join(machine, self._lease)
             self._registered = machine
-            if self._last:
-                self._last.save(machine.address)
+            if self._last_address:
+                self._last_address.save(machine.address)
             if self.leases.current != self._lease:
                 self.leases.begin(self._lease)
         if self._time_to_cut_off() <= 0:
@@ -304,9 +318,9 @@ class Agent:
 
         Raises StoreError while only the lease's expiry can tell.
         """
-        if not (address and self._last and address == self._last.address):
+        if not (address and self._last_address and address == self._last_address.address):
             return address
-        if self._last.is_of_this_boot:
+        if self._last_address.is_of_this_boot:
             return ""
         if now() < self._started + 3 * self._ttl:
             raise StoreError(
@@ -315,7 +329,7 @@ class Agent:
         return address
 
     def _on_assignment(self, name: str, is_new_or_gone: bool) -> None:
-        self._continuity.advance()
+        self._loss_guard.advance()
         if is_new_or_gone:
             self._report_again(name)  # A state cannot be reported without an assignment.
 
@@ -327,11 +341,11 @@ class Agent:
     # Reconciliation
 
     def _reconcile(self, group: asyncio.TaskGroup) -> None:
-        session = Session(self._expires, self._ttl, self._current)
+        session = Session(self._expires, self._ttl, self._is_in_sync)
         local = self._units.local
-        if self._current:
-            self._continuity.review(local, self._assigned)
-        kept = self._continuity.kept
+        if self._is_in_sync:
+            self._loss_guard.review(local, self._assigned)
+        kept = self._loss_guard.kept
         plan = reconcile(
             self._assigned, local, self._reported, self._busy, session, now(), kept, self._lingering
         )
@@ -380,8 +394,8 @@ class Agent:
             history = await self._registry.unit(name) or history
         if requirements.cut_off is not CutOff.KEEP:
             # Earlier steps may have taken so long that the machine has been cut off since.
-            allowed = await self._continuity.may_start_exclusive(name)
-            if not (allowed and self._current and self._time_to_cut_off() > 0):
+            allowed = await self._loss_guard.may_start_exclusive(name)
+            if not (allowed and self._is_in_sync and self._time_to_cut_off() > 0):
                 await asyncio.sleep(RETRY_DELAY_S)
                 return
         await self._units.start(
@@ -421,7 +435,7 @@ class Agent:
         lease = self._lease
         try:
             if reports:
-                kept = self._continuity.kept
+                kept = self._loss_guard.kept
                 await until_first_error(
                     *map(self._registry.finish, filter(self._has_finished, reports)),
                     *(self._record_run(state) for state in reports if state.last_run),
@@ -433,6 +447,8 @@ class Agent:
                     self._reported.update({state.name: state for state in reports})
             if releases:
                 machine_id = self._registered.id
+                # Each release has two transactions. The first also gives up the ownership of the
+                # unit, and applies only if this machine is the owner. Otherwise the second is used.
                 alternatives = [
                     changes.release(name, machine_id, revision)
                     for name, revision in releases.items()

@@ -2,6 +2,11 @@
 
 It is stateless, so a restarted agent continues from the current state of the machine.
 
+The engine takes a unit away by setting its assignment to `inactive`, and marks it `graceful` if the
+move is planned. The agent then unloads the unit and *releases* it, which deletes the assignment. An
+assignment's `restarted` is the time of the last request to restart or stop the unit. A state's
+`since` is the time at which fleet started the unit, or 0 if it has not.
+
 While a machine cannot confirm that its assignments are current, it neither starts nor releases
 units. It stops `CutOff.STOP` units early enough that they have exited when its lease expires,
 because another machine may then start them.
@@ -167,18 +172,15 @@ def reconcile(
         if steps := _steps_for(entry, installed):
             lingers = installed is not None and _should_linger(entry, installed)
             plan.steps[name] = [Linger(), *steps] if lingers else steps
-    for name, known in local.items():
-        state, last_reported = known.state, reported.get(name)
+    for name, local_unit in local.items():
+        state, last_reported = local_unit.state, reported.get(name)
         if name in lingering and state.active == "active":
             state = as_stopping(state)
-        # The identity check is a fast path. A unit that is about to start is reported afterwards.
-        starting = name in busy and state.active == "inactive"
-        if (
-            state is not last_reported
-            and state != last_reported
-            and (name in assigned or name in kept)
-            and not starting
-        ):
+        has_changed = state is not last_reported and state != last_reported  # `is` is a fast path.
+        is_about_to_start = (
+            name in busy and state.active == "inactive"
+        )  # It is reported afterwards.
+        if has_changed and (name in assigned or name in kept) and not is_about_to_start:
             plan.reports.append(state)
     return plan
 
@@ -244,6 +246,7 @@ def _should_linger(assigned: AssignedUnit, local: LocalUnit) -> bool:
 
 
 def _steps_for(assigned: AssignedUnit, local: LocalUnit | None) -> list[Step]:
+    """Return the steps that make one unit follow its assignment, or none if it does."""
     unit, assignment = assigned.unit, assigned.assignment
     if local is not None and assignment.desired is JobState.INACTIVE:
         return _steps_to_release(assignment, local)

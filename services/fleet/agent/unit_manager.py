@@ -8,6 +8,10 @@ These rules apply here:
 - Stopping a unit also stops its containers.
 - A unit that went down because of a dependency, such as one in `Requires=`, is *revived*: it is
   started again when that dependency is back.
+
+Each unit has an `Entry`. Its `since` is the time at which fleet started the unit, or 0, and its
+`run` records how that start went. A unit is *displaced* if a unit of the machine has since taken
+its name, and *pulled in* if a timer, a socket or another unit has started it.
 """
 
 from __future__ import annotations
@@ -218,6 +222,7 @@ class UnitManager:
                 await self._systemd.reload()
 
     async def _start(self, entry: Entry) -> None:
+        """Start or restart a unit. If that is refused, record the cause in `entry.run`."""
         name = entry.unit.name
         if cleanup := self._cleanups.get(name):
             await cleanup
@@ -234,6 +239,8 @@ class UnitManager:
             try:
                 await self._queue(entry)
             except SystemdError as error:
+                # A running unit that refuses a restart is stopped and started instead, unless it
+                # would refuse that start too.
                 if not (error.name == REFUSED_BY_UNIT and entry.status.active in RUNNING):
                     raise
                 if await self._systemd.get(name, "RefuseManualStart"):

@@ -83,7 +83,7 @@ class UnitStates:
         self._systemd, self._ownership = systemd, ownership
         self._dirty: set[str] = set()
         self._timers: dict[str, TimerRuns] = {}
-        self._readings = 0
+        self._status_reads = 0
         self._wakeup, self._refreshed = asyncio.Event(), asyncio.Event()
 
     def restore(self, entry: Entry) -> None:
@@ -146,7 +146,7 @@ class UnitStates:
         entries = [self.entries[name] for name in names if name in self.entries]
         installed = [entry.unit.name for entry in entries if not entry.refusal]
         found = await self._systemd.status(installed) if installed else {}
-        self._readings = reading = self._readings + 1
+        self._status_reads = reading = self._status_reads + 1
         for entry in entries:
             entry.status = found.get(entry.unit.name, _NOT_LOADED)
         for entry, status, since in [(entry, entry.status, entry.since) for entry in entries]:
@@ -199,6 +199,7 @@ class UnitStates:
             timer.on_idle(stamp, is_waiting=status.active == "active" and not entry.stopping)
 
     def _publish(self, entry: Entry, status: UnitStatus, displaced: str) -> None:
+        """Build a unit's state and store it in `local`. `displaced` is a cause or ""."""
         unit, run, timer = entry.unit, entry.run, entry.timer
         run.was_up |= status.active == "active"
         run.settle(status, now())
@@ -210,8 +211,8 @@ class UnitStates:
             active, outcome, cause = "deactivating", Outcome.NONE, entry.stop_error
         elif entry.since and active not in RUNNING and outcome in NEVER_RAN:
             active = sub = "failed"  # Older clients know nothing but these fields.
-        known = self.local.get(unit.name)
-        before = known.state if known else None
+        published = self.local.get(unit.name)
+        before = published.state if published else None
         state = UnitState(
             *(unit.name, self._machine_id, unit.hash, status.load, active, sub, entry.since),
             used=before.used if before else Resources(),
@@ -220,14 +221,15 @@ class UnitStates:
             restarts=run.restarts,
             last_run=timer.last_run if timer else 0.0,
         )
-        request = -1.0 if entry.stopping else entry.stop_request
+        # During a stop, no request counts as carried out, so the reconciler repeats a failed stop.
+        stop_request = -1.0 if entry.stopping else entry.stop_request
         local = LocalUnit(
-            *(self.amend(unit, state), unit.requirements.cut_off, request, unit.contents),
+            *(self.amend(unit, state), unit.requirements.cut_off, stop_request, unit.contents),
             job=timer.settings.job if timer else "",
             is_triggered=timer is not None and timer.is_triggered,
         )
         self._save(entry)
-        if local != known:
+        if local != published:
             self.local[unit.name] = local
             self.changed(entry, before)
 

@@ -44,7 +44,7 @@ def running(unit: Unit) -> tuple[str, str]:
 
 
 class MemoryBackend:
-    """A `Cluster` whose simulated machines apply every change immediately."""
+    """A `Backend` whose simulated machines apply every change immediately."""
 
     def __init__(self, machines: Iterable[FleetMachine], outcome: Outcome = running) -> None:
         self.outcome = outcome

@@ -139,6 +139,7 @@ class RegistryBackend:
             await self._registry.restart(name, await self._next_request(name))
 
     async def revive(self, name: str) -> None:
+        """Start a launched unit again on the machines where it has failed or ended."""
         with _translate_errors():
             unit = await self._registry.unit(name)
             states = await self._registry.states(name)
@@ -276,6 +277,11 @@ class RegistryBackend:
     async def recover(
         self, names: Collection[str], discard: bool, trust_workers: bool = False
     ) -> None:
+        """Settle the named units that machines keep running although the registry has lost them.
+
+        Each such machine announces the unit and its file under `kept/`. The unit is submitted
+        again, or with `discard`, the announcement is marked so that the machine obeys the registry.
+        """
         store = self._registry.store
         with _translate_errors():
             current, obsolete = await retained_units.announcements(store)
@@ -317,17 +323,20 @@ class RegistryBackend:
 
     async def _adopt(self, unit: Unit, machine: str) -> None:
         """Submit a kept unit. The engine places it on the machine that keeps it."""
-        known = await self.unit(unit.name)
+        registered = await self.unit(unit.name)
         await self._registry.put(unit)
         key = f"placed/{machine}/{unit.name}"
         item = (await self._registry.get(key)).get(key)
         if item and changes.decode_assignment(item.value or b"").desired is JobState.INACTIVE:
             # The engine waits for a release, which a machine never makes of a unit that it keeps.
             await self._registry.store.commit(changes.release(unit.name, machine, item.revision))
-        if known and known.machine not in ("", machine):
-            alive = await self._registry.get(f"machines/{known.machine}")
+        if registered and registered.machine not in ("", machine):
+            alive = await self._registry.get(f"machines/{registered.machine}")
             reason = f"it runs on {machine[:8]}"
-            await self._registry.write([Removal(unit.name, known.machine, reason, not alive, True)])
+            removal = Removal(
+                unit.name, registered.machine, reason, machine_gone=not alive, is_holder=True
+            )
+            await self._registry.write([removal])
 
     async def etcd_health(self) -> Sequence[MemberHealth]:
         return await self._health() if self._health else ()

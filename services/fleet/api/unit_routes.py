@@ -61,6 +61,7 @@ class UnitRoutes:
         return reply(schema.unit_json(await self._require_unit(request.name)))
 
     async def _set_unit(self, request: Request) -> HttpResponse:
+        """Create or replace a unit if the body has a new file, or else set its desired state."""
         name = request.name
         request.require_json()
         body_name, options, desired = schema.read_unit(request.body)
@@ -71,6 +72,7 @@ class UnitRoutes:
         scheduled = await self._cluster.unit(name)
         if scheduled is None and not options:
             raise RequestError(409, "unit does not exist and options field empty")
+        # Parsing and dumping again gives the normal form, in which unit files are stored.
         if options and (scheduled is None or dump(parse(dump(options))) != scheduled.unit.contents):
             new = unit(name, dump(options), desired or JobState.INACTIVE)
             if scheduled is not None and scheduled.unit.desired is new.desired:

@@ -1,4 +1,8 @@
-"""The API and the engine, which every machine runs unless it is a worker of a secure cluster."""
+"""The API and the engine, which every machine runs unless it is a worker of a secure cluster.
+
+The *engine* is the scheduler. A member of a secure cluster serves the API twice: on the cluster's
+port, where certificates decide the access, and on its other sockets.
+"""
 
 from __future__ import annotations
 
@@ -44,31 +48,33 @@ async def run(
 ) -> None:
     """Serve the API and run the engine, after the agent's first attempt to join the cluster."""
     config, registry = host.settings(), host.registry
-    cluster = RegistryBackend(registry, etcd_members.health)
-    api = partial(Api, cluster, access, host.metrics, lambda: agent.join_error)
+    backend = RegistryBackend(registry, etcd_members.health)
+    make_api = partial(Api, backend, access, host.metrics, lambda: agent.join_error)
     await agent.join_attempted.wait()
     async with asyncio.TaskGroup() as group:
         gate = None
         if host.identity:
             gate = serving.shared_gate(host.users, access, host.identity.paths)
-            activated = list(filter(serving.is_cluster_port, listeners))
-            listeners = [listener for listener in listeners if listener not in activated]
+            cluster_listeners = list(filter(serving.is_cluster_port, listeners))
+            listeners = [listener for listener in listeners if listener not in cluster_listeners]
             secure_routes = (*routes, *WorkerRoutes(registry.store).routes)
-            secure = api(secure_routes, ClusterGate(host.users, access))
-            group.create_task(serving.serve_cluster(secure, activated, host.identity.paths))
+            cluster_api = make_api(secure_routes, ClusterGate(host.users, access))
+            group.create_task(
+                serving.serve_cluster(cluster_api, cluster_listeners, host.identity.paths)
+            )
         group.create_task(
-            serving.serve_until_cancelled(api(routes, gate), listeners, config.api_tls)
+            serving.serve_until_cancelled(make_api(routes, gate), listeners, config.api_tls)
         )
         if not config.disable_engine:
             # A dead leader must be replaced before its units move.
             ttl = min(TTL_S, math.ceil(config.agent_ttl / 2))
             engine = Engine(registry, host.machine_id, ttl, host.metrics, host.leadership)
-            old = GatewayStore(host.etcd, _old_prefix(config))
-            group.create_task(_lead(registry, old, engine, agent, config))
+            old_registry = GatewayStore(host.etcd, _old_prefix(config))
+            group.create_task(_lead(registry, old_registry, engine, agent, config))
 
 
 async def _lead(
-    registry: Registry, old: Store, engine: Engine, agent: Agent, config: settings.Settings
+    registry: Registry, old_registry: Store, engine: Engine, agent: Agent, config: settings.Settings
 ) -> None:
     """Open the registry and run the engine, once this machine has no machine ID conflict."""
     while agent.join_error:
@@ -76,7 +82,7 @@ async def _lead(
     retry = Retry(RETRY_DELAY_S)
     while True:
         try:
-            await registry.open(old)
+            await registry.open(old_registry)
             break
         except StoreError as error:
             if retry.is_news(error):

@@ -141,6 +141,8 @@ class Daemon:
                 sd_notify("STOPPING=1")
                 for task in tasks:
                     task.cancel()
+                # After a mere restart, the next fleetd renews the lease. After a stop, nobody does,
+                # so the units that must not outlast it are stopped first.
                 if await systemd.is_stopping(SERVICE):
                     last_steps = [units.stop_cut_off_units()]
                     if await systemd.is_stopping(_LAST_TARGET):

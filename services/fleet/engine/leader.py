@@ -82,6 +82,7 @@ class Engine:
             self._metrics.clear("fleet_engine_leader_start_time")
 
     async def _lead(self, leader_guard: Guard) -> None:
+        """Turn each batch of events into decisions, commit them, and set their timers."""
         cluster = self.cluster = ClusterState()
         log.info("this engine is now the leader")
         self._metrics.set("fleet_engine_leader_start_time", time.time())
@@ -107,6 +108,7 @@ class Engine:
                     while cluster.new_deadlines:
                         deadline = cluster.new_deadlines.pop()
                         feed.enqueue_later([deadline], deadline.seconds)
+                    # Once the key `architecture` is in use, machines without it get the default.
                     if machines := unlabelled.after(events):
                         await self._registry.default_metadata(
                             machines, architecture.KEY, architecture.DEFAULT

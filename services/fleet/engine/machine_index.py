@@ -131,9 +131,10 @@ class MachineIndex:
 
         `template` is counted for `Spread=`, and `apart` is the template whose instances to avoid.
         """
-        if not key[2]:
+        _, _, spread = key
+        if not spread:
             return self._best(key, "", excluded, apart)
-        group = self._spread(template, key[2])
+        group = self._spread(template, spread)
         found: list[tuple[MachineRecord, int]] = []
 
         def fits(value_index: int) -> Feasibility:
@@ -149,6 +150,7 @@ class MachineIndex:
     def _best(
         self, key: Key, value: str, excluded: frozenset[int] | set[int], apart: str
     ) -> tuple[MachineRecord, int] | None:
+        """Like `best_host`, among the hosts that have one `value` of the `Spread=` key."""
         (scheduling_class, ports, _), hosts = key, self.hosts
         taken = [self.ports[port] for port in ports if port in self.ports] if ports else ()
         passed_over: list[MachineRecord] = []
@@ -197,9 +199,8 @@ class MachineIndex:
             (scheduling_class, _, spread), members = key, []
             for host in self.hosts:
                 metadata = host.machine.metadata
-                if (not spread or metadata.get(spread, "") == value) and not host.infeasible_reason(
-                    scheduling_class
-                ):
+                has_value = not spread or metadata.get(spread, "") == value
+                if has_value and not host.infeasible_reason(scheduling_class):
                     members.append(host.index)
             ranking = rankings[value] = Ranking(self._entry_function(scheduling_class), members)
             if scheduling_class.pack:

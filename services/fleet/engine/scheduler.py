@@ -182,6 +182,7 @@ class Scheduler:
             if absent and not cluster.infeasible_reason(host, job):
                 self.assign(job, host, "it is global")
         for key, names in list(cluster.pending.items()):
+            # A queue with a string as its key waits for one machine or unit, not for capacity.
             if isinstance(key, str) and key != host.machine.id[:SHORT_ID_LENGTH]:
                 continue
             for job in [cluster.jobs[name] for name in names]:
@@ -284,6 +285,7 @@ class Scheduler:
             self.schedule(job)
 
     def reconcile_placed(self, job: Job, host: MachineRecord) -> None:
+        """Reconcile a unit whose holder, `host`, is up: update it, move it, or finish its move."""
         self.cluster.clear_pending(job)
         machine_id = host.machine.id
         assignment = job.assignments.get(machine_id)
@@ -390,9 +392,11 @@ class Scheduler:
             member for member in moves.group_of(self.cluster, job) if len(member.assignments) > 1
         ]
         launched = [member for member in group if member.unit.desired is JobState.LAUNCHED]
-        unproven = [member for member in launched if not self.check_healthy(member, machine_id)]
-        if unproven:
-            self.go_back_on_failure(group, unproven, host)
+        not_yet_healthy = [
+            member for member in launched if not self.check_healthy(member, machine_id)
+        ]
+        if not_yet_healthy:
+            self.go_back_on_failure(group, not_yet_healthy, host)
         else:
             self.stop_old_copies(group, host)
 
@@ -407,7 +411,7 @@ class Scheduler:
                     self.unassign(member, other, reason, graceful=True)
 
     def go_back_on_failure(
-        self, group: list[Job], unproven: list[Job], host: MachineRecord
+        self, group: list[Job], not_yet_healthy: list[Job], host: MachineRecord
     ) -> None:
         """Return a group to its old copies if a new one has failed, except in an update.
 
@@ -417,7 +421,7 @@ class Scheduler:
         if not all(member.has_one_version for member in group):
             return
         machine_id = host.machine.id
-        for job in unproven:
+        for job in not_yet_healthy:
             old_hosts = moves.old_hosts(self.cluster, job)
             if not old_hosts:
                 continue
@@ -447,6 +451,7 @@ class Scheduler:
     # Global units
 
     def reconcile_global(self, job: Job) -> None:
+        """Assign a global unit to each machine that it fits. Update running copies in batches."""
         rollout, updated = Rollout(), []
         update = self.cluster.updating.get(job.unit.name)
         was_down = update.down_on if update else ()
@@ -578,6 +583,7 @@ class Scheduler:
             self.place(job, host, f"colocated with {peers}" if peers else "pinned by MachineID=")
 
     def place(self, job: Job, host: MachineRecord, reason: str) -> None:
+        """Make `host` the holder of a unit, and evict the units that it replaces there."""
         cluster, previous = self.cluster, job.holder
         cluster.clear_pending(job)
         if previous is not None:
@@ -604,9 +610,9 @@ class Scheduler:
                 machine_id,
                 f"{reason}; it starts after {awaited}" if awaited else reason,
                 assignment,
-                previous.machine.id if previous else "",
-                is_global,
-                job.exclusive,
+                previous=previous.machine.id if previous else "",
+                is_global=is_global,
+                exclusive=job.exclusive,
                 overlap=previous is not None and previous is not host and previous.alive,
             )
         )
@@ -653,7 +659,14 @@ class Scheduler:
         else:
             self.cluster.remove_assignment(host, job)
         self.decisions.append(
-            Removal(job.unit.name, machine_id, reason, not host.alive, is_holder, graceful)
+            Removal(
+                job.unit.name,
+                machine_id,
+                reason,
+                machine_gone=not host.alive,
+                is_holder=is_holder,
+                graceful=graceful,
+            )
         )
         self.enqueue_dependents(job)
 

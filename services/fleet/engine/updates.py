@@ -58,7 +58,7 @@ def preview(scheduler: Scheduler, goal: Update) -> dict[str, str]:
     """Return each unit of an update with the reason why it would be down meanwhile, or ""."""
     updating, jobs = _Updating(scheduler, goal), scheduler.cluster.jobs
     return {
-        unit.name: updating.interruption(job, _with(job.unit, unit.new))
+        unit.name: updating.interruption(job, _with_version(job.unit, unit.new))
         for unit in goal.units
         if (job := jobs.get(unit.name))
     }
@@ -92,7 +92,7 @@ class _Updating:
             is_sibling = "@" in unit.name and template(unit.name) == template(failed.name)
             if is_sibling and unit.phase in _HAS_NEW_VERSION:
                 job = self._cluster.jobs.get(unit.name)
-                if job is None or not _has(job, unit.new):
+                if job is None or not _has_version(job, unit.new):
                     return self._change(replace(unit, phase=Phase.OVERWRITTEN, failure=None))
                 if self._awaits_move(job):
                     return None
@@ -121,11 +121,13 @@ class _Updating:
         return [goal for goal in others if isinstance(goal, Update) and not goal.done]
 
     def _goes_first(self, other: Update) -> bool:
+        """Return whether another update of one of the same templates has to end before this one."""
         own = {template(unit.name) for unit in self._goal.units}
         overlaps = any(template(unit.name) in own for unit in other.units)
         return overlaps and (_has_begun(other) or other.id < self._goal.id)
 
     def _begin(self, unit: UnitUpdate, job: Job) -> GoalChange:
+        """Store a unit's new version, and record how the unit was before, for a rollback."""
         for member in moves.group_of(self._cluster, job):
             member.failed_moves.clear()
         serving = self._serving_hosts(job)
@@ -138,9 +140,9 @@ class _Updating:
             was_up=bool(serving) and job.unit.desired is JobState.LAUNCHED,
             had_machine=bool(live) or job.unit.finished,
             down_on=tuple(host.machine.id for host in down if job.unit.requirements.is_global),
-            interruption=self.interruption(job, _with(job.unit, unit.new)),
+            interruption=self.interruption(job, _with_version(job.unit, unit.new)),
         )
-        change = self._change(begun, job, begun.old if _has(job, unit.new) else unit.new)
+        change = self._change(begun, job, begun.old if _has_version(job, unit.new) else unit.new)
         if isinstance(change.goal, Update) and change.goal.is_too_large:
             failure = Failure("is too large to be updated together with the other units")
             return self._change(replace(unit, phase=Phase.SKIPPED, failure=failure))
@@ -199,7 +201,7 @@ class _Updating:
         job, is_restoring = self._cluster.jobs.get(unit.name), unit.phase is Phase.RESTORING
         if job is not None and not job.gone and job.revision < self._goal.revision:
             return None  # The unit was stored with the goal, but has not arrived yet.
-        if job is None or not _has(job, unit.old if is_restoring else unit.new):
+        if job is None or not _has_version(job, unit.old if is_restoring else unit.new):
             failure = _destroyed() if job is None or job.gone else _overwritten()
             overwritten = replace(unit, phase=Phase.OVERWRITTEN, failure=unit.failure or failure)
             return self._change(overwritten)
@@ -225,8 +227,10 @@ class _Updating:
         if job.unit.requirements.is_global:
             is_excused = unit.was_up and failure.machine in unit.down_on
         else:
-            proven = (other.new for other in self._goal.units if other.phase is Phase.UPDATED)
-            is_excused = "@" in unit.name and not unit.was_up and unit.new in proven
+            working_versions = (
+                other.new for other in self._goal.units if other.phase is Phase.UPDATED
+            )
+            is_excused = "@" in unit.name and not unit.was_up and unit.new in working_versions
         if is_excused:
             return self._change(replace(unit, phase=Phase.STILL_DOWN))
         return self._restore(unit, job)
@@ -260,6 +264,7 @@ class _Updating:
         return verdict
 
     def _judge_global(self, unit: UnitUpdate, job: Job) -> Failure | bool:
+        """Like `_judge`. The machines on which the unit was down before are considered last."""
         hosts = [host for host in self._cluster.hosts_of(job) if job.is_wanted_on(host)]
         if not hosts:
             return self._fits_no_machine(job)
@@ -278,6 +283,7 @@ class _Updating:
         return next((verdict for verdict in excused if verdict is not True), True)
 
     def _judge_copy(self, unit: UnitUpdate, job: Job, host: MachineRecord) -> Failure | bool:
+        """Like `_judge`, for one machine."""
         machine_id = host.machine.id
         if job.is_converged(machine_id):
             outcome = job.states[machine_id].outcome
@@ -337,16 +343,16 @@ class _Updating:
         goal = replace(self._goal, units=units)
         if job is None or version is None:
             return GoalChange(goal)
-        return GoalChange(goal, _with(job.unit, version), job.revision)
+        return GoalChange(goal, _with_version(job.unit, version), job.revision)
 
 
-def _with(unit: Unit, version: Version) -> Unit:
+def _with_version(unit: Unit, version: Version) -> Unit:
     return replace(
         unit, contents=version.contents, desired=version.desired, finished=version.finished
     )
 
 
-def _has(job: Job, version: Version | None) -> bool:
+def _has_version(job: Job, version: Version | None) -> bool:
     if job.gone or version is None:
         return False
     return (job.unit.contents, job.unit.desired) == (version.contents, version.desired)

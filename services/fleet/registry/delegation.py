@@ -60,11 +60,11 @@ def approve(change: Change, machine: str, stored: Mapping[str, Item]) -> Change 
             case [["kept", name, _], True]:
                 return _keep(change, name, machine)
             case [["kept", name, _], False]:
-                return _require(change, changes.withdraw(name, machine))
+                return _one_of(change, changes.withdraw(name, machine))
             case [["answered", request], True]:
-                return _require(change, changes.answer(machine, request, change.puts[0][1], 0))
+                return _one_of(change, changes.answer(machine, request, change.puts[0][1], 0))
             case [["version"], True]:
-                return _require(change, changes.initialize())
+                return _one_of(change, changes.initialize())
     except DECODE_ERRORS as error:
         raise _refusal(key) from error
     raise _refusal(key)
@@ -72,7 +72,7 @@ def approve(change: Change, machine: str, stored: Mapping[str, Item]) -> Change 
 
 def _release(change: Change, name: str, machine: str, stored: Mapping[str, Item]) -> Change | None:
     revision = _guarded_revision(change)
-    approved = _require(change, *changes.release(name, machine, revision))
+    approved = _one_of(change, *changes.release(name, machine, revision))
     item = stored.get(approved.guards[0].key)
     if item is None or item.revision != revision:
         return None
@@ -96,7 +96,7 @@ def _finish(change: Change, name: str, machine: str, stored: Mapping[str, Item])
         unit = replace(unit, finished=True)
     else:
         raise ValueError("the unit cannot finish")
-    approved = _require(change, changes.put_unit(unit, item.revision))
+    approved = _one_of(change, changes.put_unit(unit, item.revision))
     assigned = Guard(f"placed/{machine}/{name}", exists=True)
     return replace(approved, guards=(*approved.guards, assigned))
 
@@ -104,8 +104,9 @@ def _finish(change: Change, name: str, machine: str, stored: Mapping[str, Item])
 def _keep(change: Change, name: str, machine: str) -> Change:
     check_name(name)
     fields = changes.load(change.puts[0][1])
-    unit = Unit(name, fields["text"] + "", JobState(fields["desired"]))
-    _require(change, changes.keep(unit, machine, 0))
+    text = fields["text"] + ""  # This raises TypeError unless it is a string.
+    unit = Unit(name, text, JobState(fields["desired"]))
+    _one_of(change, changes.keep(unit, machine, 0))
     return changes.keep(unit, machine, 0, by_worker=True)
 
 
@@ -115,7 +116,8 @@ def _guarded_revision(change: Change) -> int:
     return change.guards[0].revision
 
 
-def _require(change: Change, *allowed: Change) -> Change:
+def _one_of(change: Change, *allowed: Change) -> Change:
+    """Return the change without its lease. Raises ValueError unless it equals an allowed one."""
     change = replace(change, lease=0)
     if change not in allowed:
         raise ValueError("an agent does not make this change")

@@ -28,26 +28,26 @@ async def campaign(
     that has not done so is of an older release, and is replaced without waiting.
     """
     items, revision = await store.read(key)
-    is_vacant, older_lease = Guard(key, exists=False), 0
+    may_take_over, replaced_lease = Guard(key, exists=False), 0
     for item in items:
-        leader, _, old_lease = (item.value or b"").decode().partition(" ")
-        if leader == machine_id and old_lease.isdecimal():
+        leader, _, leaders_lease = (item.value or b"").decode().partition(" ")
+        if leader == machine_id and leaders_lease.isdecimal():
             # An earlier process on this machine was killed as leader. Revoke its lease.
-            await store.revoke(int(old_lease))
-        elif marker and old_lease.isdecimal() and not await _is_marked(store, marker, item):
-            is_vacant, older_lease = Guard(key, item.value), int(old_lease)
+            await store.revoke(int(leaders_lease))
+        elif marker and leaders_lease.isdecimal() and not await _is_marked(store, marker, item):
+            may_take_over, replaced_lease = Guard(key, item.value), int(leaders_lease)
         else:
             async for _ in store.watch(key, revision + 1, only_deletes=True):
                 break
     lease = await store.grant(ttl)
     value = f"{machine_id} {lease}".encode()
     acquire = Change(
-        (is_vacant,), tuple((name, value) for name in (key, marker) if name), (), lease
+        (may_take_over,), tuple((name, value) for name in (key, marker) if name), (), lease
     )
     try:
         if (await store.commit([acquire]))[0]:
-            if older_lease:
-                await store.revoke(older_lease)  # This is how the older leader learns of it.
+            if replaced_lease:
+                await store.revoke(replaced_lease)  # This is how the older leader learns of it.
             work = _keep_alive(store, key, lease, ttl), lead(Guard(key, value))
             async with running(*work) as (keep_alive, leading):
                 await asyncio.wait((leading, keep_alive), return_when=asyncio.FIRST_COMPLETED)

@@ -335,7 +335,7 @@ class _Agent:
     def _release(self, name: str, revision: int) -> None:
         def write() -> Callable[[], None]:
             changes: tuple[Change, ...] = release(name, self._machine.id, revision)
-            any(self._world.commit(change) for change in changes)
+            any(self._world.commit(change) for change in changes)  # The second is a fallback.
             return lambda: None
 
         self._machine.send_request(write)

@@ -110,6 +110,7 @@ class World:
         new = self.keys.history[seen:]
         for item in new:
             kind, _, rest = item.key.partition("/")
+            # The assignment is gone or inactive: neither `loaded` nor `launched`.
             if kind == "placed" and b'"desired":"l' not in (item.value or b""):
                 machine, _, name = rest.partition("/")
                 others = self._exited_at[name].items()
