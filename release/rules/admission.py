@@ -50,6 +50,7 @@ from services.lib.trust.layout import CHANNELS, Offer, previous_channel
 DAMAGED = "damaged results"
 WITHDRAWAL = "withdrawal"
 _ABSENT, _STOPPED = "is not there", "was paused or superseded there"
+"""Why a release lacks its days. `_refusal` finds these in the finding's text to choose a hint."""
 
 
 def require_unpublished(state: PublishedState, name: str, offer: Offer) -> None:
@@ -137,6 +138,7 @@ def inherited_rollout(
     upstream = list(state.upstream_of(name))
     for channel in state.channels.values():
         offer = channel.listing.offer(version)
+        # A promotion from alpha to stable skips beta, but a pause in beta still counts.
         is_between = channel in upstream and source in (
             c.name for c in state.upstream_of(channel.name)
         )
@@ -170,26 +172,36 @@ def qualification(
     facts: ReleaseFacts,
     now: datetime.datetime,
 ) -> Record:
-    """Judge a release by a channel's published rules, and by the checkout's if they ask more."""
+    """Judge a release by a channel's published rules, and by the checkout's if they ask more.
+
+    Checks are compared by their command and inputs. Before a cut has run them, `facts.results` is
+    None, and a check that the checkout can run counts as passed.
+    """
     if name in EXEMPT:
         return Record(())
     channel = state.channel(name)
     proposed = proposal.gates.get(name)
     gate = stricter(channel.gate, proposed)
     current = upgraded_from(channel.listing, version)
-    previous = current.manifest.sha256 if current else ""
+    previous_manifest = current.manifest.sha256 if current else ""
     findings = []
     for check in gate.checks:
-        own = proposed.check(check.name) if proposed else None
-        finding = judge_check(check, facts.results or {}, previous, now)
-        if own and not own.is_same_check(check) and finding.status is not Status.FAILED:
+        in_checkout = proposed.check(check.name) if proposed else None
+        finding = judge_check(check, facts.results or {}, previous_manifest, now)
+        if (
+            in_checkout
+            and not in_checkout.is_same_check(check)
+            and finding.status is not Status.FAILED
+        ):
             detail = "its command has changed: this checkout's is not the published one"
             finding = Finding(check.name, Status.MISSING, detail)
-        elif own and facts.results is None:
+        elif in_checkout and facts.results is None:
             finding = Finding(check.name, Status.PASSED, "if it passes during the cut")
         findings.append(finding)
     findings += (
-        f for f in standing_failures(facts.results or {}, previous) if not gate.check(f.name)
+        f
+        for f in standing_failures(facts.results or {}, previous_manifest)
+        if not gate.check(f.name)
     )
     if gate.days:
         findings.append(judge_days(state, name, version, gate.days, now))
@@ -243,6 +255,7 @@ def require_qualified(
 
 
 def judge_rebuilders(wanted: int, facts: ReleaseFacts) -> Finding:
+    """Return whether enough rebuilders have reproduced a release, and none has disputed it."""
     if facts.disputed:
         detail = f"a rebuilder got other digests for {counted(facts.disputed, 'file')}"
         return Finding(REBUILDERS, Status.FAILED, detail)
@@ -253,6 +266,7 @@ def judge_rebuilders(wanted: int, facts: ReleaseFacts) -> Finding:
 def _refusal(
     name: str, version: Version, blocking: Sequence[Finding], facts: ReleaseFacts
 ) -> NotQualifiedError:
+    """Return the error for the blocking findings, with a hint for the one to settle first."""
     names = [finding.name for finding in blocking]
     checks = [finding for finding in blocking if finding.name not in RESERVED]
     qualify = f"./strake qualify {version} --channel {name}"

@@ -4,13 +4,15 @@ A *blocker* is a failed check, a damaged test result, a rebuilder who got other 
 withdrawal from another channel. Until someone waives it, the release reaches no more machines:
 
 - A wider rollout is refused (`requalified`).
-- A change that makes machines install it as an update barrier is refused (`require_sound_detours`).
+- A change that sends machines through it as a barrier is refused (`refuse_blocked_barriers`).
 - If machines would fall back to it, it is paused (`with_safe_fallback`).
 
 For example, stable offers 401.0.0 and 402.0.0, and a check of 401.0.0 fails later. Withdrawing
 402.0.0 would send its machines to 401.0.0, so the withdrawal also pauses that release.
 
-`subject` is the release that the request names. It is judged elsewhere.
+`subject` is the release that the request names. It is judged elsewhere. A `Finding` is the status
+of one requirement. A release's `Record` has its findings from when it entered the channel, and its
+history has what was `waived` later, and the rules that older tools have `bypassed`.
 """
 
 from __future__ import annotations
@@ -38,11 +40,13 @@ def open_blockers(
     state: PublishedState, channel: ChannelState, version: Version, facts: ReleaseFacts
 ) -> list[Finding]:
     """Return the failures, damaged results, disputes and withdrawals that nobody has waived."""
-    entry = channel.records.get(version, Record(()))
-    known = {mark for finding in entry.findings if finding.waiver for mark in _marks(finding)}
-    known.update(channel.history_of(version).waived)
+    at_entry = channel.records.get(version, Record(()))
+    waived = {
+        key for finding in at_entry.findings if finding.waiver for key in _waiver_keys(finding)
+    }
+    waived.update(channel.history_of(version).waived)
     found = _blockers(state, channel, version, facts)
-    return [finding for finding in found if not known.issuperset(_marks(finding))]
+    return [finding for finding in found if not waived.issuperset(_waiver_keys(finding))]
 
 
 def describe_blocker(finding: Finding) -> str:
@@ -77,13 +81,13 @@ def requalified(
     waived = list(history.waived)
     for finding in record.findings:
         if finding.waiver:
-            waived += _marks(finding)
+            waived += _waiver_keys(finding)
             what = f"waived {finding.name} for {version}"
             channel = channel.with_exemption(what, finding.waiver, now)
     return channel.with_history(version, replace(history, bypassed=(), waived=tuple(waived)))
 
 
-def require_sound_detours(
+def refuse_blocked_barriers(
     state: PublishedState, new: ChannelState, subject: Version | None, facts_of: FactsLookup
 ) -> None:
     """Raise RefusedError if a change sends machines through a barrier with a blocker."""
@@ -129,6 +133,11 @@ def with_safe_fallback(
 def _reasons_against_path(
     state: PublishedState, channel: ChannelState, goal: Offer, facts_of: FactsLookup
 ) -> Iterator[str]:
+    """Yield the blockers and unaccepted losses of `goal`, and the blockers of its barriers.
+
+    The offers are newest first, so one pass follows the chain of barriers. A barrier that machines
+    installed before the change does not count.
+    """
     installed = {offer.version for offer in installed_offers(state.channel(channel.name))}
     step = goal.version
     for offer in installed_offers(channel):
@@ -153,16 +162,17 @@ def _is_due(channel: ChannelState, request: SetRollout, finding: Finding) -> boo
     history = channel.history_of(request.version)
     if history.bypassed:
         return True
-    entry = {f.name: f for f in channel.records.get(request.version, Record(())).findings}
-    if finding.name == DAMAGED or (finding.name in entry and entry[finding.name].waiver):
+    at_entry = {f.name: f for f in channel.records.get(request.version, Record(())).findings}
+    if finding.name == DAMAGED or (finding.name in at_entry and at_entry[finding.name].waiver):
         return False
-    if set(history.waived).issuperset(_marks(finding)):
+    if set(history.waived).issuperset(_waiver_keys(finding)):
         return False
-    if not (history.rollout or history.spans):
+    was_ever_offered = history.rollout or history.spans
+    if not was_ever_offered:
         return True
     has_run = any(run.check == finding.name for run in (request.facts.results or {}).values())
     is_wider = (request.policy.rollout or 0) > channel.require(request.version).rollout
-    return is_wider and finding.name != DAYS and (has_run or finding.name in entry)
+    return is_wider and finding.name != DAYS and (has_run or finding.name in at_entry)
 
 
 def _blockers(
@@ -186,7 +196,7 @@ def _blockers(
         yield admission.judge_rebuilders(channel.gate.rebuilders, facts)
 
 
-def _marks(finding: Finding) -> tuple[str, ...]:
+def _waiver_keys(finding: Finding) -> tuple[str, ...]:
     """Return what a waiver remembers of a finding, so that it covers no later one."""
     if finding.name == DAMAGED:
         return tuple(finding.detail.split(", "))

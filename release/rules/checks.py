@@ -108,35 +108,38 @@ def _ran_other_check(requirement: Requirement, result: Result) -> bool:
 def judge_check(
     requirement: Requirement, results: Results, previous: str, now: datetime.datetime | None = None
 ) -> Finding:
-    """Return the state of a check."""
-    own = relevant(requirement, results, previous, now)
+    """Return the state of a check. `previous` is the manifest digest of `upgraded_from`."""
+    counted_results = relevant(requirement, results, previous, now)
     runs = [result for result in results.values() if result.check == requirement.name]
 
     def having(*outcomes: Outcome) -> dict[str, Result]:
-        return {digest: each for digest, each in own.items() if each.outcome in outcomes}
+        return {
+            digest: each for digest, each in counted_results.items() if each.outcome in outcomes
+        }
 
     def finding(status: Status, basis: Results, detail: str = "") -> Finding:
         newest = list(basis.values())[-1]
         return Finding(requirement.name, status, detail or newest.detail, tuple(basis))
 
     passes, failures = having(Outcome.PASSED, Outcome.RETRIED), having(Outcome.FAILED)
-    from_current = {
+    failed_from_current = {
         digest for digest, run in failures.items() if previous and run.previous == previous
     }
-    repeated = {
+    # The digests of the failures that a pass names as the runs that it repeats.
+    settled = {
         digest
         for run in runs
         if run.outcome in (Outcome.PASSED, Outcome.RETRIED)
         and not _ran_other_check(requirement, run)
         for digest in run.retries
-        if digest not in from_current or run.previous == previous
+        if digest not in failed_from_current or run.previous == previous
     }
-    if standing := [each for digest, each in failures.items() if digest not in repeated]:
-        return finding(Status.FAILED, failures, standing[-1].detail)
+    if unsettled := [each for digest, each in failures.items() if digest not in settled]:
+        return finding(Status.FAILED, failures, unsettled[-1].detail)
     if retried := [each for each in passes.values() if each.outcome is Outcome.RETRIED]:
         return finding(Status.RETRIED, failures | passes, retried[-1].detail)
     if passes:
-        return finding(Status.RETRIED if repeated else Status.PASSED, failures | passes)
+        return finding(Status.RETRIED if settled else Status.PASSED, failures | passes)
     if basis := having(Outcome.NOT_APPLICABLE):
         return finding(Status.NOT_APPLICABLE, basis)
     if basis := having(Outcome.SKIPPED):

@@ -15,7 +15,9 @@ For example, stable has 402.0.0 with the barrier 401.0.0. Withdrawing 401.0.0 wo
 machines on 400.0.0, so it is refused. Pausing 401.0.0 is allowed, and pauses 402.0.0 too.
 
 A channel's *gate* is what it requires of a release. An *exemption* is the published record of an
-override, with its reason.
+override, with its reason. A *loss* is something that machines have and the new release lacks.
+*Upstream* are the channels that a release passes first, and a hotfix's *base* is the release that
+it fixes.
 """
 
 from __future__ import annotations
@@ -115,7 +117,7 @@ def decide(
     for channel in channels:
         old = before.channels[channel.name]
         if channel.listing != old.listing:
-            channel = draft.with_others_judged(old, channel, request, facts_of)
+            channel = draft.with_blocked_releases_paused(old, channel, request, facts_of)
             _require_rollouts_obeyed(old, channel)
             channel = draft.with_paths_kept(old, channel, request)
             draft.warn_of_later_channels(old, channel)
@@ -170,6 +172,7 @@ class _Draft:
                 )
 
     def add(self, request: AddRelease) -> ChannelState:
+        """Admit a release: accept its losses, judge it by the gate, set its share and barriers."""
         name, version = request.channel, request.offer.version
         channel = self.state.channel(name)
         request.policy.check(version)
@@ -204,18 +207,19 @@ class _Draft:
         return barriers.with_all_barriers(channel, upstream, version, request.policy.barrier)
 
     def set_rollout(self, request: SetRollout) -> ChannelState:
+        """Change a release's percentage or barrier. It is judged again unless its share shrinks."""
         channel, version = self.state.channel(request.channel), request.version
         offer = channel.require(version)
         request.policy.check(version)
         percent = offer.rollout if request.policy.rollout is None else request.policy.rollout
-        is_limit = percent == 0 or percent < offer.rollout
-        if not is_limit:
+        is_decrease = percent == 0 or percent < offer.rollout
+        if not is_decrease:
             channel.require_images(version, "offered")
             lost = request.facts.losses
             self.put(self._with_losses_accepted(channel, version, lost, request.overrides))
             channel = blockers.requalified(self.state, self.proposal, request, self.now)
         channel = channel.with_offers([replace(offer, rollout=percent)])
-        if not is_limit:
+        if not is_decrease:
             channel = self._with_bases_paused(channel, version)
             upstream = list(self.state.upstream_of(channel.name))
             channel = barriers.with_all_barriers(channel, upstream, version, request.policy.barrier)
@@ -256,6 +260,10 @@ class _Draft:
                 yield replace(channel.with_paused(due), pruned=channel.pruned | due)
 
     def change_rules(self, name: str, request: ChangeRules) -> ChannelState:
+        """Remove barriers, or publish the checkout's looser rules. Each needs a reason.
+
+        Stricter rules need nothing here, because `tighten` has taken them over.
+        """
         channel = self.state.channel(name)
         for version in request.remove_barriers:
             holders = self.state.channels.values()
@@ -287,6 +295,11 @@ class _Draft:
         )
 
     def record_decisions(self, request: RecordDecisions) -> Iterator[ChannelState]:
+        """Publish which of the vendor's decisions about vulnerabilities are in force.
+
+        A checkout needs a reason to bring back a retracted decision, or to drop one that it has
+        never seen.
+        """
         published = self.state.decisions
         decisions = published.followed_by(request.decisions)
         if decisions != published and request.obstacle:
@@ -316,9 +329,9 @@ class _Draft:
         new = replace(new, abandoned=new.abandoned & stranded)
         if not stranded:
             return new
-        lost = stranded - stranded_versions(old)
-        problem, command = describe_stranding(new, lost or stranded)
-        if lost and isinstance(request, WithdrawRelease):
+        newly_stranded = stranded - stranded_versions(old)
+        problem, command = describe_stranding(new, newly_stranded or stranded)
+        if newly_stranded and isinstance(request, WithdrawRelease):
             if not request.allow_stranding:
                 raise RefusedError(
                     f"without {request.version} in {new.name}, {problem}",
@@ -327,8 +340,8 @@ class _Draft:
                     command=f"./strake rollout {request.version} {new.name} 0",
                 )
             new = new.with_exemption(problem, _reason(request.why, "a withdrawal"), self.now)
-            new = replace(new, abandoned=new.abandoned | lost)
-        elif lost and not is_pause:
+            new = replace(new, abandoned=new.abandoned | newly_stranded)
+        elif newly_stranded and not is_pause:
             hint = "promote the barrier first, or name a later release with --barrier"
             if command:
                 hint += "; if machines no longer need it, remove it"
@@ -336,21 +349,21 @@ class _Draft:
         self.notes.append(f"warning: in {new.name}, {problem}")
         return new
 
-    def with_others_judged(
+    def with_blocked_releases_paused(
         self, old: ChannelState, new: ChannelState, request: ChangeRequest, facts_of: FactsLookup
     ) -> ChannelState:
         """Keep machines from the releases with blockers that a request does not name."""
         subject = request.offer.version if isinstance(request, AddRelease) else None
-        is_limit = False
+        is_decrease = False
         if isinstance(request, SetRollout | WithdrawRelease):
             subject = request.version
             before = old.listing.offer(subject)
             after = new.listing.offer(subject)
-            is_limit = before is not None and (after is None or after.rollout < before.rollout)
+            is_decrease = before is not None and (after is None or after.rollout < before.rollout)
         new, notes = blockers.with_safe_fallback(self.state, new, subject, facts_of)
         self.notes += notes
-        if not is_limit or new.barriers != old.barriers:
-            blockers.require_sound_detours(self.state, new, subject, facts_of)
+        if not is_decrease or new.barriers != old.barriers:
+            blockers.refuse_blocked_barriers(self.state, new, subject, facts_of)
         return new
 
     def warn_of_later_channels(self, old: ChannelState, new: ChannelState) -> None:
@@ -372,6 +385,7 @@ class _Draft:
         return ", ".join(loosenings(published, proposed)) if published and proposed else ""
 
     def _first_rollout(self, request: AddRelease) -> int:
+        """Return the percentage at which a release enters: the given one, or an inherited one."""
         name, version = request.channel, request.offer.version
         previous = upgraded_from(self.state.channels[name].listing, version)
         if (
@@ -429,6 +443,7 @@ def tightened_gates(state: PublishedState, gates: Mapping[str, GateRules]) -> di
 
 
 def _require_rollouts_obeyed(old: ChannelState, new: ChannelState) -> None:
+    """Refuse a change that gives a barrier to more machines than its own percentage allows."""
     known = barriers.overruled_rollouts(old)
     for version, barrier in sorted(barriers.overruled_rollouts(new)):
         is_new = (version, barrier) not in known

@@ -1,8 +1,8 @@
 """What a release may take away from a channel's machines.
 
 A *loss* is something that the machines have and the new release lacks, such as a newer package, a
-commit or a flavor. A *hold* is a brand's committed decision to keep a package at a version. These
-rules always apply:
+commit or a flavor. A *hold* is a brand's committed decision to keep a package at a version. A
+*line* is a brand's own long-term channel. These rules always apply:
 
 - A loss blocks unless a waiver names it, a hold explains it, or it was accepted before.
 - A channel publishes each loss that it accepts, with the reason, in a record called an exemption.
@@ -81,7 +81,7 @@ def with_losses_accepted(
     accepted: dict[AcceptedLoss, None] = {}
     blocking = []
     for loss in losses:
-        is_waived = any(_names(pattern, loss) for pattern in waiver.names)
+        is_waived = any(_waives(pattern, loss) for pattern in waiver.names)
         reason = _known_reason(state, version, loss)
         if is_waived and (waiver.reason or not reason):
             reason = waiver.reason or NO_REASON
@@ -98,12 +98,13 @@ def with_losses_accepted(
     unused = [
         f"note: the waiver {pattern} is not needed, because {version} has no such loss"
         for pattern in waiver.names
-        if not pattern.endswith(ANY) and not any(_names(pattern, loss) for loss in losses)
+        if not pattern.endswith(ANY) and not any(_waives(pattern, loss) for loss in losses)
     ]
     return channel, [*_notes(new, channel.name), *unused]
 
 
-def _names(pattern: str, loss: Loss) -> bool:
+def _waives(pattern: str, loss: Loss) -> bool:
+    """Return whether a name given to `--waive` covers a loss. A commit's ID may be shortened."""
     kind = loss.name.partition(":")[0]
     if kind == COMMIT and len(pattern) >= _SHORTEST_COMMIT:
         return loss.name.startswith(pattern) or pattern.startswith(loss.name)
@@ -111,6 +112,7 @@ def _names(pattern: str, loss: Loss) -> bool:
 
 
 def _known_reason(state: PublishedState, version: Version, loss: Loss) -> str:
+    """Return the reason of a hold or an earlier acceptance that covers a loss, or ""."""
     if loss.reason:
         return loss.reason
     if loss.release is None or loss.name.startswith(f"{LINE}:"):  # Each line moves on its own.

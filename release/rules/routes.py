@@ -149,6 +149,7 @@ def _routes(channel: ChannelState, before: ChannelState, variant: Variant) -> It
     live = {offer.version for offer in live_offers(channel)}
 
     def continued_rollout(start: Version) -> tuple[Version, int] | None:
+        """Return the cohort and the percentage reached, if a hotfix continues this rollout."""
         own = channel.listing.offer(start)
         cohort = (own and own.cohort) or start
         later = (offer for offer in offers if offer.version > start and offer.version in live)
@@ -157,14 +158,16 @@ def _routes(channel: ChannelState, before: ChannelState, variant: Variant) -> It
         return cohort, max(state.history_of(start).rollout for state in (channel, before))
 
     rollouts = {start: continued_rollout(start) for start in _starts(channel, variant)}
-    known = {start: found for start, found in rollouts.items() if found and found[1]}
-    unknown = {start for start, found in rollouts.items() if found and start not in known}
-    for continued, group in groupby(rollouts, known.get):
+    with_known_reach = {start: found for start, found in rollouts.items() if found and found[1]}
+    with_unknown_reach = {
+        start for start, found in rollouts.items() if found and start not in with_known_reach
+    }
+    for continued, group in groupby(rollouts, with_known_reach.get):
         starts = list(group)
-        independent = list(_routes_from(channel, variant, starts, offers))
+        without_cohorts = list(_routes_from(channel, variant, starts, offers))
         if continued is None:
-            for route in independent:
-                first = tuple(start for start in route.starts if start in unknown)
+            for route in without_cohorts:
+                first = tuple(start for start in route.starts if start in with_unknown_reach)
                 yield replace(route, first_in_line=first)
             continue
         cohort, reach = continued
@@ -174,27 +177,30 @@ def _routes(channel: ChannelState, before: ChannelState, variant: Variant) -> It
             else offer
             for offer in offers
         ]
-        older = {route.steps: route.percent for route in independent}
+        older_agents_shares = {route.steps: route.percent for route in without_cohorts}
         for route in _routes_from(channel, variant, starts, scaled):
-            share = older.get(route.steps, 0)
+            share = older_agents_shares.get(route.steps, 0)
             yield route if share == route.percent else replace(route, older_percent=share)
 
 
 def _routes_from(
     channel: ChannelState, variant: Variant, starts: Sequence[Version], offers: Sequence[Offer]
 ) -> Iterator[UpdateRoute]:
-    left = dict.fromkeys(starts, 100.0)
+    """Yield the routes from `starts`: one for each release on offer, and one for no update."""
+    not_updated = dict.fromkeys(starts, 100.0)
     remaining = Fraction(100)
     for version, exact in machine_shares(offers).items():
         remaining -= exact
         if not (share := round(float(exact), 1)):
             continue
         goal = channel.require(version)
-        paths = {v: steps for v, steps in _paths(channel, goal, variant).items() if v in left}
-        left |= dict.fromkeys(paths, round(float(remaining), 1))
+        paths = {
+            v: steps for v, steps in _paths(channel, goal, variant).items() if v in not_updated
+        }
+        not_updated |= dict.fromkeys(paths, round(float(remaining), 1))
         for steps, group in groupby(paths, paths.__getitem__):
             yield UpdateRoute(tuple(group), steps, share, goal.version not in steps)
-    for share, group in groupby(starts, left.__getitem__):
+    for share, group in groupby(starts, not_updated.__getitem__):
         if share:
             yield UpdateRoute(tuple(group), (), share)
 
@@ -205,6 +211,7 @@ def _paths(
     """Return what machines in a release's rollout install, for each older version, oldest first."""
     barriers = {offer.barrier for offer in channel.offers}
     older = (o for o in channel.offers if o.version in barriers and o.version < goal.version)
+    # Ask the agent's own code, about a channel that has only the goal and the barriers before it.
     view = replace(channel.listing, offers=(replace(goal, rollout=100), *older), withdrawn=())
     paths: dict[Version, tuple[Version, ...]] = {}
     for start in reversed(_starts(channel, variant)):

@@ -2,6 +2,10 @@
 
 Two engineers and a CI job work in clones that diverge. The model keeps its own account of what was
 asked for and of what machines can get, and checks the rules against that after every step.
+
+Each key of `_WEIGHTS` is a method of `_Team`, with its relative frequency. `_RULES` names the
+situations that a search counts, to show that it has reached each. A machine's `place` is its
+position in every rollout, from 0 (first) to 1 (last).
 """
 
 from __future__ import annotations
@@ -31,8 +35,8 @@ from services.update.install.choice import ReleaseCriteria, choose, in_rollout
 
 _START = datetime.datetime(2027, 1, 1, tzinfo=datetime.UTC)
 _DAY = datetime.timedelta(days=1)
-_BEFORE = {"beta": "alpha", "stable": "beta", "lts": "stable"}
-_CHANNELS = ("alpha", *_BEFORE)
+_PREVIOUS_CHANNEL = {"beta": "alpha", "stable": "beta", "lts": "stable"}
+_CHANNELS = ("alpha", *_PREVIOUS_CHANNEL)
 _CHECKS = (Requirement("boot"), Requirement("till"), Requirement("audit", max_age_days=2))
 _WEIGHTS = {
     "cut": 6, "hotfix": 3, "qualify": 3, "promote": 10, "rollout": 6, "withdraw": 2, "prune": 1,
@@ -90,6 +94,8 @@ class _NoEffect(Exception):
 
 
 class _Team:
+    """The repository, the clones with their gates, the test results and some machines."""
+
     def __init__(self, dice: random.Random, counts: Counter[str]) -> None:
         self.dice, self.counts = dice, counts
         self.now = self.backed_up = _START
@@ -114,7 +120,7 @@ class _Team:
 
     def promote(self) -> None:
         name = self.dice.choice(("beta", "beta", "stable", "stable", "lts"))
-        source = self.dice.choice((_BEFORE[name], "alpha"))
+        source = self.dice.choice((_PREVIOUS_CHANNEL[name], "alpha"))
         self._add(name, self._pick(source), source)
 
     def qualify(self, version: Version | None = None) -> None:
@@ -135,7 +141,10 @@ class _Team:
 
     def widen(self) -> None:
         limited = [
-            (n, o.version) for n in _BEFORE for o in self._channel(n).offers if o.rollout < 100
+            (n, o.version)
+            for n in _PREVIOUS_CHANNEL
+            for o in self._channel(n).offers
+            if o.rollout < 100
         ]
         if not limited:
             raise _NoEffect
@@ -201,7 +210,9 @@ class _Team:
     def publish_rules(self) -> None:
         self._ask(
             requests.ChangeRules(
-                tuple(_BEFORE), self._chance(0.5), (), self.dice.choice(("", "why"))
+                tuple(_PREVIOUS_CHANNEL),
+                loosen=self._chance(0.5),
+                why=self.dice.choice(("", "why")),
             )
         )
 
@@ -213,7 +224,7 @@ class _Team:
         left = frozenset(entry for entry in before.barriers if entry[:2] != (name, barrier))
         self.account = replace(before, barriers=left)
         try:
-            self._ask(requests.ChangeRules((name,), False, (barrier,), "why"))
+            self._ask(requests.ChangeRules((name,), remove_barriers=(barrier,), why="why"))
         except _NoEffect:
             self.account = before
             raise
@@ -273,6 +284,7 @@ class _Team:
         self.account = replace(self.account, days=self.account.days + offered)
 
     def _add(self, name: str, version: Version, source: str = "") -> None:
+        """Cut or promote a release with random options, and check what the rules made of it."""
         if not source or self._chance(0.6):
             self.qualify(version)
         before, blob = self._channel(name), Blob("file", str(version), 1)
@@ -344,7 +356,7 @@ class _Team:
             ages = [(self.now - p.finished).days for p in passes if p.check == check.name]
             assert ages and (check.name != "audit" or min(ages) <= 2), "each check has passed"
         assert request.facts.rebuilders >= gate.rebuilders, "it was rebuilt"
-        days = self.account.days[_BEFORE[request.channel], request.offer.version]
+        days = self.account.days[_PREVIOUS_CHANNEL[request.channel], request.offer.version]
         assert days >= gate.days, "time counts only while machines were offered it"
         self.counts["days are met"] += bool(gate.days)
 
@@ -359,12 +371,12 @@ class _Team:
         obstacle = (
             "is behind" if on_hotfix_branch or (own != self.origin and self._chance(0.7)) else ""
         )
-        absent_keys = frozenset(name for name in _BEFORE if self._chance(0.2))
+        absent_keys = frozenset(name for name in _PREVIOUS_CHANNEL if self._chance(0.2))
         before = self.account.state
         try:
             change = decide(
                 before,
-                Proposal(dict.fromkeys(_BEFORE, own), obstacle, absent_keys),
+                Proposal(dict.fromkeys(_PREVIOUS_CHANNEL, own), obstacle, absent_keys),
                 request,
                 self.now,
                 lambda _, offer: ReleaseFacts(self.results[offer.version]),
@@ -397,6 +409,7 @@ class _Team:
         request: requests.ChangeRequest,
         subject: Version | None,
     ) -> None:
+        """Check that a change gives machines nothing that was not asked for, and strands none."""
         for version, percent in _reach(new).items():
             allowed = (new if version == subject else old).require(version).rollout
             assert percent <= allowed, "no release reaches more machines as a side effect"
@@ -455,6 +468,7 @@ class _Team:
 
 
 def _stored(channel: ChannelState) -> ChannelState:
+    """Return a channel after a round trip through its published encoding."""
     bare = ChannelState(channel.listing, pruned=channel.pruned, records=channel.records)
     return with_fields(bare, json.loads(json.dumps(channel_fields(channel))))
 
@@ -469,6 +483,7 @@ def _asks_more(one: GateRules | None, other: GateRules | None) -> bool:
 
 
 def _walk(channel: ChannelState, running: Version, place: float) -> tuple[Version, ...]:
+    """Return the releases that a machine installs, one after the other."""
     offer = choose(channel.listing, ReleaseCriteria(running, wariness=place)).offer
     if offer is None or offer.version in channel.pruned:
         return ()

@@ -79,11 +79,13 @@ def find_violations(
             yield Violation(name, problem, f"./strake rollout {barrier} {name} 100")
         for offer in installed_offers(channel):
             version = offer.version
-            again = f"./strake rollout {version} {name} {offer.rollout}"
+            repeat_rollout = f"./strake rollout {version} {name} {offer.rollout}"
             if (needed := barrier_for(channel, version)) != offer.barrier:
-                yield Violation(name, f"{version} lacks the barrier {needed}", again)
+                yield Violation(name, f"{version} lacks the barrier {needed}", repeat_rollout)
             if bypassed := ", ".join(channel.history_of(version).bypassed):
-                yield Violation(name, f"older tools published {version} despite {bypassed}", again)
+                yield Violation(
+                    name, f"older tools published {version} despite {bypassed}", repeat_rollout
+                )
             known = facts.get(version, ReleaseFacts())
             for finding in open_blockers(state, channel, version, known):
                 problem = f"{version} is offered although {describe_blocker(finding)}"
@@ -100,15 +102,16 @@ def describe_stranding(channel: ChannelState, versions: Iterable[Version]) -> tu
     problem = f"machines on {named_versions(versions)} have no path to {current}"
     if current in channel.pruned:
         return f"{problem}: retention has removed its images", ""
-    whole = {offer.version for offer in channel.offers} - channel.pruned
+    with_images = {offer.version for offer in channel.offers} - channel.pruned
     for offer in channel.offers:
-        if offer.barrier and (offer.barrier not in whole or offer.barrier == offer.version):
+        if offer.barrier and (offer.barrier not in with_images or offer.barrier == offer.version):
             cause = f"they cannot get the barrier {offer.barrier} from {channel.name}"
             return f"{problem}: {cause}", removal_command(channel, offer.barrier)
     return f"{problem}: a barrier lacks their flavor or architecture", ""
 
 
 def _bypassed(state: PublishedState, channel: ChannelState, offer: Offer) -> Iterator[str]:
+    """Yield each rule that a release did not meet when older tools put it into a channel."""
     gate = channel.gate or GateRules()
     findings = {f.name: f for f in channel.records.get(offer.version, Record(())).findings}
     waived = {name for name, finding in findings.items() if finding.waiver}
@@ -117,6 +120,7 @@ def _bypassed(state: PublishedState, channel: ChannelState, offer: Offer) -> Ite
     needs_days = gate.days and DAYS not in waived and before
     if needs_days and judge_days(state, channel.name, offer.version, gate.days, offer.since).blocks:
         yield f"days = {gate.days}"
+    # The record has the number of rebuilders only in its text: "reproduced by 1, 2 required".
     count = re.search(r"\d+", findings[REBUILDERS].detail) if REBUILDERS in findings else None
     if REBUILDERS not in waived and (int(count[0]) if count else 0) < gate.rebuilders:
         yield f"rebuilders = {gate.rebuilders}"
