@@ -94,8 +94,10 @@ def with_state(releases: Targets, old: ChannelState, new: ChannelState) -> Targe
     changed = Targets(unrecognized_fields=releases.unrecognized_fields | channel_fields(new))
     for offer in new.offers:
         path = target_path(new.name, offer.version, offer.manifest.name)
-        holder = releases if offer in unchanged else with_offer(Targets(), new.name, offer)
-        changed.targets[path] = holder.targets[path]
+        if offer in unchanged:
+            changed.targets[path] = releases.targets[path]
+        else:
+            changed.targets[path] = with_offer(Targets(), new.name, offer).targets[path]
     if new.listing.withdrawn:
         changed.unrecognized_fields[WITHDRAWN] = [w.as_fields() for w in new.listing.withdrawn]
     return changed
@@ -149,6 +151,7 @@ def _part(
     withdrawn: Sequence[object],
     keys: ChannelKeys,
 ) -> Targets:
+    """Return a role with only these releases and withdrawals of a channel's list."""
     selected = frozenset(versions)
     part = Targets(
         targets={
@@ -171,16 +174,16 @@ def delegations(
     channel: str,
     versions: Sequence[Version],
     keys: ChannelKeys,
-    others: Sequence[str] = (),
+    other_roles: Sequence[str] = (),
     supplements: Sequence[str] = (),
 ) -> Delegations:
-    """Build the delegations to the release roles of `versions`, to `supplements`, and to `others`.
+    """Build the delegations to the roles of `versions` and `supplements`, and to other roles.
 
-    The roles in `others` are trusted for all paths of the channel, so they come last.
+    The `other_roles` are trusted for all paths of the channel, so they come last.
     """
     paths = {release_role(channel, each): target_path(channel, each, "*") for each in versions}
     paths |= {supplement_role(channel, k): target_path(channel, k, "*") for k in supplements}
-    paths |= {name: ROLE_PATHS.format(role=channel) for name in others}
+    paths |= {name: ROLE_PATHS.format(role=channel) for name in other_roles}
     keyids = [key.keyid for key in keys.keys]
     roles = {
         name: DelegatedRole(name, keyids, keys.threshold, terminating=True, paths=[path])

@@ -6,7 +6,8 @@ changes the roles `alpha-401.0.0` and `alpha`.
 
 The *ceremony* is the key directory, with the root and targets metadata that the holders of the
 offline keys have signed. A *supplement* is a role for files that change without a release, such as
-a channel's advisories.
+a channel's advisories. An *outage* is a period in which the timestamp had expired. The snapshot
+records those, because they do not count towards the days for which a release was offered.
 """
 
 from __future__ import annotations
@@ -118,12 +119,12 @@ class Edit:
         self.is_new = published is None
         self._changed: set[str] = set()
         self._snapshot_fields: dict[str, object] = {}
-        self._decided = self.state.for_rules(now)
+        self._rules_state = self.state.for_rules(now)
         has_outages = OUTAGES in self.state.snapshot.signed.unrecognized_fields
         if self.is_new:
             self._snapshot_fields[IDENTITY] = secrets.token_hex(8)
         elif self.state.timestamp.signed.is_expired(now) or (trust_clock and has_outages):
-            self._snapshot_fields[OUTAGES] = [list(span) for span in self._decided.outages]
+            self._snapshot_fields[OUTAGES] = [list(span) for span in self._rules_state.outages]
         self._adopt_targets()
         if not trust_clock:
             self._check_clock()
@@ -147,7 +148,7 @@ class Edit:
         empty = {
             name: ChannelState(Channel(name, self._now)) for name in self.state.channel_names()
         }
-        return replace(self._decided, channels={**empty, **self._decided.channels})
+        return replace(self._rules_state, channels={**empty, **self._rules_state.channels})
 
     def apply(self, change: ApprovedChange) -> None:
         """Put what the rules have approved into the channels' roles."""
@@ -156,7 +157,7 @@ class Edit:
             new = change.state.channels[name]
             self.set_releases(name, with_state(self.releases(name), channels[name], new))
             channels[name] = new
-        self._decided = replace(self._decided, channels=channels)
+        self._rules_state = replace(self._rules_state, channels=channels)
 
     def skip_versions(self, lowest: int) -> None:
         """Number all further metadata from `lowest`, past that of a state that was lost."""
@@ -205,8 +206,9 @@ class Edit:
         return merge_archive(newest, archive)
 
     def set_releases(self, channel: str, releases: Targets) -> None:
-        """Replace the release list of a channel, splitting it into the channel and
-        archive roles.
+        """Replace the release list of a channel, and split it into the channel and archive roles.
+
+        This also restores the delegations to supplements that older tools have dropped.
         """
         for kind in self._detached(channel):
             name = supplement_role(channel, kind)
@@ -243,10 +245,11 @@ class Edit:
         return any(self._is_due(each.expires, days) for each in documents)
 
     def _is_due(self, expires: datetime.datetime, days: int) -> bool:
+        """Return whether metadata with this expiry and a lifetime of `days` needs renewal."""
         from_future = self._trust_clock and expires > expires_in(self._now, days)
         timestamp_days = self.keys.keyring.lifetime_days("timestamp")
-        lapses_first = expires < expires_in(self._now, min(days, timestamp_days))
-        return from_future or lapses_first or needs_renewal(expires, self._now, days)
+        expires_before_timestamp = expires < expires_in(self._now, min(days, timestamp_days))
+        return from_future or expires_before_timestamp or needs_renewal(expires, self._now, days)
 
     def renew(self, channel: str) -> None:
         """Re-sign a channel and its releases with the channel's current keys.
@@ -299,6 +302,7 @@ class Edit:
                     self.set(name, content)
 
     def _finish(self, role: str, document: Metadata[Targets], channel: str) -> None:
+        """Sign and write the next version of a channel's role, and list it in the snapshot."""
         meta = self.state.snapshot.signed.meta
         before = meta.get(f"{role}.json")
         document.signed.version = before.version + 1 if before else 1
@@ -331,15 +335,14 @@ class Edit:
         self.state.timestamp.signed.snapshot_meta = meta_of(snapshot)
 
     def _trim_snapshot_meta(self, meta: Mapping[str, MetaFile]) -> dict[str, MetaFile]:
-        """Drop the hash and length from the snapshot entries of roles that machines
-        rarely fetch.
-        """
-        newest = {"targets.json"}
+        """Drop the hash and length from the entries of roles that machines rarely fetch."""
+        often_fetched = {"targets.json"}
         for channel in self.state.channel_names():
             if role := self.state.roles.get(channel):
-                newest |= {f"{name}.json" for name in (channel, *delegates(role.signed))}
+                often_fetched |= {f"{name}.json" for name in (channel, *delegates(role.signed))}
         return {
-            name: each if name in newest else MetaFile(each.version) for name, each in meta.items()
+            name: each if name in often_fetched else MetaFile(each.version)
+            for name, each in meta.items()
         }
 
     def _finish_timestamp(self) -> None:

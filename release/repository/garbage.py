@@ -14,6 +14,9 @@ These files are live:
 
 A withdrawn release keeps what `audit` and `sources` read.
 
+A bucket has no lock. So a collector first *claims* the files that it is about to remove, with a
+conditional write to its record. No publisher or other collector then uses them.
+
 Rebuilder statements and test results are never removed. In a bucket, neither is metadata whose
 version is still ahead, because caches rely on a number never getting another content.
 """
@@ -89,14 +92,16 @@ def collect_garbage(
             if not (store.is_bucket and is_ahead(state, path))
         }
         # Record first, so that a power cut does not restart the grace periods.
-        ripe, removed, freed = _record(store, sizes.keys(), now, keep), [], 0
-        for path in ripe:
+        due = _record_and_claim(store, sizes.keys(), now, keep)
+        removed = []
+        freed = 0
+        for path in due:
             if store.is_bucket and time.monotonic() - started > _REMOVAL_TIME_S:
                 break
             freed += _remove(store.directory / path, sizes[path])
             removed.append(path)
-        if ripe:
-            _release(store, ripe, removed, now, keep)
+        if due:
+            _release_claims(store, due, removed, now, keep)
     return GcResult(tuple(removed), freed, len(sizes) - len(removed))
 
 
@@ -130,11 +135,11 @@ def live_files(state: State) -> Iterator[str]:
         yield from (f"targets/{location(file)}" for file in role.signed.targets.values())
 
 
-def _record(
+def _record_and_claim(
     store: Store, paths: Collection[str], now: datetime.datetime, keep: datetime.timedelta
 ) -> list[str]:
     """Record which files are unreferenced, and return those that are now ours to remove."""
-    ripe: list[str] = []
+    due: list[str] = []
 
     def change(data: bytes | None) -> bytes:
         before = unreferenced.decode(data)
@@ -143,35 +148,37 @@ def _record(
             for path, each in before.items()
             if each.is_claimed and now - each.since < _CLAIM_LIFETIME
         }
-        ripe.clear()
+        due.clear()
         for path in sorted(set(paths) - entries.keys()):
             known = before.get(path, Entry(now))
             entries[path] = Entry(min(now, known.since))
             if known.is_claimed or now - known.since >= keep:
-                ripe.append(path)
-                entries[path] = Entry(now, True) if store.is_bucket else known
+                due.append(path)
+                entries[path] = Entry(now, is_claimed=True) if store.is_bucket else known
         return unreferenced.encode(entries)
 
     store.update(record_path(store), change)
-    return ripe
+    return due
 
 
-def _release(
+def _release_claims(
     store: Store,
-    ripe: Collection[str],
+    due: Collection[str],
     removed: Collection[str],
     now: datetime.datetime,
     keep: datetime.timedelta,
 ) -> None:
     """Take the removed files off the record, and leave the others to the next collection."""
-    claim, gone = Entry(now.replace(microsecond=0), True), frozenset(removed)
+    claim = Entry(now.replace(microsecond=0), is_claimed=True)
+    gone = frozenset(removed)
 
     def change(data: bytes | None) -> bytes:
         entries = unreferenced.decode(data)
-        for path in ripe:
+        for path in due:
             if entries.get(path) == claim or not store.is_bucket:
                 entries.pop(path, None)
-                entries |= {} if path in gone else {path: Entry(now - keep)}
+                if path not in gone:
+                    entries[path] = Entry(now - keep)  # Its grace period stays over.
         return unreferenced.encode(entries)
 
     store.update(record_path(store), change)

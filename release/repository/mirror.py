@@ -7,6 +7,9 @@
 
 The copy is refused if the destination has something that the source lacks: another repository, a
 newer state of this one, newer keys, or a signed test result or rebuilder's statement.
+
+A *statement* is such a signed result or report. No TUF metadata lists it. A file is *live* if
+clients can reach it from the current timestamp.
 """
 
 from __future__ import annotations
@@ -94,7 +97,8 @@ def copy_repository(
         checksum: also read the destination's large files, and replace the damaged ones.
         merge: the destination may have statements of its own, which the caller lists again.
             The caller also fills the gaps that damaged files leave.
-        marks: the text that shows a page to be generated. Such a page replaces no other.
+        marks: for each page, the text that shows it to be generated. A generated page never
+            replaces a page without that text.
 
     Raises:
         RefusedError: the destination has another repository, or a later state of this one.
@@ -112,33 +116,35 @@ def copy_repository(
     }
     if whole and (source.directory / settings.FILE).is_file():
         wanted[settings.FILE] = (source.directory / settings.FILE).stat().st_size
-    before = require_successor(source, state, destination, present)
+    old_timestamp = require_successor(source, state, destination, present)
     if not merge:
         _require_no_loss(source, destination, present.keys(), wanted.keys())
     for name, mark in (marks or {}).items():
         is_generated = name in wanted and mark.encode() in (source.directory / name).read_bytes()
         if is_generated and name in present and mark.encode() not in destination.read(name):
-            del wanted[name]
+            del wanted[name]  # The destination has a page that its owner has written.
     same_size = {name: size for name, size in wanted.items() if present.get(name) == size}
-    current = list(_unchanged(source, destination, same_size, checksum=checksum))
-    missing = {name: wanted[name] for name in sorted(wanted.keys() - set(current))}
+    unchanged = list(_unchanged(source, destination, same_size, checksum=checksum))
+    to_send = {name: wanted[name] for name in sorted(wanted.keys() - set(unchanged))}
     damaged = live - wanted.keys()
-    for name in _damaged_to_skip(source, missing, present, live, merge=merge):
+    for name in _damaged_to_skip(source, to_send, present, live, merge=merge):
         if name in live or not name.startswith("targets/"):
             damaged.add(name)
-        del missing[name]
+        del to_send[name]
     obsolete = sorted(filter(_DISPOSABLE.fullmatch, present.keys() - wanted.keys() - live))
-    obsolete = [name for name in obsolete if before and name != TIMESTAMP_PATH]
+    obsolete = [name for name in obsolete if old_timestamp and name != TIMESTAMP_PATH]
     if not dry_run:
-        on_total(sum(missing.values()))
+        on_total(sum(to_send.values()))
         stage = f"{_STAGE}{secrets.token_hex(4)}"
         with destination.receiving() as archive:
             _add_bytes(archive, COPY, b"A copy. To publish here, run `repository restore`.\n")
-            staged = _send(archive, source, missing, current, stage, progress)
+            staged = _send(archive, source, to_send, unchanged, stage, progress)
             _add_bytes(archive, f"{stage}/{TIMESTAMP_PATH}", encode(state.timestamp))
-            _add_bytes(archive, f"{stage}/.commit", _commit_script(stage, before, staged, obsolete))
+            _add_bytes(
+                archive, f"{stage}/.commit", _commit_script(stage, old_timestamp, staged, obsolete)
+            )
         destination.run(f"sh -e {stage}/.commit")
-    return CopyReport(len(missing), sum(missing.values()), len(obsolete), tuple(sorted(damaged)))
+    return CopyReport(len(to_send), sum(to_send.values()), len(obsolete), tuple(sorted(damaged)))
 
 
 def _damaged_to_skip(
@@ -171,17 +177,18 @@ def require_successor(
     destination: ShellDirectory,
     present: Collection[str],
     *,
-    needs_proof: bool = True,
+    require_ancestry: bool = True,
 ) -> bytes:
     """Return the destination's timestamp, if any. Raises RefusedError unless `state` follows it.
 
-    Without `needs_proof`, any earlier state of the same repository passes.
+    With `require_ancestry`, the destination's snapshot must be one that the source is known to have
+    had. Without it, any earlier state of the same repository passes.
     """
     timestamp, problem = b"", ""
     if TIMESTAMP_PATH in present:
         timestamp = destination.read(TIMESTAMP_PATH)
         try:
-            problem = next(_conflicts(source, state, destination, timestamp, needs_proof), "")
+            problem = next(_conflicts(source, state, destination, timestamp, require_ancestry), "")
         except (ValueError, LookupError, TypeError, AttributeError) as error:
             raise RefusedError(
                 f"{destination} has damaged metadata, so it may be newer than {source.directory}",
@@ -226,9 +233,16 @@ def _require_no_loss(
 
 
 def _conflicts(
-    source: Store, state: State, destination: ShellDirectory, timestamp: bytes, needs_proof: bool
+    source: Store,
+    state: State,
+    destination: ShellDirectory,
+    timestamp: bytes,
+    require_ancestry: bool,
 ) -> Iterator[str]:
-    """The destination's metadata is not verified, because it can only cause a refusal."""
+    """Yield why `state` must not replace the destination, whose timestamp file is given.
+
+    The destination's metadata is not verified, because it can only cause a refusal.
+    """
     theirs = json.loads(timestamp)["signed"]
     name = f"{theirs['meta']['snapshot.json']['version']}.snapshot.json"
     digest = theirs["meta"]["snapshot.json"].get("hashes", {}).get("sha256")
@@ -239,13 +253,14 @@ def _conflicts(
     same_root = destination.read("metadata/1.root.json") == source.read("1.root.json")
     if not same_root or snapshot.get(IDENTITY) != ours.unrecognized_fields.get(IDENTITY):
         yield "has another repository"
+    # A restore skips the versions between these two, so the source has never had one of them.
     restored_from, restored_to = ours.unrecognized_fields.get(RESTORED, (0, 0))
     if (
         theirs["version"] > state.timestamp.signed.version
         or restored_from < theirs["version"] < restored_to
     ):
         yield f"has a newer state (timestamp {theirs['version']})"
-    if needs_proof and not descends_from(source, state, name, data):
+    if require_ancestry and not descends_from(source, state, name, data):
         yield "has changes from another publisher, or is too old to tell"
 
 
@@ -274,7 +289,7 @@ def _send(
     archive: tarfile.TarFile,
     source: Store,
     missing: Mapping[str, int],
-    current: Iterable[str],
+    unchanged: Iterable[str],
     stage: str,
     progress: Progress,
 ) -> list[str]:
@@ -286,8 +301,8 @@ def _send(
         status = (source.directory / name).stat()
         return status.st_dev, status.st_ino
 
-    there = {
-        content_of(name): name for name in current if name.startswith(("targets/", "sources/"))
+    name_by_content = {
+        content_of(name): name for name in unchanged if name.startswith(("targets/", "sources/"))
     }
     staged = []
     for name, size in missing.items():
@@ -295,7 +310,7 @@ def _send(
         if not _is_immutable(name, size):
             _add_bytes(archive, f"{stage}/{name}", path.read_bytes())
             staged.append(name)
-        elif (first := there.setdefault(content_of(name), name)) != name:
+        elif (first := name_by_content.setdefault(content_of(name), name)) != name:
             member = _member(name, 0)
             member.type = tarfile.LNKTYPE
             member.linkname = first
@@ -333,9 +348,10 @@ def _member(name: str, size: int) -> tarfile.TarInfo:
 
 
 def _commit_script(
-    stage: str, before: bytes, staged: Sequence[str], obsolete: Sequence[str]
+    stage: str, old_timestamp: bytes, staged: Sequence[str], obsolete: Sequence[str]
 ) -> bytes:
-    expected = hashlib.sha256(before).hexdigest()
+    """Return the script for steps 2 to 4. It fails unless the destination has `old_timestamp`."""
+    expected = hashlib.sha256(old_timestamp).hexdigest()
     roots = sorted((name for name in staged if is_root(name.rpartition("/")[2])), key=len)
     others = [name for name in staged if name not in roots]
     folders = {"metadata", *(posixpath.dirname(name) or "." for name in staged)}

@@ -3,6 +3,9 @@
 The timestamp is written last, so clients see a whole repository or none. A run that is repeated
 skips what has arrived. It also carries over what the source has published since, as long as nobody
 has published in the destination. On the same condition, a repository can move back.
+
+To recognise its own earlier work, a move lists the digest of each timestamp that it writes in the
+destination's file `MOVED_HERE`. These digests are the *marks*.
 """
 
 from __future__ import annotations
@@ -144,16 +147,19 @@ def _refuse_foreign(target: Store) -> None:
 
 
 def _claim(source: Store, target: Store, before: bytes | None, timestamp: bytes) -> None:
-    """Check that the source has all that the destination has published, and mark that."""
+    """Refuse a destination in which someone has published. Then mark it, and carry the retention.
+
+    `before` is the destination's timestamp file, if it has one, and `timestamp` is the source's.
+    """
     marks = [*_marks(target), _digest(timestamp)]
     if before is None:
         if (target.metadata / CREATING).is_file():
             raise _published_there(target.directory)
         _refuse_foreign(target)
-    elif _digest(before) not in (*marks, *_marks(source)) or (
-        before != timestamp and timestamp_version(before) >= timestamp_version(timestamp)
-    ):
-        raise _published_there(target.directory)
+    elif _digest(before) not in (*marks, *_marks(source)):
+        raise _published_there(target.directory)  # No move has written that timestamp.
+    elif before != timestamp and timestamp_version(before) >= timestamp_version(timestamp):
+        raise _published_there(target.directory)  # The destination is not behind the source.
     target.probe()
     target.replace(target.directory / MOVED_HERE, b"\n".join(dict.fromkeys(marks)))
     keep = settings.load(source).keep_releases
@@ -195,16 +201,17 @@ def _upload(
 
 def _download(source: Store, target: Store, files: dict[str, int], progress: Progress) -> None:
     """Write the files into a directory. Those with the same digest in their name are linked."""
-    first: dict[str, Path] = {}
+    path_by_digest: dict[str, Path] = {}
     for name in sorted(files, key=lambda name: (not name.startswith("metadata/"), name)):
         origin, path = source.directory / name, target.directory / name
         sha256 = digest_in(path.name)
         if not (path.is_file() and _is_copy(path, origin, sha256)):
             target.make_directory(path.parent)
-            if not (sha256 in first and link(first[sha256 or ""], path)):
+            if not (sha256 in path_by_digest and link(path_by_digest[sha256 or ""], path)):
                 contents.download(origin, path, sha256)
                 target.set_permissions(path)
-        first |= {sha256: path} if sha256 else {}
+        if sha256:
+            path_by_digest[sha256] = path
         progress(files[name])
 
 
@@ -214,6 +221,7 @@ def _is_copy(path: Path, origin: Path, sha256: str | None) -> bool:
 
 
 def _create(source: Store, destination: BucketPath, name: str, progress: Progress) -> None:
+    """Upload a metadata file. Raises RefusedError if the bucket has another one of that name."""
     data, key = (source.directory / name).read_bytes(), (destination / name).key
     if not destination.bucket.swap(key, data, None):
         raise _published_there(destination)
@@ -226,18 +234,19 @@ def _copy_all(
     source: Store, destination: BucketPath, files: dict[str, int], progress: Progress
 ) -> None:
     """Upload each large content once. The server makes the copies that were hard links."""
-    first: dict[tuple[str, str], BucketPath] = {}
+    uploaded: dict[tuple[str, str], BucketPath] = {}
 
     def copy(name: str) -> None:
         path, target, size = source.directory / name, destination / name, files[name]
         sha256 = digest_in(path.name) or contents.sha256_of(path)
         folder, origin = name.partition("/")[0], path
         if size > PART_SIZE and folder in ("targets", "sources"):  # These keep their headers.
-            known = first.get((folder, sha256))
+            known = uploaded.get((folder, sha256))
             origin = path if known is None else known
         contents.transfer(origin, target, sha256, size, progress)
-        first[folder, sha256] = target
+        uploaded[folder, sha256] = target
 
+    # One name of each digest goes first, so that the others can be copied from it.
     unique = {digest_in(name.rpartition("/")[2]): name for name in files}
     unique.pop(None, None)
     for names in (set(unique.values()), files.keys() - unique.values()):

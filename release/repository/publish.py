@@ -86,6 +86,7 @@ def roll_out(
         listing = state.channel(channel)
         offer = listing.offer(version) if listing else None
         is_lower = offer is not None and rollout is not None and rollout < offer.rollout
+        # Reaching fewer machines needs no test results, and must not fail over them.
         facts = ReleaseFacts() if rollout == 0 or is_lower else examine(state)
         return SetRollout(channel, version, Policy(barrier, rollout), facts, overrides)
 

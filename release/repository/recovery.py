@@ -2,7 +2,7 @@
 
 `take_copy` first brings the files back from a copy. What follows depends on that copy:
 
-- The *served* copy, which machines read, has all that they have seen. `go_on_from_served` simply
+- The *served* copy, which machines read, has all that they have seen. `resume_from_served` simply
   allows publishing again.
 - A backup may lack roles that machines know, and TUF clients refuse a snapshot that drops a role.
   They forget their snapshot only when its key is replaced (TUF specification, section 5.3.11). So
@@ -54,6 +54,7 @@ Log = Callable[[str], None]
 
 _ONLINE = ("snapshot", "timestamp")
 _UNLISTED = (PACKAGE_ARCHIVE, "sources/", "qualifications/", "reproductions/", settings.FILE)
+"""The parts of a repository that no TUF metadata lists."""
 _VERSIONS_SKIPPED = 1_000_000
 
 
@@ -68,8 +69,12 @@ def take_copy(
 ) -> list[str]:
     """Bring a directory up to a copy, or take only what it lacks if the copy is older.
 
-    Damaged metadata of either side is taken from `copies`. Return the statements that their
-    folders must list again: those that only one side had, and those without a good index.
+    Damaged metadata of either side is taken from `copies`. A `SalvagedStore` does that,
+    and has the good files in `replacements`. `is_served` means that machines read `origin`.
+
+    Returns:
+        the signed test results and rebuilder statements that their folder's index must list again:
+        those that only one side had, and those whose index is damaged.
 
     Raises:
         RepositoryError: the copy is damaged or not ours, or each has changes that the other lacks.
@@ -84,28 +89,35 @@ def take_copy(
         if origin.host:
             origin.download(Path(scratch), progress)
         roots = [root.signed for root in repository.keys.complete_roots()]
-        other = SalvagedStore(Path(scratch if origin.host else origin.path), [here, *copies])
-        if (theirs := other.load(roots)) is None:
+        their_store = SalvagedStore(Path(scratch if origin.host else origin.path), [here, *copies])
+        if (their_state := their_store.load(roots)) is None:
             raise RepositoryError(f"no repository in {origin}", "check the path")
-        own = SalvagedStore(store.directory, copies)
-        ours = own.load(roots)
+        our_store = SalvagedStore(store.directory, copies)
+        our_state = our_store.load(roots)
         own_retention = settings.load(store).keep_releases
-        names = other.all_sizes().keys()
-        unshared = names ^ store.all_sizes().keys() if store.directory.is_dir() else ()
-        if ours is None or ours.timestamp.signed.version < theirs.timestamp.signed.version:
-            copy_repository(other, theirs, here, whole=True, merge=True, progress=progress)
-            replacements = other.replacements
+        names = their_store.all_sizes().keys()
+        on_one_side = names ^ store.all_sizes().keys() if store.directory.is_dir() else ()
+        if (
+            our_state is None
+            or our_state.timestamp.signed.version < their_state.timestamp.signed.version
+        ):
+            copy_repository(
+                their_store, their_state, here, whole=True, merge=True, progress=progress
+            )
+            replacements = their_store.replacements
         else:
-            require_successor(own, ours, origin, [TIMESTAMP_PATH], needs_proof=is_served)
-            replacements = own.replacements
+            require_successor(
+                our_store, our_state, origin, [TIMESTAMP_PATH], require_ancestry=is_served
+            )
+            replacements = our_store.replacements
         for name, data in replacements.items():
             store.replace(store.metadata / name, data)
-        _repair(repository, other.directory, names)
+        _repair(repository, their_store.directory, names)
     _set_retention(repository, own_retention, log)
     return sorted(
         name
-        for name in filter(is_statement_path, {*names, *unshared})
-        if name in unshared or not is_intact(store.directory, str(Path(name).with_name(INDEX)))
+        for name in filter(is_statement_path, {*names, *on_one_side})
+        if name in on_one_side or not is_intact(store.directory, str(Path(name).with_name(INDEX)))
     )
 
 
@@ -131,6 +143,7 @@ def _needed(repository: Repository) -> set[str]:
 
 
 def _repair(repository: Repository, copy: Path, names: Iterable[str]) -> None:
+    """Replace the missing or damaged files among `names` with the good ones of a copy."""
     store = repository.store
     with store.transaction():
         needed = _needed(repository)
@@ -160,7 +173,7 @@ def _set_retention(repository: Repository, keep: int | None, log: Log) -> None:
         )
 
 
-def go_on_from_served(repository: Repository, now: datetime.datetime) -> None:
+def resume_from_served(repository: Repository, now: datetime.datetime) -> None:
     """Allow publishing after `take_copy` of the copy that machines read."""
     store = repository.store
     with store.transaction() as transaction:
@@ -238,6 +251,11 @@ def _assume_promotions(edit: Edit) -> None:
 
 
 def _require_new_online_keys(repository: Repository) -> None:
+    """Raise RefusedError until the snapshot and timestamp keys are new to all machines.
+
+    The first call writes the number of roots so far into `RESTORING`. Only a later root is known to
+    be one that no machine has seen.
+    """
     store, roots = repository.store, [root.signed for root in repository.keys.complete_roots()]
     marker = store.directory / RESTORING
     if not marker.is_file():
@@ -257,6 +275,11 @@ def _require_new_online_keys(repository: Repository) -> None:
 
 
 def _skip_lost_changes(repository: Repository, edit: Edit, now: datetime.datetime) -> None:
+    """Number the metadata past the lost states, and repeat what is known to have been in them.
+
+    A `LastSeen` is the evidence of such a state, from this host's memory or from a git tag. It has
+    the versions that each channel `carried`, and the reasons of those that were `withdrawn`.
+    """
     seen_states = later_states(repository.store, edit.state, repository.publisher.seen_states())
     known = max([edit.state.timestamp.signed.version, *(seen.version for seen in seen_states)])
     # Caches keep numbered files forever. Each restore has a new root, and so its own numbers.
@@ -281,14 +304,14 @@ def _record_lost_releases(
     Machines may run such a release, and a new machine finds its channel by the name of the role.
     """
     channels = edit.published.channels
-    left = {offer.version for channel in channels.values() for offer in channel.offers}
+    still_offered = {offer.version for channel in channels.values() for offer in channel.offers}
     for name in sorted(seen.carried.keys() & channels.keys()):
         for version in map(parse_version, seen.carried[name]):
             if release_role(name, version) in edit.state.roles:
                 continue
             edit.set(release_role(name, version), Targets())
             why = seen.withdrawn.get(name, {}).get(str(version))
-            if version in left and not why:
+            if version in still_offered and not why:
                 edit.notes.append(
                     f"warning: the promotion of {version} to {name} is lost; repeat it"
                 )

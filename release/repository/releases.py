@@ -1,6 +1,9 @@
 """Put a release into a channel: from a directory, or from another channel.
 
 Each operation is one atomic transaction, in which `release.rules.decide` approves the change.
+
+An `Offer` is a channel's signed entry for a release, and the *release role* is the TUF role that
+lists its files. A channel's *gate* is the checks that it requires of a release.
 """
 
 from __future__ import annotations
@@ -131,13 +134,15 @@ def add(
             )
         )
         transaction.copy(copies, progress)
-        new = {
+        payloads = {
             flavor_files.variant.name: Payload(
                 offer.version, sources[flavor_files.slot.name][0], sources[flavor_files.uki.name][0]
             )
             for flavor_files in offer.all_files
         }
-        generated = add_deltas(repository, edit, transaction, channel, offer, new, delta_generator)
+        generated = add_deltas(
+            repository, edit, transaction, channel, offer, payloads, delta_generator
+        )
         _add_release_role(edit, channel, offer, blobs, generated, approved.record, notes)
         repository.publish(edit, repository.prune(edit, [channel], now))
     return approved
@@ -202,14 +207,17 @@ def promote(
         approved, notes = _admit(repository, edit, request, now, examine, describe)
         promoted = approved.state.channel(destination).require(version)
         listed = edit.state.roles[release_role(source, version)].signed.targets
-        ready = {
+        # The root hash and the target of each delta, by the version it starts from and its variant.
+        source_deltas = {
             (origin[0], delta_flavor(path) or DEFAULT): (origin[1], file)
             for path, file in listed.items()
             if (origin := parse_delta(path, file.custom))
         }
-        needed = delta_sources(edit.state.channel(destination), version, promoted.barrier)
-        unneeded = {file.path for (old, _), (_, file) in ready.items() if old not in needed}
-        files = [file for path, file in listed.items() if path not in unneeded]
+        needed_from = delta_sources(edit.state.channel(destination), version, promoted.barrier)
+        unneeded_deltas = {
+            file.path for (old, _), (_, file) in source_deltas.items() if old not in needed_from
+        }
+        files = [file for path, file in listed.items() if path not in unneeded_deltas]
         blobs = [Blob(file.path.rpartition("/")[2], *content_of(file)) for file in files]
         for blob in (*blobs, offer.manifest):
             verified_file(repository.store, source, version, blob, progress)
@@ -217,17 +225,24 @@ def promote(
             transaction.link(old, location(file_target(destination, version, blob)))
         reused = [
             delta_target(destination, version, old, root_hash, content_of(file), flavor)
-            for (old, flavor), (root_hash, file) in ready.items()
-            if old in needed
+            for (old, flavor), (root_hash, file) in source_deltas.items()
+            if old in needed_from
         ]
-        new = {
+        payloads = {
             flavor_files.variant.name: published_payload(
                 repository, edit.state, source, version, offer, flavor_files
             )
             for flavor_files in offer.all_files
         }
         generated = add_deltas(
-            repository, edit, transaction, destination, promoted, new, delta_generator, ready.keys()
+            repository,
+            edit,
+            transaction,
+            destination,
+            promoted,
+            payloads,
+            delta_generator,
+            source_deltas.keys(),
         )
         _add_release_role(
             edit, destination, promoted, blobs, [*reused, *generated], approved.record, notes

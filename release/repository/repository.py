@@ -173,6 +173,10 @@ class Repository:
         return decide(published, proposal, request, now, self.publisher.facts)
 
     def _proposal(self, published: PublishedState, request: ChangeRequest) -> Proposal:
+        """Return the checkout's gates, and whatever keeps them from being published.
+
+        The obstacle is looked up only if they would be published, because that may ask `origin`.
+        """
         is_pause = isinstance(request, SetRollout) and request.policy.rollout == 0
         if is_pause or isinstance(request, WithdrawRelease):
             return Proposal()  # An emergency depends on neither git nor other channels' keys.

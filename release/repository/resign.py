@@ -67,6 +67,7 @@ def resign(repository: Repository, channels: Sequence[str], now: datetime.dateti
 def _resign_release(
     repository: Repository, edit: Edit, channel: str, version: Version, hint: str
 ) -> None:
+    """Replace each bundle of a release that the signer with this hint has made."""
     signer = KeySigner(repository.keys.signers(ARTIFACTS)[0])
     role = copy.deepcopy(edit.state.roles[release_role(channel, version)].signed)
     for path, file in role.targets.items():
@@ -87,6 +88,10 @@ def _resign_release(
 def _revoked_signer(
     repository: Repository, state: State, channel: str, version: Version
 ) -> str | None:
+    """Return who has signed a release's manifest, if that signer is no longer trusted.
+
+    The result is the key's Sigstore hint, or `_KEYLESS`.
+    """
     files = state.roles[release_role(channel, version)].signed.targets
     file = files.get(target_path(channel, version, MANIFEST + SUFFIX))
     if file is None:

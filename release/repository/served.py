@@ -11,6 +11,9 @@ These always hold:
 
 For example, /srv/releases has the copy web:/srv/www. Someone rehearses a withdrawal in /tmp/trial,
 made with `cp -a`. That directory has the list too, but web:/srv/www does not get its changes.
+
+The *list* is the file `.served.json` in the repository. It has the *address* of each copy, which is
+a path or `HOST:DIR`.
 """
 
 from __future__ import annotations
@@ -102,10 +105,10 @@ def remember(repository: Repository, addresses: Sequence[str], send: Send) -> No
         old = load(store) or ServedCopies()
     except RepositoryError:
         old = ServedCopies()
-    trusted = old.versions if _place(store) in old.places else {}
-    versions = {address: trusted.get(address, 0) for address in addresses}
+    confirmed = old.versions if _place(store) in old.places else {}
+    versions = {address: confirmed.get(address, 0) for address in addresses}
     for address in addresses:
-        if address in trusted:
+        if address in confirmed:
             continue
         if state:
             send(state, _directory(address))

@@ -170,7 +170,7 @@ def load_state(store: Store, roots: Sequence[Root]) -> State | None:
 def _load_once(
     store: Store, role: str, meta: MetaFile, delegators: Sequence[Targets], verify_as: str
 ) -> Metadata[Targets]:
-    """Like `_load`. A command loads the state several times, and most roles stay the same."""
+    """Like `_load`, but cached. A command loads the state several times, and most roles stay."""
     name = f"{meta.version}.{role}.json"
     signers = (delegator.get_delegated_role(verify_as) for delegator in delegators)
     key = (

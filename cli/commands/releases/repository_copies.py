@@ -139,8 +139,8 @@ def restore(
     here = resolve_from_caller(Path())
     copies = [ShellDirectory.parse(text, here) for text in (served, backup) if text is not None]
     repo = (open_or_create_repository if copies else open_repository)(repository, keys, brand)
-    is_foreign = not copies or (repo.store.directory / COPY).exists()
-    if is_foreign and served_copies.forget(repo.store):
+    came_from_copy = not copies or (repo.store.directory / COPY).exists()
+    if came_from_copy and served_copies.forget(repo.store):
         log("note: the list of served copies may have come with the backup, so it is not restored")
     names: set[str] = set()
     for origin in copies:
@@ -150,15 +150,17 @@ def restore(
             names.update(sizes)
             bar.set_total(sum(sizes.values()))
             is_served = bool(served) and origin is copies[0]
-            taken = recovery.take_copy(repo, origin, copies, bar.advance, log, is_served=is_served)
-            for path in taken:
+            statements_to_list = recovery.take_copy(
+                repo, origin, copies, bar.advance, log, is_served=is_served
+            )
+            for path in statements_to_list:
                 _list_statement(repo, path)
     if lost := recovery.lost_packages(repo, names):
         log(f"warning: the package archive, which hotfixes need, has {_describe_damage(lost)}")
     else:
         _warn_without_archive(repo)
     if served:
-        recovery.go_on_from_served(repo, now())
+        recovery.resume_from_served(repo, now())
     else:
         change = recovery.move_past_lost_state(repo, now(), log, pause=not no_pause)
         repo.deliver(click.get_current_context().params)
@@ -213,6 +215,7 @@ def _describe_damage(names: Sequence[str]) -> str:
 
 
 def _list_statement(repository: Repository, path: str) -> None:
+    """Add a restored test result or rebuilder statement to the index of its folder."""
     folder, version, _ = path.split("/")
     bundle = (repository.store.directory / path).read_bytes()
     if folder == RESULTS.name:
@@ -222,6 +225,7 @@ def _list_statement(repository: Repository, path: str) -> None:
 
 
 def _suggest_resuming(channel: ChannelState) -> None:
+    """Print the commands that resume a channel's rollouts and barriers, oldest first."""
     live = list(live_offers(channel))
     barriers = {offer.barrier for offer in channel.offers}
     for offer in reversed(channel.offers):
