@@ -6,6 +6,10 @@ brand.toml, and each has SBOMs. The release notes are not listed; `release.workf
 
 In a brand with `metal_only`, the metal flavor takes the default flavor's place. Its targets have
 the plain names, and it is published in every format.
+
+A *variant* is a flavor on one architecture. A *role* is the name that artifacts.toml gives to a
+Pants target, such as `uki` or `metal-tree`, and each brand has its own target for it. The role
+`papers` builds the SBOMs.
 """
 
 from __future__ import annotations
@@ -178,7 +182,11 @@ def role_of(variant: Variant, role: str) -> str:
 
 
 def _rows_of(brand: Brand, rows: Sequence[_Row]) -> Iterator[_Row]:
-    """Yield the entries that a brand publishes, with those of its further architectures."""
+    """Yield the entries that a brand publishes, with those of its further architectures.
+
+    An entry of the default variant that has no counterpart for metal, such as an extension, is
+    published even by a brand with `metal_only`, unless it needs the default flavor's kernel.
+    """
     kinds = {row.kind for row in rows}
     for row in rows:
         if row.kind == Kind.MANUAL and not brand.manual:
@@ -190,7 +198,14 @@ def _rows_of(brand: Brand, rows: Sequence[_Row]) -> Iterator[_Row]:
     for variant in (each for each in brand.variants if not each.is_x86):
         for row in (each for each in rows if each.every_architecture):
             name, kind = variant.file_name(row.name, "@version@"), variant.kind(row.kind)
-            yield _Row(role_of(variant, row.target), row.file, name, kind, variant, False)
+            yield _Row(
+                role_of(variant, row.target),
+                row.file,
+                name,
+                kind,
+                variant,
+                every_architecture=False,
+            )
 
 
 def _own_artifacts(
@@ -247,6 +262,7 @@ def _addresses(default: Mapping[str, str], brand: Brand) -> dict[str, str]:
 
 
 def _load(path: Path) -> tuple[dict[str, str], list[_Row], dict[str, str]]:
+    """Return the default brand's targets by role, the entries, and the Python packages by kind."""
     with toml.parse(textfile.read(path, ReleaseError), str(path), ReleaseError) as top:
         targets = top.table("default").mapping(values=toml.NON_EMPTY)
         target = StringFormat("|".join(map(re.escape, targets)), f"one of {', '.join(targets)}")

@@ -102,14 +102,16 @@ def source_changes(tree: WorkTree, brand: Brand, start: str, end: str) -> Source
         return SourceChanges(written_notes.new_text("", [_written(tree, brand, end)]))
     commits = tree.changes(f"{start}..{end}")
     # A hotfix has brought these already, as cherry-picks.
-    picked = {(commit.authored, commit.subject) for commit in tree.changes(f"{end}..{start}")}
+    cherry_picked = {
+        (commit.authored, commit.subject) for commit in tree.changes(f"{end}..{start}")
+    }
     # The revert itself stays, for the machines that have run a release in between.
     reverted = set[str]().union(*reverts(commits).values())
     subjects = tuple(
         _without_base_brand(commit.subject, brand)
         for commit in commits
         if commit.id not in reverted
-        if (commit.authored, commit.subject) not in picked and _concerns_users(commit, brand)
+        if (commit.authored, commit.subject) not in cherry_picked and _concerns_users(commit, brand)
     )
     packages = list(_package_changes(tree, brand, start, end))
     return SourceChanges(
@@ -134,7 +136,7 @@ def _concerns_users(commit: Change, brand: Brand) -> bool:
 
 
 def _new_text(tree: WorkTree, brand: Brand, start: str, end: str, commits: Sequence[Change]) -> str:
-    """Return what the file has gained in any of the releases after `start`."""
+    """Return what `release-notes.md` has gained in any of the releases after `start`."""
     file = (BRANDS / brand.directory.name / written_notes.FILE).as_posix()
     edits = [
         written_notes.NotesEdit(
@@ -147,12 +149,14 @@ def _new_text(tree: WorkTree, brand: Brand, start: str, end: str, commits: Seque
     ]
     if not edits:
         return ""
+    # `FILE` is the version file, so a commit that changes it is a cut.
     released = [commit.id for commit in reversed(commits) if FILE.as_posix() in commit.paths]
     versions = [_written(tree, brand, commit) for commit in (*released, end)]
     return written_notes.new_text(_written(tree, brand, start), versions, edits)
 
 
 def _written(tree: WorkTree, brand: Brand, commit: str) -> str:
+    """Return the text of the brand's `release-notes.md` at a commit, or ""."""
     path = BRANDS / brand.directory.name / written_notes.FILE
     if not tree.has_path(commit, path):
         return ""
@@ -168,10 +172,12 @@ def _package_changes(
     shipped = {LOCK: "image", **{directory / path: name for path, name in _BRAND_LOCKS.items()}}
     for path, set_name in shipped.items():
         before, now = (_locked_set(tree, commit, path, set_name) for commit in (start, end))
-        urgent = {package.name for package in now.packages if package.suite.endswith(_SECURITY)}
+        from_security_suite = {
+            package.name for package in now.packages if package.suite.endswith(_SECURITY)
+        }
         for change in lock.changes(before, now):
             is_update = bool(change.before and change.after) and _is_newer(change)
-            yield change, change.name in urgent and is_update
+            yield change, change.name in from_security_suite and is_update
 
 
 def _is_newer(change: lock.Change) -> bool:

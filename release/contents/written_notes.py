@@ -79,8 +79,9 @@ def new_text(known: str, versions: Sequence[str], edits: Iterable[NotesEdit] = (
     `edits` are the commits since the known version. Both lists are oldest first.
     """
     old = blocks(known)
-    *earlier, current = (_gained(text, old) for text in versions)
-    last_forms = {block: block for gained in earlier for block in gained}
+    *gained_earlier, gained_now = (_gained(text, old) for text in versions)
+    # Follow each block of the earlier releases through the edits. An empty form drops it.
+    last_forms = {block: block for gained in gained_earlier for block in gained}
     for edit in edits:
         changed = _changed_forms(edit, old)
         last_forms = {
@@ -88,7 +89,7 @@ def new_text(known: str, versions: Sequence[str], edits: Iterable[NotesEdit] = (
             for block, form in last_forms.items()
         }
     kept = dict.fromkeys(filter(None, last_forms.values()))
-    return _joined([*_without(list(kept), current), *current])
+    return _joined([*_without(list(kept), gained_now), *gained_now])
 
 
 def _gained(text: str, old: Sequence[str]) -> list[str]:

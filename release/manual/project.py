@@ -132,6 +132,7 @@ def _settings(theme: Theme, version: Version) -> dict[str, object]:
 
 
 def _colours(theme: Theme, scheme: int) -> dict[str, str]:
+    """Return furo's CSS variables. `scheme` is 0 for the light theme, and 1 for the dark one."""
     palette = {name: both[scheme] for name, both in style_sheet.PALETTES.items()}
     backgrounds = (colours.parse(palette[name]) for name in ("page", "card"))
     accent = colours.to_hex(colours.with_contrast(colours.parse(theme.colour), *backgrounds))

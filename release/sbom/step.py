@@ -58,22 +58,24 @@ def build(step: guest.Step) -> None:
     guest.progress("hash the files of the image")
     tree = json.loads((step.inputs["tree"] / "tree.json").read_text())
     archive = step.inputs["tree"] / "root.tar"
-    added = images.origins(tree)
+    image_origins = images.origins(tree)
     distribution = collect.distribution(package_info)
     owners = {node["path"]: node["origin"] for node in tree}
     drivers = kernel_modules.describe(step, brand, str(version), distribution, owners=owners)
-    files = collect.files_of(tree, archive, (*package_info, *added, *drivers.origins))
-    source = _source(step)
-    listed = list(collect.packages(package_info, locked, files))
-    linux = kernel(step, _booted(source, listed), brand.vendor, distribution)
+    files = collect.files_of(tree, archive, (*package_info, *image_origins, *drivers.origins))
+    kernel_source = _source(step)
+    package_components = list(collect.packages(package_info, locked, files))
+    linux = kernel(step, _booted(kernel_source, package_components), brand.vendor, distribution)
     # Debian's kernel packages name the source `linux`, which the kernel's component stands for.
-    linking = [
+    with_linked_code = [
         replace(each, links=tuple(link for link in each.links if link != linux.source))
         if each.name.startswith(_DEBIAN_KERNEL)
         else each
-        for each in listed
+        for each in package_components
     ]
-    static, texts = collect.static_code(linking, distribution, collect.locked_notices(step.inputs))
+    static, texts = collect.static_code(
+        with_linked_code, distribution, collect.locked_notices(step.inputs)
+    )
     package_info |= drivers.packages
     bom = documents.bom(
         brand,
@@ -82,11 +84,11 @@ def build(step: guest.Step) -> None:
         (
             *static,
             *own_files(brand, version, files),
-            *images.components(brand, added, archive, files),
+            *images.components(brand, image_origins, archive, files),
             linux,
             *drivers.components,
             *([distribution] if distribution else []),
-            *listed,
+            *package_components,
             *python_packages(step.inputs["locks"], step.params.get("shipped", {})),
         ),
         texts | collect.licence_texts(package_info),
@@ -96,7 +98,7 @@ def build(step: guest.Step) -> None:
     for name in step.params.get("images", ()):
         guest.progress(f"list the packages of the container image {name}")
         documents.write(carried.bom(bom, name, archive), step.out, f"container-{name}")
-    packages = _packages(package_info, source).encode()
+    packages = _packages(package_info, kernel_source).encode()
     (step.out / "packages.json").write_bytes(packages)
     (step.out / "packages.json.xz").write_bytes(lzma.compress(packages, preset=9))
     listing = (step.inputs["tree"] / "tree.json").read_bytes()

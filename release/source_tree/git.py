@@ -135,21 +135,21 @@ class WorkTree:
         status = ("status", "--porcelain", "-z", "--untracked-files=all", "--no-renames")
         listed = self._run([*self._base_argv(), *status]).stdout.split(b"\0")
         shown = {os.fsdecode(each[3:]) for each in listed}
-        silent = [path for path in paths if path not in shown]
-        given = "\0".join(silent).encode("utf-8", "surrogateescape")
+        hidden = [path for path in paths if path not in shown]
+        given = "\0".join(hidden).encode("utf-8", "surrogateescape")
         args = ("check-ignore", "--verbose", "-z", "--stdin")
         fields = self._run([*self._base_argv(), *args], stdin=given, check=False).stdout.split(
             b"\0"
         )
+        # Each match has four fields: the ignore file, its line number, the pattern and the path.
+        texts = [os.fsdecode(field) for field in fields]
         rules = {
-            os.fsdecode(
-                path
-            ): f"the file is ignored by line {line.decode()} of {os.fsdecode(file)}: "
-            f"run git add --force {shlex.quote(os.fsdecode(path))}, or remove it"
-            for file, line, _, path in zip(*(fields[i::4] for i in range(4)), strict=False)
+            path: f"the file is ignored by line {line} of {file}: "
+            f"run git add --force {shlex.quote(path)}, or remove it"
+            for file, line, path in zip(texts[0::4], texts[1::4], texts[3::4], strict=False)
         }
         other = "your git configuration hides this change from git status; cut from a fresh clone"
-        return {path: rules.get(path, other) for path in silent}
+        return {path: rules.get(path, other) for path in hidden}
 
     def is_tracked(self, path: Path) -> bool:
         """Return whether git tracks the file. Raises GitError."""
@@ -338,7 +338,7 @@ class WorkTree:
         return tuple(self._line("rev-list", "--topo-order", "--reverse", commit, "--").split())
 
     def read_object(self, kind: str, name: str) -> bytes:
-        """Return the raw content of a `commit`, `tree_id` or `blob` object. Raises GitError."""
+        """Return the raw content of a `commit`, `tree` or `blob` object. Raises GitError."""
         return self._git("cat-file", kind, name)
 
     def write_object(self, kind: str, content: bytes) -> str:

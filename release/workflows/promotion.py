@@ -6,6 +6,8 @@
 3. Run the release checks that the cut skipped. A cut into alpha, for example, does not boot the
    image, so a promotion to beta does, unless a signed result or a waiver settles that check.
 4. Write the destination's release notes, and publish, in one transaction.
+
+A *line* is a brand's own long-term channel. The images of a release that was cut for one follow it.
 """
 
 from __future__ import annotations

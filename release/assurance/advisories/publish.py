@@ -12,6 +12,9 @@ For each flavor of a release, an audit gives a `Draft`. From it come two VEX *do
 and CSAF) for scanners, and a *list* of vulnerabilities for machines. The *feeds* in these rules are
 the audit's inputs, such as Debian's security tracker. `update_feeds` is about others: the Atom and
 CSAF feeds that each channel publishes.
+
+Documents and lists are *supplements*: signed files of a channel, in TUF roles of their own. A
+`Change` collects the edits to one such role. `as_of` is the date of an audit's feeds.
 """
 
 from __future__ import annotations
@@ -78,7 +81,7 @@ def publish(
     """Publish each draft in those of `channels` that offer its release.
 
     `force` accepts feeds that are older than the last ones, or that seem to be incomplete.
-    `decisions` are those behind the drafts.
+    `decisions` are the vendor's verdicts on vulnerabilities (audit.toml) that the drafts rest on.
 
     Raises:
         StrakeError: nothing was published.
@@ -99,22 +102,24 @@ def publish(
             {name: Change(store, edit, transaction, name, kind) for name in channels}
             for kind in (ADVISORIES, VULNERABILITIES)
         )
-        first, outcomes = _first_times(store, edit.state) if drafts else {}, []
+        first_times = _first_times(store, edit.state) if drafts else {}
+        decisions_revision = edit.published.decisions.revision if decisions else 0
+        outcomes = []
         for draft in drafts:
-            where = tuple(name for name, each in offered.items() if each.offer(draft.version))
-            if not where:
+            offering = tuple(name for name, each in offered.items() if each.offer(draft.version))
+            if not offering:
                 continue  # It was withdrawn during the audit.
-            listing = _list(draft, first, edit.published.decisions.revision if decisions else 0)
-            for name in () if force else where:
-                if old := lists[name].files.get(listing.name):
+            listing = _list(draft, first_times, decisions_revision)
+            for name in offering:
+                if not force and (old := lists[name].files.get(listing.name)):
                     _refuse_older(listing, old)
                     _refuse_shrunken(draft, _assessment(store, old))
-            files, changed = _documents(store, edit.state, brand, draft, where, now)
-            for name in where:
+            files, changed = _documents(store, edit.state, brand, draft, offering, now)
+            for name in offering:
                 lists[name].put(listing)
                 for file in files:
                     documents[name].put(file)
-            outcomes.append(Outcome(draft, where, int(files[0].fields["revision"]), changed))
+            outcomes.append(Outcome(draft, offering, int(files[0].fields["revision"]), changed))
         for name, channel in offered.items():
             _drop_old(channel, documents[name], lists[name])
             for file in _feeds(store, brand, channel, documents[name], lists[name], now):
@@ -152,15 +157,15 @@ def _channel(edit: Edit, name: str) -> Channel:
     return channel
 
 
-def _list(draft: Draft, first: Mapping[str, str], decisions: int) -> File:
+def _list(draft: Draft, first_times: Mapping[str, str], decisions_revision: int) -> File:
     return File(
         vulnerabilities.file_name(draft.version, draft.flavor),
-        with_first_times(draft.assessment, first).encode(),
+        with_first_times(draft.assessment, first_times).encode(),
         draft.version,
         {
             "flavor": draft.flavor,
             "as_of": format_time(draft.assessment.as_of),
-            DECISIONS: decisions,
+            DECISIONS: decisions_revision,
         },
     )
 
@@ -236,41 +241,52 @@ def _documents(
     state: State,
     brand: Brand,
     draft: Draft,
-    where: Collection[str],
+    channels: Collection[str],
     now: datetime.datetime,
 ) -> tuple[list[File], bool]:
-    """Return the OpenVEX and the CSAF document, and whether they are a new revision."""
+    """Return the OpenVEX and the CSAF document, and whether they are a new revision.
+
+    A published pair with the same content is reused, unless its revision is lower than the one that
+    any of `channels` has.
+    """
     identifier = names.document_id(brand.id, draft.version, draft.flavor)
-    both = names.openvex(identifier), names.csaf(identifier)
+    file_names = names.openvex(identifier), names.csaf(identifier)
     undated = [openvex.document(brand, draft, 0, _NEVER), csaf.document(brand, draft, [""])]
-    content = hashlib.sha256(_encode(undated)).hexdigest()[:32]
+    content_digest = hashlib.sha256(_encode(undated)).hexdigest()[:32]
     published = {
-        channel: [files[name] for name in both]
+        channel: [files[name] for name in file_names]
         for channel in state.channel_names()
-        if (files := supplements.listed(state, channel, ADVISORIES)).keys() >= set(both)
+        if (files := supplements.listed(state, channel, ADVISORIES)).keys() >= set(file_names)
     }
-    lowest = max((_revision(published[name]) for name in where if name in published), default=0)
+    lowest_revision = max(
+        (_revision(published[name]) for name in channels if name in published), default=0
+    )
     newest_first = sorted(published.values(), key=_revision, reverse=True)
     for pair in newest_first:
         fields = _fields(pair[0])
-        if fields["content"] == content and _revision(pair) >= lowest:
+        if fields["content"] == content_digest and _revision(pair) >= lowest_revision:
             texts = [supplements.read(store, file) or b"" for file in pair]
             if all(texts):
-                return _files(both, texts, draft.version, fields), False
+                return _files(file_names, texts, draft.version, fields), False
     times = [*(_history(store, newest_first[0]) if newest_first else ()), format_time(now)]
     made = [openvex.document(brand, draft, len(times), now), csaf.document(brand, draft, times)]
-    fields = {"flavor": draft.flavor, "id": identifier, "content": content, "revision": len(times)}
+    fields = {
+        "flavor": draft.flavor,
+        "id": identifier,
+        "content": content_digest,
+        "revision": len(times),
+    }
     fields |= {"published": times[0], "updated": times[-1]}
-    return _files(both, [_encode(each) for each in made], draft.version, fields), True
+    return _files(file_names, [_encode(each) for each in made], draft.version, fields), True
 
 
 _NEVER = datetime.datetime.fromtimestamp(0, datetime.UTC)
 
 
 def _files(
-    both: Sequence[str], texts: Sequence[bytes], version: Version, fields: Mapping[str, Any]
+    file_names: Sequence[str], texts: Sequence[bytes], version: Version, fields: Mapping[str, Any]
 ) -> list[File]:
-    return [File(name, text, version, fields) for name, text in zip(both, texts, strict=True)]
+    return [File(name, text, version, fields) for name, text in zip(file_names, texts, strict=True)]
 
 
 def _revision(pair: Sequence[TargetFile]) -> int:
@@ -309,6 +325,7 @@ def _feeds(
     lists: Change,
     now: datetime.datetime,
 ) -> Iterator[File]:
+    """Yield a channel's Atom feed, CSAF feed and CSAF provider metadata, if it has any entries."""
     entries = {
         each["id"]: csaf.FeedEntry(
             each["id"],
@@ -326,7 +343,8 @@ def _feeds(
             for file in lists.files.values()
             if _version(file) == offer.version and (assessment := _assessment(store, file))
         }
-        releases += [(offer, flavors)] if flavors else []
+        if flavors:
+            releases.append((offer, flavors))
     if releases or channel.withdrawn:
         yield File(names.ATOM, atom.render(brand, channel.name, releases, now, channel.withdrawn))
         yield File(names.CSAF_FEED, _encode(csaf.feed(brand, channel.name, newest_first, now)))

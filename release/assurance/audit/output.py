@@ -1,4 +1,9 @@
-"""Present audits as text and as JSON, grouped by source package."""
+"""Present audits as text and as JSON, grouped by source package.
+
+A `Report` is about one flavor of a release. Each `Finding` in it is the status of one vulnerability
+in one source package. Its `basis` says what that status rests on. A status `applies` if the release
+is or may be vulnerable. The `Threshold` decides which findings fail the audit.
+"""
 
 from __future__ import annotations
 
@@ -103,7 +108,7 @@ def as_text(result: Result, *, everything: bool, detailed: bool = False) -> Iter
         yield printable(f"{audit.title}{channels}, {variant.title}: {_summary(report)}")
         if everything or detailed:
             for findings in _by_source(report.findings):
-                yield from _source_lines(findings, True, detailed)
+                yield from _source_lines(findings, everything=True, with_fixed=detailed)
         else:
             yield from _short_lines(report, result.threshold)
         for gap in report.gaps:
@@ -123,7 +128,7 @@ def _short_lines(report: Report, threshold: Threshold) -> Iterator[str]:
         if each.severity is not Severity.UNIMPORTANT or threshold.counts(each)
     ]
     for findings in _by_source(listed):
-        yield from _source_lines(findings, False, False)
+        yield from _source_lines(findings, everything=False, with_fixed=False)
     if unlisted := {each.id for each in applying} - {each.id for each in listed}:
         yield f"  Not listed: {len(unlisted):,} that Debian rates as unimportant."
     yield from _exclusions(report)
@@ -162,11 +167,14 @@ def _binaries(findings: Sequence[Finding]) -> list[Binary]:
     return sorted({binary for own in {each.binaries for each in findings} for binary in own})
 
 
-def _source_lines(findings: Sequence[Finding], everything: bool, fixed: bool) -> Iterator[str]:
+def _source_lines(
+    findings: Sequence[Finding], *, everything: bool, with_fixed: bool
+) -> Iterator[str]:
+    """Yield the heading and the rows of one source package. `everything` is as in `as_text`."""
     shown = [
         each
         for each in findings
-        if each.status.applies or (everything and (fixed or each.status is not Status.FIXED))
+        if each.status.applies or (everything and (with_fixed or each.status is not Status.FIXED))
     ]
     if not shown:
         return
@@ -196,6 +204,7 @@ def _source_lines(findings: Sequence[Finding], everything: bool, fixed: bool) ->
 
 
 def _urgency(finding: Finding) -> tuple[int, bool, float, str]:
+    """Return the sort key of a finding. An unrated one ranks between high and medium."""
     is_unrated = finding.severity is Severity.UNRATED
     rank = Severity.MEDIUM.rank + 0.5 if is_unrated else finding.severity.rank
     return list(Status).index(finding.status), finding.accepted, -rank, finding.id
@@ -214,6 +223,7 @@ def _state(finding: Finding) -> str:
 
 
 def _exclusions(report: Report) -> Iterator[str]:
+    """Yield how many vulnerabilities do not affect the release, for each reason."""
     applying = {each.id for each in report.findings if each.status.applies}
     excluded = {
         each.id: each.basis

@@ -1,4 +1,8 @@
-"""Verify and count the rebuilder statements about a release."""
+"""Verify and count the rebuilder statements about a release.
+
+A *rebuilder* builds a release from its sources, and signs a `Report` of the artifacts that it has
+reproduced and of those that came out different. The latter is a *dispute*.
+"""
 
 from __future__ import annotations
 
@@ -55,40 +59,42 @@ def tally(manifest: Manifest, bundles: Iterable[tuple[str, bytes]], rebuilders: 
     signers: dict[str, set[str]] = {}
     different: dict[str, set[str]] = {}
     reports: dict[str, list[Report]] = {}
-    passed_over = []
-    strangers = 0
+    rejected = []
+    untrusted = 0
     published = {each.name: each.sha256 for each in manifest.artifacts}
     for name, data in bundles:
         try:
             signer, report = read(data, name, rebuilders)
         except UnknownSignerError:
-            strangers += 1
+            untrusted += 1
             continue
         except StrakeError as error:
-            passed_over.append(error.message)
+            rejected.append(error.message)
             continue
         if report.release != manifest.digest or report.published != published:
-            passed_over.append(
-                f"{name}: is about a different release with version {manifest.version}"
-            )
+            rejected.append(f"{name}: is about a different release with version {manifest.version}")
             continue
         reports.setdefault(signer, []).append(report)
     now = datetime.datetime.now(datetime.UTC)
-    for signer, own in reports.items():
-        report = max(own, key=_precedence)
-        if report.is_ahead_of(now) and any(stated.different for stated in own):
-            passed_over.append(
+    for signer, own_reports in reports.items():
+        report = max(own_reports, key=_precedence)
+        if report.is_ahead_of(now) and any(stated.different for stated in own_reports):
+            rejected.append(
                 f"a statement of key {signer[:12]}… is dated in the future, so it ends no dispute"
             )
             report = max(
-                (stated for stated in own if stated.different or not stated.is_ahead_of(now)),
+                (
+                    stated
+                    for stated in own_reports
+                    if stated.different or not stated.is_ahead_of(now)
+                ),
                 key=_precedence,
             )
         for artifact in report.reproduced:
             signers.setdefault(artifact, set()).add(signer)
         for artifact in report.different:
             different.setdefault(artifact, set()).add(signer)
-    return Tally(_frozen(signers), _frozen(different), strangers, tuple(passed_over))
+    return Tally(_frozen(signers), _frozen(different), untrusted, tuple(rejected))
 
 
 def read(data: bytes, where: str, rebuilders: Verifier) -> tuple[str, Report]:

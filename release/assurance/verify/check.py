@@ -1,4 +1,9 @@
-"""Verify the manifest, signatures, statements and file contents of published releases."""
+"""Verify the manifest, signatures, statements and file contents of published releases.
+
+A release counts once for each channel that offers it. What is wrong with its files is collected as
+`Problem`s, so that one run reports all of them. *Supplements* are signed files beside the releases,
+such as advisories. An *export* is a copy of a repository that may leave releases or files out.
+"""
 
 from __future__ import annotations
 
@@ -128,7 +133,17 @@ class _Signers:
 
 @dataclass(slots=True)
 class _Release:
-    """The mutable state of a release during verification."""
+    """A release during verification. Each check adds what it finds.
+
+    Attributes:
+        targets: its files in the TUF metadata, by name.
+        differences: the deltas that lead to it.
+        pruned: the files that retention has removed. `left_out` are those that an export lacks.
+        signed: the files whose signature has been verified.
+        predicate_types: for each file, the types of the verified in-toto statements about it.
+        rebuilds: the name and content of each rebuilder statement.
+        audit: its test results.
+    """
 
     channel: str
     version: Version
@@ -299,10 +314,10 @@ def _outdated_copy(directory: Path, target: Target) -> str | None:
     return None
 
 
-def _signers(session: Session, scratch: Path, others: tuple[bytes, ...]) -> _Signers:
+def _signers(session: Session, scratch: Path, extra_rebuilders: tuple[bytes, ...]) -> _Signers:
     """Build the verifiers from the keys in the top-level targets and extra rebuilder keys."""
     artifacts = published_signers(session, scratch)
-    rebuilders, qualifiers = list(others), []
+    rebuilders, qualifiers = list(extra_rebuilders), []
     for path in session.targets.targets:
         target = session.find(path)
         if target is None or not path.startswith(f"{KEYS}/"):
@@ -396,6 +411,10 @@ def _compare(release: _Release, offer: Offer) -> None:
 def _check_bundle(
     session: Session, release: _Release, name: str, digests: dict[str, str], signers: Verifier
 ) -> None:
+    """Verify one Sigstore bundle, and record in `release` what it signs or states.
+
+    A rebuilder's statement may have an unknown signer. `_count_rebuilds` judges those.
+    """
     target = release.targets[name]
     if target.size > MAX_BUNDLE_BYTES:
         raise TrustError(f"{name} exceeds the size limit for a bundle")
@@ -471,21 +490,23 @@ def _read_all(
         if len(jobs[key]) > 1:
             on_bytes(target.size)
 
-    def read(users: list[tuple[_Release, Target]]) -> None:
+    def read(copies: list[tuple[_Release, Target]]) -> None:
         try:
-            _read_one(session, directory, users[0][1], on_bytes)
+            _read_one(session, directory, copies[0][1], on_bytes)
         except StrakeError as error:
-            for release, target in users:
+            for release, target in copies:
                 release.fail(target.path.rpartition("/")[2], error.message)
             return
-        for release, target in users[1:] if location.startswith(("http://", "https://")) else ():
+        if not location.startswith(("http://", "https://")):
+            return
+        for release, target in copies[1:]:
             try:
                 with suppress(RangeNotSupportedError):
                     list(session.part(target, target.size - 1, 1) if target.size else ())
             except StrakeError as error:
                 release.fail(target.path.rpartition("/")[2], error.message)
 
-    ordered = sorted(jobs.values(), key=lambda users: -users[0][1].size)
+    ordered = sorted(jobs.values(), key=lambda copies: -copies[0][1].size)
     with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
         for _ in pool.map(read, ordered):
             pass

@@ -90,6 +90,7 @@ def _site(directory: Path, verification: Verification, settings: PageSettings, u
 
 
 def _compared(site: Site, intact: Iterator[Entry]) -> Iterator[str]:
+    """Yield the path of the page that compares each intact release with an intact predecessor."""
     for entry in intact:
         old = site.before(entry)
         if old and not old.problems:
@@ -121,6 +122,7 @@ def _with_report(entry: Entry, release: ReleaseReport) -> Entry:
 
 
 def _rebuilds(release: ReleaseReport, found: Tally) -> str:
+    """Return the sentence about a release's independent rebuilds, or "" if there are none."""
     if not (found.signers or found.mismatched or found.untrusted):
         return ""
     least = min((found.count(file.name) for file in release.files), default=0)

@@ -157,7 +157,10 @@ def _advisories(targets: Path, entry: Entry, supplements: Supplements) -> Iterat
 
 @functools.lru_cache(maxsize=128)
 def _assessment(path: Path) -> Assessment:
-    """Read a list whose file name starts with its digest. The pages do not need what it clears."""
+    """Read a list of vulnerabilities, and check it against the digest that its name starts with.
+
+    The IDs that do not apply (`cleared`) are dropped, because no page shows them.
+    """
     data = path.read_bytes()
     if not path.name.startswith(hashlib.sha256(data).hexdigest()):
         raise ReleaseError(f"{path} does not match its signed digest")

@@ -84,24 +84,29 @@ def write(
     """
     channels = tuple(filter(None, map(state.channel, recommended_first(state.channel_names()))))
     listed = _supplements(state)
-    inputs = dict(_archived_inputs(state, channels, listed, (theme, formats)))
+    input_digests = dict(_archived_inputs(state, channels, listed, (theme, formats)))
     record = store.directory / _RENDERED
-    rendered = set(
-        record.read_text(errors="replace").split() if inputs and record.is_file() else ()
+    rendered_digests = set(
+        record.read_text(errors="replace").split() if input_digests and record.is_file() else ()
     )
     settled = {
-        path for path in inputs if inputs[path] in rendered and (store.directory / path).exists()
+        path
+        for path in input_digests
+        if input_digests[path] in rendered_digests and (store.directory / path).exists()
     }
     releases = {c.name: tuple(_entries(store, state, c, listed, settled)) for c in channels}
     pairs = dict(_pairs(releases))
-    existing = {path for path in pairs if (store.directory / path).exists()}
+    existing_comparisons = {path for path in pairs if (store.directory / path).exists()}
     pages = {}
     for path, (before, after) in pairs.items():
-        if path not in existing and after in releases[after.channel][:MAX_RECENT_RELEASES]:
+        if (
+            path not in existing_comparisons
+            and after in releases[after.channel][:MAX_RECENT_RELEASES]
+        ):
             found = compare_releases(store.targets, before, after, read)
             if found is not None:
                 pages[path] = comparison(theme, before, after, found)
-    comparison_paths = frozenset(existing | pages.keys())
+    comparison_paths = frozenset(existing_comparisons | pages.keys())
     status = _signature_status(state)
     site = Site(theme, formats, channels, releases, status, "", comparison_paths, feeds(listed))
     _link_advisories(store, state, listed)
@@ -110,7 +115,7 @@ def write(
         if (path := release_path(entry.channel, entry.version)) not in settled:
             pages[path] = release(site, entry)
         if entry.problems:
-            inputs.pop(path, None)
+            input_digests.pop(path, None)  # A page that shows a problem never becomes settled.
     newest = site.newest
     old = site.before(newest) if newest else None
     changes = compare_releases(store.targets, old, newest) if old and newest else None
@@ -119,30 +124,33 @@ def write(
         _write_page(store, store.directory / path, text)
     for file in _generated_pages(store.directory, pages.keys() | comparison_paths | settled):
         file.unlink()
-    if set(inputs.values()) != rendered:
-        store.replace(record, "\n".join(inputs.values()).encode())
+    if set(input_digests.values()) != rendered_digests:
+        store.replace(record, "\n".join(input_digests.values()).encode())
 
 
 def _archived_inputs(
     state: State, channels: Sequence[Channel], listed: Supplements, style: object
 ) -> Iterator[tuple[str, str]]:
     """Yield the page and a digest of its inputs, for the releases that no other page shows."""
-    about: dict[object, list[str]] = {}
+    supplements_by_version: dict[object, list[str]] = {}
     for supplement in listed.values():
-        about.setdefault(supplement.fields.get("version"), []).append(supplement.location)
-    shared = hashlib.sha256(repr(style).encode()).hexdigest()
+        supplements_by_version.setdefault(supplement.fields.get("version"), []).append(
+            supplement.location
+        )
+    style_digest = hashlib.sha256(repr(style).encode()).hexdigest()
     for channel in channels:
+        # The number of paused releases before the newest one on offer.
         paused = next((n for n, offer in enumerate(channel.offers) if offer.rollout), 0)
         archived = channel.offers[paused + MAX_RECENT_RELEASES + 1 :]
         for offer, previous in pairwise(archived):
             role = state.roles[release_role(channel.name, offer.version)].signed
             parts = (
-                shared,
+                style_digest,
                 channel.name,
                 offer,
                 previous.version,
                 role.version,
-                sorted(about.get(str(offer.version), ())),
+                sorted(supplements_by_version.get(str(offer.version), ())),
             )
             yield (
                 release_path(channel.name, offer.version),
@@ -177,6 +185,7 @@ def _link_advisories(store: Store, state: State, listed: Supplements) -> None:
 
 
 def _write_security_txt(store: Store, site: Site, now: datetime.datetime) -> None:
+    """Write or remove security.txt (RFC 9116), unless the owner has put their own there."""
     path, theme = store.directory / security_txt.PATH, site.theme
     known = path.read_bytes() if path.exists() else None
     if known is not None and not known.startswith(security_txt.MARK.encode()):

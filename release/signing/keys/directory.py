@@ -265,15 +265,16 @@ class KeyDirectory:
         keys = self._public_keys(self._known(roots, all_targets))
         files = key_files(self.keyring, keys, self._trusted_root())
         complete = _complete(roots)
+        # The versions of targets that the newest fully signed root accepts.
         accepted = [
             each for each in all_targets if complete and _accepts(complete[-1].signed, each)
         ]
-        for each in accepted[-1:]:
-            require_channels(self.keyring.channels, each.signed)
-            _require_old_signers(each.signed, files, revoke, all_targets[-1].signed)
-        versions = len(complete) + 1, max((each.signed.version for each in accepted), default=0) + 1
-        root = make_root(self.keyring, keys, versions[0], now)
-        targets = make_targets(self.keyring, keys, versions[1], now, files)
+        if accepted:
+            require_channels(self.keyring.channels, accepted[-1].signed)
+            _require_old_signers(accepted[-1].signed, files, revoke, all_targets[-1].signed)
+        targets_version = max((each.signed.version for each in accepted), default=0) + 1
+        root = make_root(self.keyring, keys, len(complete) + 1, now)
+        targets = make_targets(self.keyring, keys, targets_version, now, files)
         if "root" in renew or not (roots and same_content(root, roots[-1])):
             roots.append(root)
             self._save(root)
@@ -437,7 +438,11 @@ class KeyDirectory:
 def _require_old_signers(
     signed: Targets, kept: Collection[str], revoke: Collection[str], drafted: Targets
 ) -> None:
-    """Refuse to drop a key unasked whose signatures stay in the repository."""
+    """Refuse to drop a key whose signatures stay in the repository, unless `revoke` names it.
+
+    `signed` is the targets metadata in force, and `drafted` the newest version, signed or not.
+    `kept` are the names of the key files that the next version will list.
+    """
     for path, file in signed.targets.items():
         name = key_usage(file).get("name")
         is_dropped = path in drafted.targets and path.rpartition("/")[2] not in kept

@@ -8,6 +8,10 @@ have a lock for each architecture.
   an update that names or requires it is refused.
 - No package goes back to an older version.
 - A *product*, which is a brand in a repository of its own, cannot change the base's lock.
+
+A lock puts each package into *sets* by its use, such as `image` for the root file system or
+`kbuild` for compiling the kernel. A `Catalogue` reads the mirror's indices. The *archive* is the
+release repository's copy of the packages that cuts have used.
 """
 
 from __future__ import annotations
@@ -111,30 +115,25 @@ def plan(
         if (scope := _Scope.of(root, brands, name, catalogue)).is_used or not frozen_base
     ]
     names = _with_sources(only, scopes)
-    current = {entry.package: entry for entry in holds if not entry.expired}
-    known = (
-        {name for scope in scopes for state in scope.states for name in state} if current else set()
-    )
-    for name in sorted(known.intersection(current)):
-        current = dict.fromkeys(sorted(_with_sources([name], scopes)), current[name]) | current
+    current_holds = _holds_by_name(holds, scopes)
     kept_back: list[str] = []
     changed: list[Relocked] = []
     required: dict[str, str] = {}
     for scope in scopes:
-        named, more = _select(names, scope, built, frozen_base=frozen_base)
-        required = (more if scope.is_used else {}) | required
+        named, also_required = _select(names, scope, built, frozen_base=frozen_base)
+        required = (also_required if scope.is_used else {}) | required
         # What had to move on this architecture moves on the next too.
         shipped = {each.name for each in scope.base.packages if sources.shipped_sets(each)}
-        names |= _with_sources(shipped.intersection(more), [scope])
-        kept = _kept_back(current, scope, built)
+        names |= _with_sources(shipped.intersection(also_required), [scope])
+        kept = _kept_back(current_holds, scope, built)
         if only:
-            _refuse_held(kept, {*named, *more})
-            keeps = _all_but({*named, *more})
+            _refuse_held(kept, {*named, *also_required})
+            stays = _all_but({*named, *also_required})
         else:
-            keeps = kept.__contains__
+            stays = kept.__contains__
             kept_back += (str(entry) for entry in kept.values() if entry.update and scope.is_used)
         _require_available(kept, scope)
-        relocked = _relock(root, scope, keeps, frozen_base=frozen_base)
+        relocked = _relock(root, scope, stays, frozen_base=frozen_base)
         _refuse_removed(kept, relocked)
         changed += relocked
     for each in changed:
@@ -157,6 +156,19 @@ class _KeptPackage:
         )
 
 
+def _holds_by_name(
+    holds: Sequence[PackageHold], scopes: Sequence[_Scope]
+) -> dict[str, PackageHold]:
+    """Return the holds in force. One on a binary package is also listed under its source."""
+    by_name = {entry.package: entry for entry in holds if not entry.expired}
+    if not by_name:
+        return {}
+    locked = {name for scope in scopes for state in scope.states for name in state}
+    for name in sorted(locked.intersection(by_name)):
+        by_name = dict.fromkeys(sorted(_with_sources([name], scopes)), by_name[name]) | by_name
+    return by_name
+
+
 def _all_but(names: Collection[str]) -> Callable[[str], bool]:
     return lambda name: name not in names
 
@@ -164,10 +176,11 @@ def _all_but(names: Collection[str]) -> Callable[[str], bool]:
 def _kept_back(
     holds: Mapping[str, PackageHold], scope: _Scope, built: Brand
 ) -> dict[str, _KeptPackage]:
+    """Return the packages of one architecture that the holds keep at their version."""
     if not holds:
         return {}
     newest = functools.cache(scope.catalogue.newest)
-    gone = {} if scope.is_used else _lost_extras(scope, (), built)
+    gone = {} if scope.is_used else _unavailable_unused(scope, (), built)
     found = {}
     for state in scope.states:
         for name, cause in hold.kept_back(holds, state, newest).items():
@@ -180,6 +193,7 @@ def _kept_back(
 
 
 def _require_available(kept: Mapping[str, _KeptPackage], scope: _Scope) -> None:
+    """Raise BumpError if a held package can no longer be downloaded."""
     needed = [
         *(package for _, lock in scope.own for package in lock.packages),
         *scope.base.subset("image"),
@@ -215,7 +229,14 @@ def _refuse_held(kept: Mapping[str, _KeptPackage], moving: Collection[str]) -> N
 
 @dataclass(frozen=True)
 class _Scope:
-    """The locks of one architecture: that of the base, and those of the brands with packages."""
+    """The locks of one architecture: that of the base, and those of the brands with packages.
+
+    Attributes:
+        is_used: whether a brand is built for the architecture. x86-64 always counts.
+        own: each brand that adds packages, with its lock.
+        origin: the catalogue from which that of the architecture is derived.
+        with_modules: the brands that have a further lock, for building kernel modules.
+    """
 
     architecture: str
     is_used: bool
@@ -245,7 +266,10 @@ class _Scope:
 
     @functools.cached_property
     def states(self) -> list[dict[str, Stanza]]:
-        """The control fields of the base's packages, and then of each brand's image and modules."""
+        """For each group of packages that is installed together, the control fields by name.
+
+        The base comes first, then each brand's image, and then each brand's tools for modules.
+        """
         images = ((*self.base.subset("image"), *lock.packages) for _, lock in self.own)
         modules = ((*self.module_tools, *module_lock.load(e).packages) for e in self.with_modules)
         return list(map(self.catalogue.assumed_controls, (self.base.packages, *images, *modules)))
@@ -260,16 +284,23 @@ def _relock(
     def held(packages: Iterable[LockedPackage]) -> list[LockedPackage]:
         return [p for p in packages if keeps(p.name)]
 
-    new = base
+    new_base = base
     if not frozen_base:
         listed = package_list.load(commands.package_list_path(root), architecture)
-        new = commands.resolve_lock(listed, catalogue, held(base.packages)).with_set_dates(base)
+        new_base = commands.resolve_lock(listed, catalogue, held(base.packages)).with_set_dates(
+            base
+        )
     found = [
-        Relocked(commands.lock_path(root, architecture), base, new, architecture, scope.is_used)
+        Relocked(
+            commands.lock_path(root, architecture), base, new_base, architecture, scope.is_used
+        )
     ]
-    new = new if found[0].is_changed else base
+    if not found[0].is_changed:
+        new_base = base  # It will not be written, so the brands are resolved against the old lock.
     for brand, before in scope.own:
-        resolved = resolution.resolve_packages(root, brand, new, catalogue, held(before.packages))
+        resolved = resolution.resolve_packages(
+            root, brand, new_base, catalogue, held(before.packages)
+        )
         path = brand_packages.lock_path(brand, architecture)
         found.append(
             Relocked(
@@ -278,7 +309,7 @@ def _relock(
         )
     for brand in scope.with_modules:
         before = module_lock.load(brand)
-        after = module_lock.resolve(root, brand, new, catalogue, held(before.packages))
+        after = module_lock.resolve(root, brand, new_base, catalogue, held(before.packages))
         found.append(Relocked(brand.directory / module_lock.FILE, before, after))
     return [each for each in found if each.is_changed]
 
@@ -294,7 +325,7 @@ def write(relocked: Relocked, catalogue: Catalogue) -> source_lock.Gaps:
 
 
 def record_installations(root: Path, store: Path, relocked: Sequence[Relocked]) -> list[str]:
-    """Install the written locks of each brand on trial. Return notes. Raises StrakeError."""
+    """Test-install the written locks of each brand. Return notes. Raises StrakeError."""
     notes = []
     for brand in {lock.brand.id: lock.brand for lock in relocked if lock.brand}.values():
         names = brand_packages.debian_architectures(brand)
@@ -328,7 +359,7 @@ def _select(
     states = scope.states[1:] if frozen_base else scope.states
     matches = (hold.selected(name, state, newest) for name in only for state in scope.states)
     named = {name for found in matches for name in found or ()}
-    required = {} if frozen_base else _lost_extras(scope, named, built)
+    required = {} if frozen_base else _unavailable_unused(scope, named, built)
     while more := {
         name: reason
         for state in states
@@ -338,6 +369,7 @@ def _select(
     if frozen_base:
         of_base = {each.name for each in (*base.subset("image"), *scope.module_tools)}
         added = {name for state in states for name in state} - of_base
+        # If none of the named packages is the product's own, all of them belong to the base.
         if fixed := sorted(of_base & {*named, *required} if named & added else named):
             raise BumpError(
                 f"a product cannot update {', '.join(fixed)}",
@@ -347,10 +379,11 @@ def _select(
     return named, required
 
 
-def _lost_extras(scope: _Scope, named: Collection[str], built: Brand) -> dict[str, str]:
-    """Return the packages that cannot be kept, and that no release of `built` is made from.
+def _unavailable_unused(scope: _Scope, named: Collection[str], built: Brand) -> dict[str, str]:
+    """Return the packages that are no longer available, and that `built` does not use.
 
-    They should not stand in the way of a fix.
+    They are updated unasked, so that they do not stand in the way of a fix. Each comes with the
+    reason for the report.
     """
     is_used = scope.architecture in brand_packages.debian_architectures(built)
     optional = set(_OPTIONAL_SETS)

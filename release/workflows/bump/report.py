@@ -1,4 +1,8 @@
-"""What an update changes, for the terminal, the commit message and JSON."""
+"""What an update changes, for the terminal, the commit message and JSON.
+
+A lock puts each package into *sets* by its use, such as `image` or `kbuild`. A *hold* is a brand's
+decision to keep a package at its version.
+"""
 
 from __future__ import annotations
 
@@ -147,6 +151,7 @@ def changes(plan: Plan, catalogue: Catalogue) -> tuple[PackageChange, ...]:
 
 
 def _differ(was: LockedPackage | None, now: LockedPackage | None) -> bool:
+    """Return whether a package is added, removed, replaced, or in a set that it was not in."""
     return not (was and now and was.sha256 == now.sha256 and set(now.sets) <= set(was.sets))
 
 
@@ -262,6 +267,7 @@ def _diffs(package: str, old: Mapping[str, str], new: Mapping[str, str]) -> dict
 
 
 def _is_update(change: PackageChange) -> bool:
+    """Return whether a package's file has changed, as opposed to only joining a set."""
     return bool(change.before and change.after) and (
         change.before != change.after or not change.new_in
     )

@@ -1,4 +1,12 @@
-"""The sequence of steps that updates the packages."""
+"""The sequence of steps that updates the packages.
+
+All work happens in a scratch clone: resolve the locks, report the changes, build and check. Only
+then are the changed files copied into the user's tree and committed.
+
+`reviews.FILE` is os/rootfs/maintainer-scripts.toml, which records the review of each package's
+maintainer scripts. It is the one file that may have uncommitted edits, and they become part of the
+update. A *hold* keeps a package at its version. A *product* is a brand in a repository of its own.
+"""
 
 from __future__ import annotations
 
@@ -103,7 +111,7 @@ def bump(request: Request, effects: SideEffects) -> Result:
                 "commit or remove them; the update is built and checked on top of a commit",
             )
         shutil.rmtree(scratch, ignore_errors=True)
-        keep = False
+        keep_scratch = False
         try:
             clone = _check_out(tree, head, scratch)
             if (reviewed := _read(tree.root / reviews.FILE)) is not None:
@@ -114,13 +122,13 @@ def bump(request: Request, effects: SideEffects) -> Result:
             try:
                 effects.check(clone.root, load_brand(clone.root / BRANDS / request.brand))
             except StrakeError:
-                keep = True
+                keep_scratch = True
                 effects.log(f"your tree is unchanged; the update that failed is in {scratch}")
                 raise
             _commit(tree, clone, head, reviewed, found)
             return Result(found, tree.head())
         finally:
-            if not keep:
+            if not keep_scratch:
                 shutil.rmtree(scratch, ignore_errors=True)
 
 
@@ -137,8 +145,8 @@ def _check_out(tree: WorkTree, commit: str, target: Path) -> WorkTree:
 
 def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) -> Report:
     """Write the new locks in the clone, and return the report."""
-    everyone = sorted(path.parent.name for path in (clone.root / BRANDS).glob("*/brand.toml"))
-    names = [request.brand] if request.frozen_base else everyone
+    all_brands = sorted(path.parent.name for path in (clone.root / BRANDS).glob("*/brand.toml"))
+    names = [request.brand] if request.frozen_base else all_brands
     brands = [load_brand(clone.root / BRANDS / name) for name in names]
     all_holds = holds.load(brand.directory for brand in brands)
     hold_check = HoldCheck(request.root, effects.log, request.product, request.brand)
@@ -162,9 +170,11 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
             effects.show(unchanged)
         return unchanged
     changes = report.changes(plan, catalogue)
-    gaps = [(each.is_used, relock.write(each, catalogue)) for each in plan.locks]
+    source_gaps = [(each.is_used, relock.write(each, catalogue)) for each in plan.locks]
     hold_check.require_met(clone.root)
-    warnings = dict.fromkeys(line for is_used, each in gaps if is_used for line in each.lines())
+    warnings = dict.fromkeys(
+        line for is_used, each in source_gaps if is_used for line in each.lines()
+    )
     notes = relock.record_installations(clone.root, request.store, plan.locks)
     warnings |= dict.fromkeys((*databases.major_versions(changes), *notes))
     found = effects.complete(Report(changes, tuple(warnings), all_holds, plan.kept_back))
@@ -178,6 +188,8 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
 
 
 def _update_reviews(root: Path, found: Report, catalogue: Catalogue) -> None:
+    """Bring `reviews.FILE` in step with the base's new locks."""
+
     def has_scripts(package: LockedPackage) -> bool:
         paths = fetch.ensure([package], catalogue.store, choice=catalogue.downloads)
         return bool(Deb(paths[package.name]).scripts())
@@ -192,7 +204,10 @@ def _update_reviews(root: Path, found: Report, catalogue: Catalogue) -> None:
 def _commit(
     tree: WorkTree, clone: WorkTree, head: str, reviewed: bytes | None, found: Report
 ) -> None:
-    """Copy the clone's changes into the tree and commit them, or else undo that."""
+    """Copy the clone's changes into the tree and commit them, or else undo that.
+
+    `head` and `reviewed` are the tree's commit and the content of `reviews.FILE` at the start.
+    """
     paths = [Path(name) for name in clone.uncommitted()]
     edited = {Path(name) for name in tree.uncommitted()} - {reviews.FILE}
     if _read(tree.root / reviews.FILE) != reviewed:

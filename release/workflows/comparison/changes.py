@@ -2,6 +2,9 @@
 
 For example, stable offers 400.0.0 to all machines and 403.0.0 to a tenth of them, and has withdrawn
 404.0.0. Its notes about 406.0.0 start at 400.0.0, whichever releases alpha has had in between.
+
+The `Guard` reads published releases and the git checkout. `Contents` has a release's commit, its
+packages for each part (image, extension or toolbox), and its vulnerabilities for each flavor.
 """
 
 from __future__ import annotations

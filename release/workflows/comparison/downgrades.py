@@ -1,4 +1,8 @@
-"""Find from the package locks, without a build, which packages a cut would take back."""
+"""Find from the package locks, without a build, which packages a cut would take back.
+
+This lets a cut fail before its long build. A `Loss` is something that a channel's machines have and
+the new release lacks. The `Guard` has the repository's files and the git checkout.
+"""
 
 from __future__ import annotations
 
@@ -48,6 +52,7 @@ def in_locks(
 
 
 def _locked(guard: Guard, brand: Brand, version: Version, commit: str) -> Contents:
+    """Return the packages that a commit's locks ship in a brand's release, by architecture."""
     checkout = guard.checkout
     packages = {}
     for architecture in debian_architectures(brand):

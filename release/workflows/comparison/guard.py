@@ -148,24 +148,7 @@ class Guard:
 
     def lacking(self, state: State) -> Iterator[Lack]:
         """Yield what each channel's current release lacks of an older line's."""
-        channels = filter(None, map(state.channel, state.channel_names()))
-        current = [(channel, channel.current) for channel in channels if channel.current]
-        current.sort(key=lambda each: _age(each[0].name, each[1]))
-        pairs = list(combinations(current, 2))
-        for (line, newest), (other, _) in combinations(current, 2):
-            build = newest.version.build  # A line also needs the hotfixes of its own BUILD.
-            hotfixes = [o for o in other.offers if o.version.build == build and o.version.branch]
-            if line.name not in CHANNELS and hotfixes:
-                pairs.append(((other, hotfixes[0]), (line, newest)))
-        for channel, newest in current:  # Behind a partial rollout, machines still get hotfixes.
-            for offer in replaced(channel, newest.version):
-                if offer.version.branch and (newest.rollout < 100 or offer.since > newest.since):
-                    pairs += (
-                        ((channel, offer), pair)
-                        for pair in current
-                        if pair[1].version.build > offer.version.build
-                    )
-        for (older, old), (newer, new) in pairs:
+        for (older, old), (newer, new) in _pairs_to_compare(state):
             if old.version == new.version or old.version.build > new.version.build:
                 continue
             try:
@@ -178,6 +161,7 @@ class Guard:
     def _compare(
         self, state: State, channel: Channel, offer: Offer, new: Contents
     ) -> list[Regression]:
+        """Return the commits, packages and fixes of a published release that `new` lacks."""
         try:
             old = self.published(state, channel.name, offer)
         except DamagedError as error:
@@ -187,11 +171,13 @@ class Guard:
             contents.assessments(self.store, state, channel.name, version)
             for version in (_earlier(channel, old.version) if new.assessments else ())
         )
-        named = {name for each in packages for name in each.fixes}
-        again = [each for each in reopened(earlier, old, new) if each.name not in named]
+        already_reported = {name for each in packages for name in each.fixes}
+        open_again = [
+            each for each in reopened(earlier, old, new) if each.name not in already_reported
+        ]
         if (old.commit, new.commit) not in self._commits:
             self._commits[old.commit, new.commit] = self._missing_commits(old, new)
-        return [*self._commits[old.commit, new.commit], *packages, *again]
+        return [*self._commits[old.commit, new.commit], *packages, *open_again]
 
     def _withdrawn_losses(self, state: State, channel: Channel, new: Contents) -> Iterator[Loss]:
         """Yield the losses from the withdrawn releases that machines may still run.
@@ -241,6 +227,7 @@ class Guard:
             return [*missing, _unknown(version, error.message)]
 
     def _as_locked(self, release: Contents) -> Contents:
+        """Return a release with the packages of its commit's locks, for want of its own files."""
         locked = archive.locked_at(self.checkout.built, release.commit, self.checkout.brand)
         by_set: dict[str, dict[str, contents.Package]] = {}
         for package in locked:
@@ -307,14 +294,39 @@ def withdrawn_predecessors(channel: Channel, version: Version) -> Iterator[Versi
     """Yield the withdrawn releases whose machines have `version` as their next release."""
     own = channel.offer(version)
     for gone in channel.withdrawn:
-        is_last = not any(
+        is_not_superseded = not any(
             gone.version < offer.version < version
             and (offer.rollout == 100 or offer.since > gone.when)
             for offer in channel.offers
         )
         was_compared = own is not None and (gone.when < own.since or not gone.version.branch)
-        if gone.version < version and is_last and not was_compared:
+        if gone.version < version and is_not_superseded and not was_compared:
             yield gone.version
+
+
+def _pairs_to_compare(state: State) -> list[tuple[tuple[Channel, Offer], tuple[Channel, Offer]]]:
+    """Return pairs of releases, with their channels, where the second needs the first's fixes.
+
+    A version's `branch` is 0 for a release that was cut into alpha, and otherwise marks a hotfix.
+    """
+    channels = filter(None, map(state.channel, state.channel_names()))
+    current = [(channel, channel.current) for channel in channels if channel.current]
+    current.sort(key=lambda each: _age(each[0].name, each[1]))
+    pairs = list(combinations(current, 2))
+    for (line, newest), (other, _) in combinations(current, 2):
+        build = newest.version.build  # A line also needs the hotfixes of its own BUILD.
+        hotfixes = [o for o in other.offers if o.version.build == build and o.version.branch]
+        if line.name not in CHANNELS and hotfixes:
+            pairs.append(((other, hotfixes[0]), (line, newest)))
+    for channel, newest in current:  # Behind a partial rollout, machines still get hotfixes.
+        for offer in replaced(channel, newest.version):
+            if offer.version.branch and (newest.rollout < 100 or offer.since > newest.since):
+                pairs += (
+                    ((channel, offer), pair)
+                    for pair in current
+                    if pair[1].version.build > offer.version.build
+                )
+    return pairs
 
 
 def _earlier(channel: Channel, version: Version) -> list[Version]:

@@ -1,4 +1,14 @@
-"""The sequence of steps that cuts a release, and the preconditions that are checked first."""
+"""The sequence of steps that cuts a release, and the preconditions that are checked first.
+
+`cut` checks the tree and the keys, chooses and commits the version, and signs for Secure Boot.
+`_build_and_publish` then builds, stages, checks, qualifies, signs and publishes.
+
+A channel's *gate* is the tests that it requires, and to *qualify* a release is to run them. The
+channel's rules are asked before the build, after staging and after those tests, so that a refusal
+comes as early as possible. Only their answer inside the final transaction is binding. A *loss* is
+something that the channel's machines have and the release lacks, and a *hold* keeps a package at a
+version.
+"""
 
 from __future__ import annotations
 
@@ -159,15 +169,15 @@ def cut(request: Request, effects: SideEffects) -> Result:
             require_trusted_signer(request.repository.keys, signer)
         effects.restore()
         line = versions.line_of(request.channel)
-        new_version = _commit_version(tree, version, line, effects.detail)
-        if not new_version and not any(release_notes.cuts(tree, request.brand)):
+        is_new_version = _commit_version(tree, version, line, effects.detail)
+        if not is_new_version and not any(release_notes.cuts(tree, request.brand)):
             tree.commit(release_notes.first_cut_subject(request.brand))
         try:
             if request.brand.keys.key_uri:
-                _sign_for_secure_boot(request, effects, tree, version, new_version)
+                _sign_for_secure_boot(request, effects, tree, version, is_new_version)
             return _build_and_publish(request, effects, tree, version, planned.record)
         except BaseException:
-            if new_version:
+            if is_new_version:
                 effects.log(f"keeping the commit for {version}: the next cut will reuse it")
             raise
 
@@ -185,10 +195,11 @@ def plan_cut(request: Request) -> tuple[Version, ApprovedChange]:
     holds.require_met()
     slot_size.require_fit(request.brand, repository.store, state)
     version = _choose_version(request, state)
+    # Nothing is built yet, so the rules get placeholders for the files, and no test results.
     kinds = (v.kind(kind) for v in request.brand.variants for kind in (Kind.SLOT, Kind.UKI))
     unbuilt = Manifest(version, tuple(Artifact(kind, "0" * 64, 0, kind) for kind in kinds))
-    early = contents.Contents(version, WorkTree(request.root).head())
-    losses = _losses(request, state, early)
+    commit_only = contents.Contents(version, WorkTree(request.root).head())
+    losses = _losses(request, state, commit_only)
     if state and request.guard:
         losses += tuple(
             downgrades.in_locks(request.guard, state, request.channel, request.brand, version)
@@ -229,6 +240,7 @@ def _preview(
 def _build_and_publish(
     request: Request, effects: SideEffects, tree: WorkTree, version: Version, gate: Record | None
 ) -> Result:
+    """Run the steps from the build on. `gate` is the planned record, if the channel has a gate."""
     started, commit = effects.clock(), tree.head()
     built = artifact_set(request.root, request.brand, version)
     effects.log(f"build {len(built.targets)} targets of {request.brand.pretty_name(version)}")
@@ -261,7 +273,9 @@ def _build_and_publish(
         hold_check(request).require_current()
         effects.push(commit)
         effects.detail(f"publish in {request.channel}")
-        release = Release(version, stage.files, stage.statements, True, manifest.digest)
+        release = Release(
+            version, stage.files, stage.statements, allow_hardlink=True, digest=manifest.digest
+        )
         moment = effects.clock()
         effects.on_total(sum(artifact.size for artifact in manifest.artifacts))
         delta_generator = (
@@ -385,7 +399,7 @@ def _commit_version(tree: WorkTree, version: Version, line: str, log: Log) -> bo
 
 
 def _sign_for_secure_boot(
-    request: Request, effects: SideEffects, tree: WorkTree, version: Version, new_version: bool
+    request: Request, effects: SideEffects, tree: WorkTree, version: Version, is_new_version: bool
 ) -> None:
     """Sign what the UKI's build lacks a signature for, and commit the signatures.
 
@@ -394,7 +408,7 @@ def _sign_for_secure_boot(
     """
     brand = request.brand
     # A new version always needs a signature, so open the key before building to fail early.
-    signer = request.boot_signing() if new_version else None
+    signer = request.boot_signing() if is_new_version else None
     built = artifact_set(request.root, brand, version)
     effects.detail(f"build the UKI of {brand.pretty_name(version)} to find what needs signing")
     has_iso = brand.formats is None or "iso" in brand.formats
@@ -406,17 +420,17 @@ def _sign_for_secure_boot(
         facts = (built.output(role, "uki.json", request.root) for role in roles)
         return tuple(dict.fromkeys(x for each in facts for x in secureboot.unsigned_payloads(each)))
 
-    digests = tuple(modules.unsigned(request.root, brand, effects.build).values())
-    payloads = () if digests else build_unsigned()
+    module_digests = tuple(modules.unsigned(request.root, brand, effects.build).values())
+    payloads = () if module_digests else build_unsigned()
     _require_clean_tree(tree)
-    if not payloads and not digests:
+    if not payloads and not module_digests:
         return
     file = BRANDS / brand.directory.name / signatures.SIGNATURES_FILE
     try:
         signer = signer or request.boot_signing()
-        if digests:
+        if module_digests:
             effects.detail(f"sign the kernel modules with {brand.keys.key_uri}")
-            secureboot.sign_digests(brand, digests, signer)
+            secureboot.sign_digests(brand, module_digests, signer)
             modules.require_signed(request.root, brand, effects.build)
             payloads = build_unsigned()
         effects.detail(f"sign the UKI and its TPM policy with {brand.keys.key_uri}")
@@ -540,8 +554,11 @@ def _check_keys(request: Request, tree: WorkTree) -> None:
 
 def refuse_committed_key(brand: Brand, tree: WorkTree) -> None:
     """Raise CutError if the brand's private Secure Boot key is committed."""
-    private = brand.keys.secure_boot_key or brand.directory / brand.keys.key_uri[len("file:") :]
-    if brand.keys.key_uri[:5] in ("", "file:") and tree.is_tracked(private):
+    uri = brand.keys.key_uri
+    if uri and not uri.startswith("file:"):
+        return  # The key is not in a file.
+    private = brand.keys.secure_boot_key or brand.directory / uri.removeprefix("file:")
+    if tree.is_tracked(private):
         raise CutError(
             f"{private} is committed: anyone with the sources could sign as {brand.name}",
             "generate a key that is not committed",

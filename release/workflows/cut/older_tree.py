@@ -47,6 +47,7 @@ def with_gate_waived(request: Request, own_root: Path) -> Request:
     if not (gate and gate.policy and launcher.is_without_gate(own_root)):
         return request
     reason = request.overrides.waiver.reason or "A hotfix of a release from before the gate"
+    # `all` covers only the gate. Waived losses, such as `package:podman`, must be kept by name.
     losses = (name for name in request.overrides.waiver.names if ":" in name)
     waiver = Waiver((ALL, *losses), reason)
     return replace(request, overrides=replace(request.overrides, waiver=waiver))
@@ -77,7 +78,9 @@ def cut_older_tree(request: Request, effects: SideEffects, options: Sequence[str
         effects.on_total(sum(artifact.size for artifact in manifest.artifacts))
         change = add(
             repository,
-            Release(version, stage.files, stage.statements, True, manifest.digest),
+            Release(
+                version, stage.files, stage.statements, allow_hardlink=True, digest=manifest.digest
+            ),
             request.channel,
             request.policy,
             effects.clock(),
@@ -110,6 +113,7 @@ def _run_own_cut(request: Request, version: Version, into: Path, options: Sequen
 
 
 def _take_release(source: Repository, channel: str, version: Version, stage: Stage) -> Manifest:
+    """Link the release's files from the temporary repository into the stage."""
     state = source.state()
     listing = state.channel(channel) if state else None
     if not (state and listing and (offer := listing.offer(version))):

@@ -166,6 +166,7 @@ class FakeTree:
         return {}
 
     def _files(self, version: str, architecture: str = "x86-64") -> dict[str, Any]:
+        """Return the content of each artifact by kind: bytes, or a document to write as JSON."""
         label = _label(version, architecture)
         scratch = self.root / "dist/slot"
         scratch.parent.mkdir(exist_ok=True)
@@ -298,6 +299,7 @@ def make_tree(root: Path) -> FakeTree:
 
 
 def _at(tree: FakeTree, *numbers: int) -> str:
+    """Return the text of the version file with another version."""
     from release.source_tree.versions import with_version
     from services.lib.release.version import Version
 

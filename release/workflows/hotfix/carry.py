@@ -98,51 +98,58 @@ def carry(
 ) -> bool:
     """Commit the key directory of the commit `source`, and its signing and publishing settings.
 
+    `lines` are the brand's own long-term channels, and `tools` describes the branch's commands.
     `checks` are the programs of the brand's own checks, relative to its directory.
     Return whether anything had changed. Raises StrakeError.
     """
-    tree, trust = checkout.own, checkout.brand_path / TRUST
+    tree, key_directory = checkout.own, checkout.brand_path / TRUST
     brand_file = checkout.brand_path / "brand.toml"
-    before = textfile.read(tree.root / brand_file, HotfixError)
-    current = brand_settings.parse(tree.read(source, brand_file))
-    released = brand_settings.parse(before)["keys"]
-    key = _secure_boot_key(checkout, source, released, current["keys"], tools, log)
-    after = brand_settings.with_values(before, "keys", {_KEY: key})
-    urls = {name: current["channels"][name] for name in BRANCHES}
-    after = brand_settings.with_values(after, "channels", urls)
-    if tools.has_lines:
-        security = {n: current.get("security", {}).get(n) for n in Security.__dataclass_fields__}
-        after = with_lines(brand_settings.with_values(after, "security", security), lines)
-    if after != before:
-        settings.rewrite(tree.root / brand_file, after)
-    programs = _programs(checkout.brand_path, [key] if key == current["keys"][_KEY] else [])
-    if tree.has_path(source, trust):
-        tree.take(source, trust)
-    if tree.has_path(source, trust / keyrings.FILE):
-        keyring = load_keyring(tree.root / trust)
-        programs += _programs(trust, (each.uri for each in keyring.keys))
+    old_text = textfile.read(tree.root / brand_file, HotfixError)
+    current_settings = brand_settings.parse(tree.read(source, brand_file))
+    released_keys = brand_settings.parse(old_text)["keys"]
+    key = _secure_boot_key(checkout, source, released_keys, current_settings["keys"], tools, log)
+    new_text = brand_settings.with_values(old_text, "keys", {_KEY: key})
+    urls = {name: current_settings["channels"][name] for name in BRANCHES}
+    new_text = brand_settings.with_values(new_text, "channels", urls)
+    if tools.has_lines:  # Older commands would refuse to read these tables.
+        security = {
+            n: current_settings.get("security", {}).get(n) for n in Security.__dataclass_fields__
+        }
+        new_text = with_lines(brand_settings.with_values(new_text, "security", security), lines)
+    if new_text != old_text:
+        settings.rewrite(tree.root / brand_file, new_text)
+    programs = _programs(
+        checkout.brand_path, [key] if key == current_settings["keys"][_KEY] else []
+    )
+    if tree.has_path(source, key_directory):
+        tree.take(source, key_directory)
+    if tree.has_path(source, key_directory / keyrings.FILE):
+        keyring = load_keyring(tree.root / key_directory)
+        programs += _programs(key_directory, (each.uri for each in keyring.keys))
         if not tools.has_lines and (readable := for_older_tools(keyring, tools)) != keyring:
-            settings.rewrite(tree.root / trust / keyrings.FILE, readable.render())
-    audit = checkout.brand_path / audit_settings.FILE
+            settings.rewrite(tree.root / key_directory / keyrings.FILE, readable.render())
+    audit_file = checkout.brand_path / audit_settings.FILE
     programs += [Path(os.path.normpath(checkout.brand_path / name)) for name in checks]
     brands = [checkout.brand_path]
     if not checkout.product:
         brands = [BRANDS / file.parent.name for file in (tree.root / BRANDS).glob("*/brand.toml")]
-    held = [brand / holds.FILE for brand in brands]
-    own_entries.take(tree, source, audit, "decision", log)
-    for path in held:
+    hold_files = [brand / holds.FILE for brand in brands]
+    own_entries.take(tree, source, audit_file, "decision", log)
+    for path in hold_files:
         own_entries.take(tree, source, path, "hold", log)
-    if not tools.has_rules:
+    if not tools.has_rules:  # Make its `./strake` hand release commands to the tools of `source`.
         launcher.forward_to(tree, source, without_gate=without_gate and not tools.has_gate)
     programs = [path for path in programs if tree.has_path(source, path)]
     for path in programs:
         tree.take(source, path)
-    for hold in () if tools.has_rules else holds.load(tree.root / brand for brand in brands):
-        if not hold.expired:
-            log(f"warning: this branch's bump knows no holds, so check its report: {hold}")
+    if not tools.has_rules:
+        for hold in holds.load(tree.root / brand for brand in brands):
+            if not hold.expired:
+                log(f"warning: this branch's bump knows no holds, so check its report: {hold}")
+    # Commit only what was carried.
     paths = map(Path, tree.uncommitted())
-    carried = (brand_file, audit, *held, launcher.LAUNCHER, *programs)
-    changed = [p for p in paths if p in carried or _is_carried(tree, p, trust)]
+    carried = (brand_file, audit_file, *hold_files, launcher.LAUNCHER, *programs)
+    changed = [p for p in paths if p in carried or _is_carried(tree, p, key_directory)]
     if changed:
         tree.commit(CARRY_SUBJECT, *changed)
     return bool(changed)

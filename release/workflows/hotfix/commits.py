@@ -34,32 +34,33 @@ _BRAND = re.compile(r"os/brands/([^/]+)/.+")
 
 def missing(tree: WorkTree, old: str, new: str, brand: str) -> list[Change]:
     """Return the commits of `old` that `new` lacks, oldest first. Raises GitError."""
-    wanted = [
+    only_in_old = [
         each
         for each in _in_effect(tree.changes(f"{new}..{old}"))
         if each.subject != CARRY_SUBJECT and _relevant(each.paths, brand)
     ]
-    if not wanted:
+    if not only_in_old:
         return []
-    others = _in_effect(tree.changes(f"{old}..{new}"))
-    touched = {path for each in wanted for path in each.paths}
-    near = [each for each in others if touched.intersection(each.paths)]
-    patches = tree.patch_ids([each.id for each in (*wanted, *near)])
-    made = {patches[each.id] for each in near if each.id in patches}
-    authored = {(each.authored, each.subject) for each in others}
-    named = {name for each in others for name in _names(each)}
-    different = tree.differing_paths(old, new)
+    only_in_new = _in_effect(tree.changes(f"{old}..{new}"))
+    touched = {path for each in only_in_old for path in each.paths}
+    overlapping = [each for each in only_in_new if touched.intersection(each.paths)]
+    patches = tree.patch_ids([each.id for each in (*only_in_old, *overlapping)])
+    new_patch_ids = {patches[each.id] for each in overlapping if each.id in patches}
+    new_dates_and_subjects = {(each.authored, each.subject) for each in only_in_new}
+    new_names = {name for each in only_in_new for name in _names(each)}
+    differing_paths = tree.differing_paths(old, new)
     return [
         each
-        for each in reversed(wanted)
-        if patches.get(each.id) not in made
-        and (each.authored, each.subject) not in authored
-        and not any(a.startswith(b) or b.startswith(a) for a in _names(each) for b in named)
-        and different.intersection(_relevant(each.paths, brand))
+        for each in reversed(only_in_old)
+        if patches.get(each.id) not in new_patch_ids
+        and (each.authored, each.subject) not in new_dates_and_subjects
+        and not any(a.startswith(b) or b.startswith(a) for a in _names(each) for b in new_names)
+        and differing_paths.intersection(_relevant(each.paths, brand))
     ]
 
 
 def _names(change: Change) -> list[str]:
+    """Return a commit's ID, and the IDs that its message says it was cherry-picked from."""
     return [change.id, *_PICKED.findall(change.message)]
 
 

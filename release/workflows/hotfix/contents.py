@@ -38,7 +38,9 @@ Package = Mapping[str, Any]
 
 _COMMIT = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 _IMAGE_LIST = re.compile(r"packages|[a-z]+-packages-packed|packages(-packed)?-(?!packed)[a-z0-9]+")
+"""The kinds of artifacts that are an image's packages.json, compressed or not, of any variant."""
 _PART_LIST = re.compile(r"(sysext|toolbox)-cyclonedx.*")
+"""The kinds of artifacts that are the SBOM of an extension or of the toolbox."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -103,26 +103,30 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
         )
     carry.require_current_keys(request.repository.keys)
     version, its_channels = _locate(state, request.release)
-    built, commit = _commit(request, state, version, its_channels)
-    file = _version_file(checkout, commit)
+    built_commit, commit = _commit(request, state, version, its_channels)
+    version_file = _version_file(checkout, commit)
     channel = request.channel or (
-        request.release if isinstance(request.release, str) else file.line or its_channels[0]
+        request.release
+        if isinstance(request.release, str)
+        else version_file.line or its_channels[0]
     )
-    versions.require_channel(file, channel)
-    tools = Tools.at(checkout.built, built)
+    versions.require_channel(version_file, channel)
+    tools = Tools.at(checkout.built, built_commit)
     _check_tools(request, state, tools, version, channel, log)
     _warn_about_newer(state, channel, version, log)
-    held = state.channel(its_channels[0])
-    restored = _restore_packages(request, built, held.offer(version) if held else None, log)
+    its_channel = state.channel(its_channels[0])
+    restored = _restore_packages(
+        request, built_commit, its_channel.offer(version) if its_channel else None, log
+    )
     previous = tree.branch() or tree.head()
-    branch, existing = _branch(checkout, state, channel, version, commit)
-    _switch(request, branch, existing or commit, tools, log)
+    branch, existing_tip = _branch(checkout, state, channel, version, commit)
+    _switch(request, branch, existing_tip or commit, tools, log)
     try:
-        if checkout.tag(version, built, request.brand.pretty_name(version)):
+        if checkout.tag(version, built_commit, request.brand.pretty_name(version)):
             log(f"added the missing tag {checkout.tag_name(version)}")
     except HotfixError as error:
         log(f"warning: {error.message}; {error.hint}")
-    return Started(version, channel, branch, commit, previous, bool(existing), restored, tools)
+    return Started(version, channel, branch, commit, previous, bool(existing_tip), restored, tools)
 
 
 def _locate(state: State, release: Version | str) -> tuple[Version, list[str]]:
@@ -197,6 +201,7 @@ def _check_tools(
     channel: str,
     log: Callable[[str], None],
 ) -> None:
+    """Refuse a hotfix that the release's own commands cannot cut, and warn of their limits."""
     if not tools.has_rules:
         log(f"note: the commands of {version} know no published rules, so the branch uses yours")
     if tools.has_lines:
@@ -246,6 +251,7 @@ def _warn_about_newer(
 def _restore_packages(
     request: Request, commit: str, offer: Offer | None, log: Callable[[str], None]
 ) -> int:
+    """Put the release's archived packages into the cache. Return how many it lacked."""
     variants = [files.variant for files in offer.all_files] if offer else request.brand.variants
     used = {variant.architecture.debian for variant in variants}
     locked = archive.locked_at(request.checkout.built, commit, request.checkout.brand, used)
@@ -293,6 +299,7 @@ def _names(first: str) -> Iterator[str]:
 def _switch(
     request: Request, branch: str, commit: str, tools: Tools, log: Callable[[str], None]
 ) -> None:
+    """Check out the branch and carry the settings to it. On a failure, go back."""
     tree = request.checkout.own
     before, head = tree.branch(), tree.head()
     is_new = not tree.resolve(f"refs/heads/{branch}")

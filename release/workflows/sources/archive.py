@@ -5,7 +5,8 @@ so STRAKE_MIRROR can name it. It needs no index and no signature, because the lo
 commit list the packages with their hashes. Nothing is ever removed from it.
 
 To work on an old release, pass `locked_at` its commit to `restore`. Builds then find the packages
-in the store.
+in the *store*, which is this host's cache of packages. A lock puts each package into *sets* by its
+use, such as `image`, or `vm` for tests.
 """
 
 from __future__ import annotations
@@ -109,7 +110,7 @@ def save(
     def connect() -> tuple[mirrors.MirrorSelection, Transport]:
         return mirrors.choose(store, env), Transport(settings.network(store, env))
 
-    def keep(package: LockedPackage) -> bool:
+    def archive_from_store(package: LockedPackage) -> bool:
         return stores.has_package(target(package), package) or _share(
             package, stores.blob_path(store, package.sha256), target(package)
         )
@@ -120,8 +121,10 @@ def save(
         for package in packages.values():
             repository.make_directory(target(package).parent)
     with ThreadPoolExecutor(fetch.WORKERS, "archive") as pool:
-        is_kept = dict(zip(packages, pool.map(keep, packages.values()), strict=True))
-    lacking = [each for each in needed if not is_kept[each.sha256]]
+        is_archived = dict(
+            zip(packages, pool.map(archive_from_store, packages.values()), strict=True)
+        )
+    lacking = [each for each in needed if not is_archived[each.sha256]]
     with suppress(MirrorError):
         fetch.fetch_available(lacking, target, connect, progress)
     return tuple(each for each in lacking if not stores.has_package(target(each), each))
@@ -144,15 +147,15 @@ def _upload(
         target = repository / DIRECTORY / stores.content_path(package.sha256)
         if stores.has_package(blob(package), package):
             contents.transfer(blob(package), target, package.sha256, package.size)
-            kept.add((package.sha256, package.size))
+            archived.add((package.sha256, package.size))
 
-    kept = _in_bucket(repository)
-    lacking = [each for each in needed if (each.sha256, each.size) not in kept]
+    archived = _in_bucket(repository)
+    lacking = [each for each in needed if (each.sha256, each.size) not in archived]
     with suppress(MirrorError):
         fetch.fetch_available(lacking, blob, connect, progress)
-    new = [each for each in packages if (each.sha256, each.size) not in kept]
+    new = [each for each in packages if (each.sha256, each.size) not in archived]
     in_parallel(upload, new, TRANSFERS)
-    return tuple(each for each in lacking if (each.sha256, each.size) not in kept)
+    return tuple(each for each in lacking if (each.sha256, each.size) not in archived)
 
 
 def _in_bucket(repository: BucketPath) -> set[tuple[str, int]]:

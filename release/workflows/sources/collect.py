@@ -1,4 +1,8 @@
-"""Find the Debian source packages of a release, and download them into a pool, by hash."""
+"""Find the Debian source packages of a release, and download them into a pool, by hash.
+
+The *pool* is a directory in which each file is named by its SHA-256. Each package lock has a source
+lock beside it, which lists the files of its source packages. What cannot be found becomes a `Gap`.
+"""
 
 from __future__ import annotations
 
@@ -79,7 +83,8 @@ def collect(root: Path, brand: Brand, pool: Path, network: Network) -> Collectio
     def is_incomplete(files: Iterable[SourceFile]) -> bool:
         return not files or any(file.sha256 in absent for file in files)
 
-    # A point release moves packages from the security archive to the main one.
+    # A point release moves packages from the security archive to the main one. So look the
+    # incomplete ones up again, and accept the same files in another place.
     incomplete = {source for source, files in wanted.items() if is_incomplete(files)}
     listed = source_lock.find(incomplete, catalogue()) if incomplete else {}
     moved = {
@@ -132,6 +137,7 @@ def _locked(
 
 
 def _download(wanted: Files, pool: Path, network: Network) -> dict[str, str]:
+    """Download files into the pool. Return why each one that is missing is, by its SHA-256."""
     for sha256 in sorted(_hashes(file for files in wanted.values() for file in files)):
         if network.recover and not (path := pool / content_path(sha256)).exists():
             network.recover(sha256, path)
