@@ -1,4 +1,8 @@
-"""What every command does after it has changed a repository: bring the change to the machines."""
+"""What every command does after it has changed a repository: bring the change to the machines.
+
+The *served copies* are the directories, usually on web servers, from which machines read the
+repository. To *deliver* a change is to update them, and to check the result at the public URL.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Build images of the work tree for a machine, and record the baselines for `./strake push`."""
+"""Build images of the work tree for a machine, and record the baselines for `./strake push`.
+
+A *baseline* has the sources and the files of a built image, so that `push` can tell what has
+changed since. The *layer* is the output of the step `tree-layer`, from which it learns the files.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +45,7 @@ def build_disk(brand: str, variant: Variant) -> Path:
     sources, layer = Sources.of(repo_root(), brand, variant), _sibling(target, "tree-layer")
     before = sources.digests()
     directory = image_dir(run_build(target, unnamed=(layer,)).artifacts)
-    if sources.digests() == before:
+    if sources.digests() == before:  # Otherwise, it is unknown which edits the image has.
         _record(directory, before, _outputs(layer))
     return directory
 
@@ -78,6 +82,7 @@ def _sibling(disk: str, role: str) -> str:
 
 
 def _extension(sources: Sources, disk: str, name: str) -> str:
+    """Return the address of the target that builds an extension for the disk image `disk`."""
     if name in sources.brand.extensions:
         name = f"extension-{name}"
     elif sources.brand.id == DEFAULT_BRAND and sources.variant.is_x86:

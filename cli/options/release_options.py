@@ -199,6 +199,7 @@ def _with_keys(directory: Path, keys: Path | None, brand: str) -> CommandReposit
     checkout, write_pages = open_checkout(repo_root(), brand), _page_writer(directory, brand)
 
     def on_publish(state: State) -> None:
+        """Note the new state on this host, so that an old copy is recognised, and write pages."""
         last_seen.remember(store, state)
         write_pages(state)
 
@@ -206,15 +207,15 @@ def _with_keys(directory: Path, keys: Path | None, brand: str) -> CommandReposit
         return facts_in_emergency(opened, checkout, channel, offer)
 
     publisher = PublishingCheckout(
-        cache(lambda: checkout_gates(key_directory.keyring, load_brand(brand_dir(brand)))),
-        cache(lambda: checkout.why_not_current() or _uncommitted_rules(checkout)),
-        lambda: [*last_seen.remembered(store), *checkout.seen_states()],
-        facts,
+        gates=cache(lambda: checkout_gates(key_directory.keyring, load_brand(brand_dir(brand)))),
+        obstacle=cache(lambda: checkout.why_not_current() or _uncommitted_rules(checkout)),
+        seen_states=lambda: [*last_seen.remembered(store), *checkout.seen_states()],
+        facts=facts,
     )
     opened = CommandRepository(directory, key_directory, on_publish, publisher)
     opened.store.on_wait = log
     if context := click.get_current_context(silent=True):
-        # The collector would walk the metadata of hundreds of releases again and again.
+        # Python's garbage collector would walk the metadata of all releases again and again.
         context.call_on_close(partial(_resume_collector, gc.get_threshold()))
         gc.set_threshold(_GC_THRESHOLD)
         opened.dry_run = bool(context.params.get("dry_run"))
@@ -229,6 +230,7 @@ def _resume_collector(thresholds: tuple[int, int, int]) -> None:
 
 
 def _uncommitted_rules(checkout: Checkout) -> str:
+    """Name an uncommitted file that may change the channels' rules, or return ""."""
     places = (f"{BRANDS / checkout.brand}/", "tests/checks.toml")
     changed = checkout.built.uncommitted() if checkout.built.resolve("HEAD") else ()
     return next((f"has not committed {name}" for name in changed if name.startswith(places)), "")

@@ -37,14 +37,18 @@ _WIDTH = 100
 _TIMEOUT_S = 300
 _MAX_DEPTH = 3
 _SECTION = re.compile(r"^(\S[^\n]*):\n((?:[ \t]+\S.*\n?)+)", re.MULTILINE)
+"""A section of a help text: its title, and the indented lines below it."""
 _ENTRY = re.compile(
     r"^([ \t]+)([a-z][a-z0-9-]*(?: [a-z][a-z0-9-]*)*)(?: {2,}|\t|$)(?!\s*Not supported)",
     re.MULTILINE,
 )
+"""A supported subcommand in such a section: its indent, and its name."""
 _UNTITLED_LIST = re.compile(r"(?<=\.)\n\n(?=  [a-z]+ {2,}[A-Z])")
 """The start of a list of commands without a title, as rkt prints it."""
 _LAUNCH = re.compile(r"exec /usr/lib/strake/[a-z-]+ (?=services\.)")
+"""Where strakectl's script starts a module. With `echo` there, it prints the module's name."""
 _DISPATCH = re.compile(r"^([a-z][a-z| -]*)\)$", re.MULTILINE)
+"""A label of that script's `case`, which names commands."""
 
 
 def pages(root: Path, strake: click.Command) -> Iterator[tuple[str, str]]:
@@ -125,6 +129,7 @@ def subcommands(text: str) -> list[Words]:
 
 
 def _walk(help_of: Help, words: Words = (), parent: str = "") -> Iterator[tuple[Words, str]]:
+    """Yield the help of a command and of its subcommands, unless it repeats its parent's."""
     text = help_of(words)
     if text and text != parent:
         yield words, text

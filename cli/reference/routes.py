@@ -76,7 +76,11 @@ def _fleet(root: Path) -> list[tuple[str, str]]:
 
 
 def _routes_in(module: str, nodes: list[ast.AST]) -> Iterator[tuple[ast.expr, str, ast.expr]]:
-    """Yield the method, path and role of each `Route(...)`. Raises GenerateError."""
+    """Yield the method, path and role of each `Route(...)`. Raises GenerateError.
+
+    The path is a literal, a constant such as `module.PATH`, the variable of a comprehension over
+    literals, or an f-string that puts a prefix before the paths in `_rows`.
+    """
     loops = {
         ast.unparse(node.target): node.iter for node in nodes if isinstance(node, ast.comprehension)
     }

@@ -79,6 +79,8 @@ def brand_toml(root: Path) -> str:
     texts = tomllib.loads(DESCRIPTIONS.read_text("utf-8"))["brand"]
     directory = root / BRANDS / DEFAULT_BRAND
     sample = tomllib.loads((directory / "brand.toml").read_text("utf-8"))
+    # Run the real parser on the default brand, with sample values for the keys that it lacks.
+    # That fills `keys` with the type of each key, and whether it is optional.
     keys: dict[str, tuple[str, bool]] = {}
     for name, value in texts["sample"].items():
         sample[name] = {**sample.get(name, {}), **value} if isinstance(value, dict) else value

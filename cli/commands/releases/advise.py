@@ -1,4 +1,8 @@
-"""`./strake publish-advisories`: publish the VEX documents and advisories of channels."""
+"""`./strake publish-advisories`: publish the VEX documents and advisories of channels.
+
+A *decision* is the vendor's verdict on a vulnerability, in the brand's audit.toml. The *feeds* are
+the audit's inputs, such as Debian's security tracker.
+"""
 
 from __future__ import annotations
 
@@ -113,51 +117,58 @@ def publish_advisories(
         raise click.UsageError("--force is for one run, and cannot be combined with --daily")
     if why and scheduler:
         raise click.UsageError("--why is for one run, and cannot be combined with --daily")
-    repo, own = open_repository(repository, keys, brand), load_brand(brand_dir(brand))
+    repo, selected_brand = open_repository(repository, keys, brand), load_brand(brand_dir(brand))
     if scheduler is not None:
         task = _daily_task(repo, channels, count, feed_flags, keys, brand, skip_empty)
         click.echo(schedule.TEMPLATES[scheduler](task), nl=False)
         return
-    chosen = _releases(repo, channels, count, skip_empty)
-    if not chosen:
+    versions_by_channel = _releases(repo, channels, count, skip_empty)
+    if not versions_by_channel:
         log(f"nothing to do: there is no release in {' or '.join(channels) or 'any channel'}")
         if as_json:
             click.echo(json.dumps({"releases": []}, indent=2))
         return
-    for role in (*chosen, "snapshot", "timestamp"):
+    for role in (*versions_by_channel, "snapshot", "timestamp"):
         repo.keys.signers(role)  # Fail, or ask for a passphrase, before the long work.
     config = settings.load(brand_dir(brand))
-    decisions = _decisions(repo, tuple(chosen), config, brand, why)
-    data = open_feeds(feed_flags, config)
-    where = {version: name for name, versions in chosen.items() for version in versions}
+    decisions = _decisions(repo, tuple(versions_by_channel), config, brand, why)
+    feeds = open_feeds(feed_flags, config)
+    channel_of = {
+        version: name for name, versions in versions_by_channel.items() for version in versions
+    }
     root = pinned_root(None, keys, brand)
 
     detail = detail_log(verbose)
-    log(f"audit {counted(len(where), 'release')}")
-    decided: list[Report] = []
+    log(f"audit {counted(len(channel_of), 'release')}")
+    reports_of_decisions: list[Report] = []
 
     def reports() -> Iterator[Report]:
         with history_session(str(repo.store.directory), brand, root) as session:
-            for number, version in enumerate(sorted(where), 1):
-                detail(f"audit {version}, {number}/{len(where)}")
-                for each in contents.of_published(session, where[version], version):
-                    report = assess.assess(each, data, config.decisions, now().date())
+            for number, version in enumerate(sorted(channel_of), 1):
+                detail(f"audit {version}, {number}/{len(channel_of)}")
+                for each in contents.of_published(session, channel_of[version], version):
+                    report = assess.assess(each, feeds, config.decisions, now().date())
                     if number == 1 and not force:
                         _require_complete_feeds(session, each, report)
+                    # Keep only what shows which decisions still match a finding.
                     by_decision = (f for f in report.findings if f.basis is Basis.DECISION)
-                    decided.append(replace(report, findings=tuple(by_decision)))
+                    reports_of_decisions.append(replace(report, findings=tuple(by_decision)))
                     yield report
 
     drafts = statements.drafts(reports(), now())
-    for note in dict.fromkeys(assess.idle_decisions(config.decisions, decided, now().date())):
+    for note in dict.fromkeys(
+        assess.idle_decisions(config.decisions, reports_of_decisions, now().date())
+    ):
         click.echo(f"warning: {note}", err=True)
     detail("sign and publish")
-    outcomes = publish.publish(repo, own, drafts, chosen, now(), force=force, decisions=decisions)
-    rows = [_row(own.id, each) for each in reversed(outcomes)]
+    outcomes = publish.publish(
+        repo, selected_brand, drafts, versions_by_channel, now(), force=force, decisions=decisions
+    )
+    rows = [_row(selected_brand.id, each) for each in reversed(outcomes)]
     if as_json:
         click.echo(json.dumps({"releases": rows}, indent=2))
         return
-    newest = {str(versions[0]) for versions in chosen.values()}
+    newest = {str(versions[0]) for versions in versions_by_channel.values()}
     shown = [row for row in rows if verbose or row["version"] in newest]
     click.echo(format_table([_HEADINGS, *map(_cells, shown)]))
     if older := {row["version"] for row in rows} - {row["version"] for row in shown}:
@@ -169,7 +180,7 @@ def publish_advisories(
     for gap, versions in gaps.items():
         click.echo(f"warning: {named_versions(versions)}: {gap}", err=True)
     repo.deliver(click.get_current_context().params)
-    for name in chosen:
+    for name in versions_by_channel:
         click.echo(f"published {repo.store.directory / names.fixed_path(name, '')}")
     is_uploaded = not may_be_served_elsewhere(repo.store)
     text = "verify it" if is_uploaded else "verify it, and then upload the repository"
@@ -187,6 +198,7 @@ def _decisions(
     state = repo.state()
     published = repo.published(state, now()).decisions
     is_first = not (state and any(publish.as_of(state, name) for name in state.channel_names()))
+    # Only a change of the decisions is checked against git, because that asks `origin`.
     if not is_first and published.followed_by(request.decisions) != published:
         checkout = open_checkout(brand_dir(brand).parents[2], brand)
         removed = published.current.keys() - request.decisions.keys()
@@ -221,6 +233,10 @@ def _require_complete_feeds(session: Session, release: Contents, report: Report)
 def _releases(
     repo: Repository, channels: Sequence[str], count: int, skip_empty: bool
 ) -> dict[str, list[Version]]:
+    """Return the `count` newest versions of each channel. Raises RepositoryError.
+
+    A channel that was named must have a release. If none was named, one channel must.
+    """
     state, chosen = repo.state(), {}
     every = state.channel_names() if state else repo.keys.keyring.channels
     for name in channels or every:

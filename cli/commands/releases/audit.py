@@ -1,4 +1,9 @@
-"""`./strake audit`: list the known vulnerabilities of channels, releases or the work tree."""
+"""`./strake audit`: list the known vulnerabilities of channels, releases or the work tree.
+
+A *decision* is the vendor's verdict on a vulnerability, in audit.toml. The *baseline* is what the
+repository has already published: advisories and decisions. The audit refuses feeds that know much
+less than it, and decisions that excuse more (`leniencies`).
+"""
 
 from __future__ import annotations
 
@@ -47,6 +52,8 @@ _VERSION = re.compile(r"[0-9]+\.[0-9]+\.[0-9]+")
 
 @dataclass(frozen=True, slots=True)
 class _Subject:
+    """A release or the work tree, with the packages of each flavor that is to be audited."""
+
     title: str
     channels: tuple[str, ...]
     flavors: tuple[Contents, ...]
@@ -135,11 +142,11 @@ def audit(
     # The brands of one tree share the base's lock, so all their holds apply.
     brands = {path.parent for path in brand_dir(brand).parent.glob("*/brand.toml")}
     all_holds = holds.load(sorted({brand_dir(brand), *brands}), now().date())
-    only = _variant_names(flavor, arch)
-    subjects = _subjects(names, only, repository, root, keys, brand)
+    variant_names = _variant_names(flavor, arch)
+    subjects = _subjects(names, variant_names, repository, root, keys, brand)
     feeds = open_feeds(feed_flags, config)  # before the build, which can take long
     time, audits = now(), []
-    for subject in subjects or [_work_tree(brand, only)]:
+    for subject in subjects or [_work_tree(brand, variant_names)]:
         for problem in subject.baseline.leniencies(config.decisions):
             _refuse(problem, "pull, or publish your change with `publish-advisories`", force=force)
         for each in subject.flavors:
@@ -178,8 +185,8 @@ def _variant_names(flavor: str | None, arch: str | None) -> tuple[str, ...]:
     return names if flavor or arch else ()
 
 
-def _lacking(title: str, only: Sequence[str]) -> AuditError:
-    first = variants.named(only[0])
+def _lacking(title: str, variant_names: Sequence[str]) -> AuditError:
+    first = variants.named(variant_names[0])
     option = "--flavor" if first.is_x86 else "--arch"
     return AuditError(f"{title} has no {first.title}", f"leave out {option}")
 
@@ -203,7 +210,7 @@ def _as_in_feeds(name: str) -> str:
 
 def _subjects(
     names: Sequence[str],
-    only: Sequence[str],
+    variant_names: Sequence[str],
     repository: str | None,
     root: Path | None,
     keys: Path | None,
@@ -226,20 +233,22 @@ def _subjects(
 
         for name in dict.fromkeys(names):
             if not is_channel(name) and not _VERSION.fullmatch(name):
-                of_directory = contents.of_directory(_directory(name), only)
-                subject = _subject(name, of_directory, only)
+                of_directory = contents.of_directory(_directory(name), variant_names)
+                subject = _subject(name, of_directory, variant_names)
                 baseline = _baseline(session, parse_version(of_directory[0].version))
                 found[name] = replace(subject, baseline=baseline)
                 continue
             channel, version = _locate(session(), name)
             if version not in found:
                 if channel:
-                    published = contents.of_published(session(), channel, version, only)
+                    published = contents.of_published(session(), channel, version, variant_names)
                 else:
-                    published = contents.of_withdrawn(session(), version, only)
+                    published = contents.of_withdrawn(session(), version, variant_names)
                 found[version] = replace(
                     _subject(
-                        str(version) if channel else f"{version} (withdrawn)", published, only
+                        str(version) if channel else f"{version} (withdrawn)",
+                        published,
+                        variant_names,
                     ),
                     baseline=_baseline(session, version),
                 )
@@ -268,9 +277,9 @@ def _refuse(problem: str, remedy: str, *, force: bool) -> None:
     click.echo(f"warning: {problem}", err=True)
 
 
-def _subject(title: str, found: tuple[Contents, ...], only: Sequence[str]) -> _Subject:
+def _subject(title: str, found: tuple[Contents, ...], variant_names: Sequence[str]) -> _Subject:
     if not found:
-        raise _lacking(title, only)
+        raise _lacking(title, variant_names)
     return _Subject(title, (), found)
 
 
@@ -301,13 +310,13 @@ def _locate(session: Session, name: str) -> tuple[str, Version]:
     raise AuditError(f"no channel contains {version}", "list the releases", command="./strake log")
 
 
-def _work_tree(name: str, only: Sequence[str]) -> _Subject:
+def _work_tree(name: str, variant_names: Sequence[str]) -> _Subject:
     """Build the SBOMs of the work tree, and read them like those of a release."""
     root, brand = repo_root(), load_brand(brand_dir(name))
     version = versions.load(root).version
-    chosen = [each for each in brand.variants if each.name in (only or (each.name,))]
+    chosen = [each for each in brand.variants if each.name in (variant_names or (each.name,))]
     if not chosen:
-        raise _lacking(brand.name, only)
+        raise _lacking(brand.name, variant_names)
     specs = artifact_set(root, brand, version).specs
     needed = [each for each in specs if any(contents.is_needed(each.kind, f) for f in chosen)]
     run_build(*dict.fromkeys(each.address for each in needed))
@@ -323,7 +332,7 @@ def _work_tree(name: str, only: Sequence[str]) -> _Subject:
         )
 
     manifest = Manifest(version, tuple(artifacts()))
-    found = contents.of_release(manifest, lambda each: paths[each.name].read_bytes(), only)
+    found = contents.of_release(manifest, lambda each: paths[each.name].read_bytes(), variant_names)
     return _Subject("The work tree", (), found)
 
 

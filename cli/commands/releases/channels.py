@@ -1,4 +1,9 @@
-"""`./strake channels`, `promote`, `rollout`, `withdraw` and `refresh`: manage channels."""
+"""`./strake channels`, `promote`, `rollout`, `withdraw` and `refresh`: manage channels.
+
+A *line* is a brand's own long-term channel. The `Guard` compares releases, to find the fixes and
+packages that one of them lacks. The *served copies* are the mirrors that machines read, and
+`repo.deliver` updates them.
+"""
 
 from __future__ import annotations
 
@@ -81,12 +86,13 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     repo = open_repository(repository, keys, brand)
     state = _state(repo)
     entries = [(name, state.channel(name)) for name in state.channel_names()]
-    own = load_brand(brand_dir(brand))
+    selected_brand = load_brand(brand_dir(brand))
     guard = Guard(repo.store, open_checkout(repo_root(), brand), lambda _: None, fetch=False)
     lacking = list(guard.lacking(state))
     violations = violations_in_directory(repo, state, now())
     copies = served.load(repo.store)
     behind = copies.behind(state) if copies else []
+    # What each release had passed. The table shows only each channel's newest one.
     passed = {
         (name, offer.version): in_directory(repo.store, state, name, offer)
         for name, channel in entries
@@ -100,7 +106,9 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     }
     if as_json:
         document = {
-            "channels": {name: _as_json(channel, passed, own) for name, channel in entries},
+            "channels": {
+                name: _as_json(channel, passed, selected_brand) for name, channel in entries
+            },
             "lacking": [_lack_as_json(each) for each in lacking],
             "violations": [asdict(violation) for violation in violations],
             "behind": behind,
@@ -117,10 +125,10 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     for violation in violations:
         click.echo(f"{violation.channel} breaks a rule: {violation}")
     _print_lacking(lacking)
-    for name in own.lines:
+    for name in selected_brand.lines:
         if name not in state.channel_names():
             click.echo(f"{name} is defined in brand.toml, but not published yet")
-        elif end := own.support_end(name):
+        elif end := selected_brand.support_end(name):
             has = "has had no support since" if end <= now().date() else "has no support from"
             click.echo(f"{name} {has} {end}")
     for address in behind:
@@ -235,14 +243,14 @@ def promote(
         move_line=move_line,
     )
     repo = open_repository(repository, keys, brand)
-    own = load_brand(brand_dir(brand))
-    require_channel(destination, own, repo.keys.keyring)
+    selected_brand = load_brand(brand_dir(brand))
+    require_channel(destination, selected_brand, repo.keys.keyring)
     say = log_without_repeats()
     promotion = promotions.Promotion(
         version=parse_version(version),
         source=source,
         destination=destination,
-        brand=own,
+        brand=selected_brand,
         guard=Guard(repo.store, open_checkout(repo_root(), brand), say),
         overrides=overrides,
         policy=policy,
@@ -267,7 +275,7 @@ def promote(
     if not dry_run:
         print_admission(promoted.change.record, destination)
         _update_feeds(repo, brand, [destination])
-        warn_if_unsupported(own, destination, now())
+        warn_if_unsupported(selected_brand, destination, now())
         suggest("verify it", command=f"./strake verify --channel {destination}", err=True)
     summary = f"published {promotion.version} in {destination}, {megabytes(promoted.size)}"
     fields = offer_fields(promoted.change, destination, promotion.version)

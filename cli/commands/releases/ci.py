@@ -1,4 +1,9 @@
-"""`./strake ci`: generate release pipelines for GitHub and GitLab, and the roles of their jobs."""
+"""`./strake ci`: generate release pipelines for GitHub and GitLab, and the roles of their jobs.
+
+`make_plan` turns the settings and the brand's keyring into pipelines of jobs, and the platform's
+`render` into files. A job's `identity` is the CI environment that it runs in, with the signing keys
+that it may use.
+"""
 
 from __future__ import annotations
 
@@ -62,6 +67,8 @@ def ci() -> None:
 
 
 def _add_platform(platform: str, what: str) -> None:
+    """Add the subcommand that generates the pipelines of one platform."""
+
     @ci.command(platform, help=_HELP.format(what=what, platform=platform))
     @click.option(
         "--repository",
@@ -193,16 +200,19 @@ def _settings(
         repository = "{}://{}/{}".format(*parse_url(repository)).rstrip("/")
     before = saved or Settings(brand, "/", f"{brand}-release", f"{brand}-test")
     place = before.repository if repository is None else repository
+    if s3_secrets is None:
+        s3_secrets = before.s3_secrets and place.startswith("s3://")
     return Settings(
         brand,
         place,
         before.runner if runner is None else runner,
         before.test_runner if test_runner is None else test_runner,
-        before.s3_secrets and place.startswith("s3://") if s3_secrets is None else s3_secrets,
+        s3_secrets,
     )
 
 
 def _print_setup(platform: str, pipelines: Sequence[Pipeline], settings: Settings) -> None:
+    """Print what the user must create on the platform: environments, secrets and runners."""
     jobs = jobs_of(pipelines)
     rows = {
         job.identity.name: (
@@ -253,6 +263,7 @@ def _warn(jobs: Sequence[Job], settings: Settings) -> None:
 
 
 def _warn_of_runners(keyring: Keyring, settings: Settings) -> None:
+    """Warn if a hosted runner is too small for the builds, or for the channels' checks."""
     variants = len(load_brand(brand_dir(settings.brand)).variants)
     minutes = {}
     if policy := keyring.qualification:

@@ -1,4 +1,9 @@
-"""`./strake cut`: build, sign and publish a release of the current commit."""
+"""`./strake cut`: build, sign and publish a release of the current commit.
+
+`release.workflows.cut` does the work. This module gives it the real builds, boots and signers, and
+then tags the commit and prints the result. An *older tree* is a hotfix branch of a release that
+only its own commands can build.
+"""
 
 from __future__ import annotations
 
@@ -194,6 +199,7 @@ def cut(
         guard=Guard(repo.store, checkout, say),
         overrides=overrides,
     )
+    # The commands that know no long-term channels (lines) are the ones that are too old.
     is_older_tree = not Tools.at(checkout.built, "HEAD").has_lines
     if is_older_tree:
         request = with_gate_waived(request, checkout.own.root)

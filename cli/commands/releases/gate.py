@@ -101,7 +101,7 @@ def staged_qualifier(
             result_log.publish_to(store)
             if signer:
                 result_log.sign_with(signer)
-            replace(run, is_brief=not verbose).complete(chosen, True, prepare)
+            replace(run, is_brief=not verbose).complete(chosen, retry=True, prepare=prepare)
 
     return qualify
 

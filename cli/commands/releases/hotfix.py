@@ -103,8 +103,8 @@ def _print_next_steps(started: Started, keyring: Keyring, *, is_product: bool) -
     suggest("then publish it", command=f"./strake cut {started.channel}", err=True)
     if keyring.qualification and started.tools.has_gate:
         rules = keyring.qualification.rules(started.channel)
-        demands = {DAYS: rules.days, REBUILDERS: rules.rebuilders}
-        if names := [name for name, demanded in demands.items() if demanded]:
+        requirements = {DAYS: rules.days, REBUILDERS: rules.rebuilders}
+        if names := [name for name, required in requirements.items() if required]:
             click.echo(f"that cut needs --waive {','.join(names)} --why REASON", err=True)
     if started.previous != started.branch:
         detach = "--detach " if all(char in "0123456789abcdef" for char in started.previous) else ""

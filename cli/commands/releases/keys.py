@@ -141,17 +141,19 @@ def init(
 def _default_policy() -> QualificationPolicy:
     """Return the policy of a new keyring: the long list for the default brand, else the short."""
     params = click.get_current_context().params
-    own = keys_dir(params["directory"] or params["keys"], params["brand"]).resolve().parent
-    brand = own.name if (own / "brand.toml").is_file() else params["brand"]
+    brand_directory = (
+        keys_dir(params["directory"] or params["keys"], params["brand"]).resolve().parent
+    )
+    brand = brand_directory.name if (brand_directory / "brand.toml").is_file() else params["brand"]
     return QualificationPolicy(LONG if brand == DEFAULT_BRAND else SHORT)
 
 
 def _own_channels(directory: Path) -> tuple[str, ...]:
     """Return the channels that the brand of a key directory defines."""
-    own = directory.resolve().parent
-    if not (own / "brand.toml").is_file():
-        own = brand_dir(click.get_current_context().params["brand"])
-    return tuple(load_brand(own).lines)
+    brand_directory = directory.resolve().parent
+    if not (brand_directory / "brand.toml").is_file():
+        brand_directory = brand_dir(click.get_current_context().params["brand"])
+    return tuple(load_brand(brand_directory).lines)
 
 
 def _create_keyring(
@@ -411,7 +413,7 @@ def _print_drafts(drafts: Iterable[MetadataDraft]) -> None:
             if not each.complete:
                 click.echo(f"  may still sign: {', '.join(each.unsigned)}")
                 missing |= dict.fromkeys(each.unsigned)
-    for first in list(missing)[:1]:
+    if first := next(iter(missing), None):
         suggest(
             "next, each holder signs with their key", command=f"./strake keys sign --key {first}"
         )

@@ -1,4 +1,10 @@
-"""`./strake qualify`: run a channel's checks on a published release, or on the work tree."""
+"""`./strake qualify`: run a channel's checks on a published release, or on the work tree.
+
+A channel's *gate* is the checks that it requires: those that the repository has published, and
+those of this checkout's *policy* in keyring.toml. A `Job` is one check. A `Run` executes jobs and
+gives the `finding`, or state, of each. Its `result_log` signs the results and adds them to the
+repository.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +67,12 @@ from tools.workspace import repo_root
 
 @dataclass(frozen=True, slots=True)
 class _Choice:
-    """The options that choose checks, and what to do with them."""
+    """The options that choose checks, and what to do with them.
+
+    Attributes:
+        shard: this host's number, and the number of hosts that share the checks.
+        retry: also run the checks that have failed. `again` also runs those that have passed.
+    """
 
     only: tuple[str, ...]
     shard: tuple[int, int] | None
@@ -77,17 +88,23 @@ class _Choice:
         published: GateRules | None = None,
         failed: Sequence[str] = (),
     ) -> tuple[runs.Request, Sequence[plan.Job]]:
-        """Return the request with the checks to report, and the checks to run here."""
-        own = checkout_gates(replace(request.keys.keyring, qualification=policy), request.brand)
-        gate = stricter(published, own.get(request.channel))
+        """Return the request with the checks to report, and the checks to run here.
+
+        `published` is the repository's gate. The checks in `failed` are reported even if it lacks
+        them.
+        """
+        checkout_rules = checkout_gates(
+            replace(request.keys.keyring, qualification=policy), request.brand
+        )
+        gate = stricter(published, checkout_rules.get(request.channel))
         names = [*(check.name for check in gate.checks), *plan.known(policy, failed)]
         required = jobs_for(names, policy, request.brand, gate)
         chosen = jobs_for(self.only, policy, request.brand, gate) if self.only else required
         covered = tuple(dict.fromkeys((*required, *chosen)))
-        mine = plan.share(chosen, *self.shard) if self.shard else chosen
-        if self.shard and not mine:
+        for_this_host = plan.share(chosen, *self.shard) if self.shard else chosen
+        if self.shard and not for_this_host:
             click.echo("this share is empty, because there are more hosts than checks", err=True)
-        return replace(request, jobs=covered), mine
+        return replace(request, jobs=covered), for_this_host
 
     def options(self, request: runs.Request) -> list[str]:
         """Return the options that choose the same checks, directory and key, quoted for a shell."""
@@ -219,7 +236,14 @@ def qualify(
         repo_root(), own, key_directory, channel or GATED[0], (), now, output, key or ""
     )
     names = tuple(name for each in only for name in each.split(","))
-    choice = _Choice(names, shard, retry, list_only, as_json, again or (retry and bool(names)))
+    choice = _Choice(
+        only=names,
+        shard=shard,
+        retry=retry,
+        list_only=list_only,
+        as_json=as_json,
+        again=again or (retry and bool(names)),
+    )
     policy = key_directory.keyring.qualification
     if not is_release:
         default = QualificationPolicy(LONG if brand == DEFAULT_BRAND else SHORT)
@@ -245,6 +269,7 @@ def qualify(
 def _passing_on_results(
     session: Session, location: str, keys: KeyDirectory, choice: _Choice
 ) -> AbstractContextManager[None]:
+    """Return a context that then sends new results to the copies that machines read."""
     if choice.list_only or is_url(location) or session.source.is_export:
         return nullcontext()
     return passing_on_statements(Repository(path_at(location), keys))
@@ -253,6 +278,7 @@ def _passing_on_results(
 def _find(
     session: Session, version: str | None, channel: str, choice: _Choice
 ) -> subjects.Published | None:
+    """Return the named release, or else the newest one that waits to enter `channel`."""
     if version:
         return subjects.find(session, parse_version(version))
     release = subjects.newest_before(session, channel)
@@ -274,6 +300,10 @@ def _qualify_release(
     location: str,
     additions: Sequence[Path],
 ) -> None:
+    """Run the chosen checks on a published release, or add the result files in `additions`.
+
+    Then print the state of all checks, and say what is left to do before a promotion.
+    """
     run, result_log, prepare = runs.of_published(request, release, location)
     gate = read_published(release.session, now(), [request.channel]).channel(request.channel).gate
     failures = () if choice.shard else standing_failures(result_log.results)
@@ -309,16 +339,16 @@ def _qualify_release(
         result_log.publish_to(store)
         run.write_reports()
     _print(run, request.jobs, choice, str(version), channel)
-    again = f"./strake qualify {version} --channel {channel}"
+    this_command = f"./strake qualify {version} --channel {channel}"
     if result_log.unpublished:
-        add = f"{again} --add {shell_path(run.directory)}"
+        add = f"{this_command} --add {shell_path(run.directory)}"
         click.echo(f"copy the results to the repository's host, and add them: {add}", err=True)
     if additions:
         chosen = [job for job in request.jobs if run.finding(job).status is Status.FAILED]
-    _exit_unless_met(run, chosen, " ".join([again, *choice.options(request)]))
+    _exit_unless_met(run, chosen, " ".join([this_command, *choice.options(request)]))
     required = [job for job in request.jobs if job.published]
     if left := sum(run.finding(job).blocks for job in required):
-        suggest(f"{channel} requires {left} more", command=again, err=True)
+        suggest(f"{channel} requires {left} more", command=this_command, err=True)
     elif failed := ", ".join(failure.name for failure in standing_failures(result_log.results)):
         raise QualifyError(
             f"{version} has also failed {failed}, which keeps it out of {channel}",
@@ -358,7 +388,7 @@ def _qualify_work_tree(
     run, prepare = runs.of_work_tree(request, lambda targets: run_build(*targets))
     run = replace(run, again=choice.again)
     if not choice.list_only:
-        run.complete(chosen, True, prepare)
+        run.complete(chosen, retry=True, prepare=prepare)
     _print(run, chosen, choice, None, request.channel)
     if not choice.list_only:
         _exit_unless_met(run, chosen, "")
@@ -390,16 +420,17 @@ def _print(
         click.echo(f"report: {shell_path(run.directory / report.PAGE)}", err=True)
 
 
-def _exit_unless_met(run: Run, jobs: Sequence[plan.Job], again: str) -> None:
+def _exit_unless_met(run: Run, jobs: Sequence[plan.Job], this_command: str) -> None:
+    """Exit with status 1 if one of these checks would keep the release out of the channel."""
     unmet = replace(run, jobs=[job for job in jobs if run.finding(job).blocks]).record()
     if not unmet.findings:
         return
     click.echo(f"error: {run.title}: {unmet.summary()}", err=True)
     if not any(each.status is Status.FAILED for each in unmet.findings):
         click.echo("hint: run the skipped checks on a host that has what they need", err=True)
-    elif again:
+    elif this_command:
         hint = "hint: a failure stays on record; if the release is not its cause, retry"
-        suggest(hint, command=f"{again} --retry", err=True)
+        suggest(hint, command=f"{this_command} --retry", err=True)
     sys.exit(1)
 
 

@@ -313,8 +313,13 @@ def move(
         raise
 
 
-def _check(signed: Repository, store: Store, url: str, *, err: bool = False) -> int:
-    state = signed.state()
+def _check(repository: Repository, store: Store, url: str, *, err: bool = False) -> int:
+    """Check that `url` serves the files of `store`, and return their number.
+
+    The list of files comes from the metadata of `repository`, which after a move is the source. The
+    largest file is also requested by range.
+    """
+    state = repository.state()
     names = [*live_files(state)] if state else []
     names += [f"metadata/{each.name}" for each in store.metadata.glob("*.root.json")]
     log(f"checking {counted(len(names), 'file')} through {url}")

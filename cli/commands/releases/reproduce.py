@@ -106,8 +106,17 @@ def reproduce(
     stay_local("reproduce trusts neither a worker nor a cache")
     target = product_target(target or image_target(brand))
     if _VERSION.fullmatch(target):
-        own = None if isinstance(repository, str) else repository
-        options = Options(own, keys, brand, trusted, key, threshold, status, add, as_json)
+        options = Options(
+            repository=None if isinstance(repository, str) else repository,
+            keys=keys,
+            brand=brand,
+            trusted=trusted,
+            key=key,
+            threshold=threshold,
+            status=status,
+            add=add,
+            as_json=as_json,
+        )
         if isinstance(repository, str):
             reproduce_from_url(parse_version(target), repository, options)
         else:

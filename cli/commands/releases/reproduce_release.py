@@ -56,7 +56,13 @@ from tools.workspace import cache_dir, repo_root, store_dir
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """The command-line options of `reproduce` that apply to a release."""
+    """The command-line options of `reproduce` that apply to a release.
+
+    Attributes:
+        keys: the brand's key directory. `key` is the URI of the key that signs the statement.
+        trusted: the directory with the public keys of further rebuilders (`--rebuilders`).
+        add: another rebuilder's statement, to import in place of a rebuild.
+    """
 
     repository: Path | None
     keys: Path | None

@@ -112,6 +112,8 @@ class _Contents:
 
 
 class _Team:
+    """The model. Each key of `_WEIGHTS` is a method, and `vendor` runs the real commands."""
+
     def __init__(self, vendor: Vendor, dice: random.Random, counts: Counter[str]) -> None:
         self.vendor, self.dice, self.counts = vendor, dice, counts
         self.place = vendor.tree.root.parent
@@ -196,10 +198,12 @@ class _Team:
     def promote(self) -> None:
         channel = self.dice.choice(_CHANNELS[1:])
         source = self.dice.choice(_CHANNELS[: _CHANNELS.index(channel)])
-        if _key(self.newest[source]) <= _key(self.newest[channel]):
+        if _version_numbers(self.newest[source]) <= _version_numbers(self.newest[channel]):
             source = "alpha"
         version = self.newest[source]
-        if version in self.withdrawn or _key(version) <= _key(self.newest[channel]):
+        if version in self.withdrawn or _version_numbers(version) <= _version_numbers(
+            self.newest[channel]
+        ):
             raise _NoEffect
         percent = self.dice.choice((100, 100, 10))
         self._enter(channel, version, f"promote {version} {source} {channel}", percent)
@@ -232,7 +236,7 @@ class _Team:
         subject = f"Fix crash {self._next()}"
         self.vendor.run("hotfix stable")
         fix = self.vendor.commit(subject, f"crash{self.serial}")
-        build, branch, patch = _key(base)
+        build, branch, patch = _version_numbers(base)
         version = f"{build}.2.{patch + 1 if branch else 0}"
         fixed = self.releases[base]
         self.releases[version] = replace(fixed, changes=fixed.changes | {subject})
@@ -308,7 +312,11 @@ class _Team:
         notes = log["channels"][channel]["releases"][0]["notes"]
         page = (served / f"releases/{channel}/{version}.html").read_text()
         self._check_notes(self.releases[previous], self.releases[version], notes, page)
-        between = [other for other in self.releases if _key(previous) < _key(other) < _key(version)]
+        between = [
+            other
+            for other in self.releases
+            if _version_numbers(previous) < _version_numbers(other) < _version_numbers(version)
+        ]
         self.counts["notes span several cuts"] += bool(between)
         if self.releases[version].bash < replaced.bash:
             reasons = (why for bad, why in self.reasons.items() if bad >= replaced.bash)
@@ -381,5 +389,5 @@ def _cve(revision: int) -> str:
     return f"CVE-2026-{1000 + revision}"
 
 
-def _key(version: str) -> tuple[int, ...]:
+def _version_numbers(version: str) -> tuple[int, ...]:
     return tuple(map(int, version.split(".")))

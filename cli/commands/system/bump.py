@@ -143,13 +143,17 @@ def _print_result(result: bumps.Result, names: Sequence[str], channel: str, as_j
 
 
 def _check(root: Path, brand: Brand) -> None:
-    """Build what a release of the brand needs from packages, and boot each of its flavors."""
+    """Build what a release of the brand needs from packages, and boot each of its flavors.
+
+    Then record the image's inventory again, which `./strake config check` reads.
+    """
     built = artifact_set(root, brand, versions.load(root).version)
     name = brand.directory.name
     # The formats only wrap the disk image.
     formats = {each.name for each in table.load(root / FORMATS_FILE)}
     wrappers = {variant.role(each) for each in formats for variant in brand.variants}
     targets = [each for each in built.targets if each.partition(":")[2] not in wrappers]
+    # The root.tar to read, by the options of `./strake config inventory`.
     inventories: dict[tuple[str, ...], Path] = {}
     if assembled_product() is None:
         targets = list(dict.fromkeys([*targets, _BASE_TREE]))

@@ -224,6 +224,7 @@ def _ssh_keys(given: str) -> list[str]:
 
 
 def _authority(name: str, options: dict[str, Any], now: float) -> ClusterCa:
+    """Return a new CA for the cluster, or one that rests on the user's own."""
     if not options["ca_cert"]:
         return new_authority(name, now)
     certificates, key = textfile.read(options["ca_cert"]), textfile.read(options["ca_key"])

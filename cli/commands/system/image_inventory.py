@@ -1,5 +1,7 @@
 """What `./strake config check` knows about a brand's image, without building it.
 
+An *inventory* lists the paths, units and users that an image has before it is provisioned.
+
 The inventory of the default image is generated and committed. A brand adds its overlay and kernel
 fragments, which are read directly, and an inventory of its own if it has packages. The metal
 flavor adds a committed inventory too.
@@ -60,14 +62,15 @@ def load(brand: str, flavor: str = flavors.DEFAULT) -> Inventory:
         extensions += (f"-{name}" for name in selected.removed.parts if name in STANDARD)
     if extensions:
         scan.add_extensions(inventory, extensions)
-    own_kernel = (repo_root() / "os/kernel/fragments", directory / "kernel.d")
-    for fragments in own_kernel if flavor == flavors.DEFAULT else ():
-        for fragment in sorted(fragments.glob("*.config")):
-            scan.add_kernel_features(inventory, textfile.read(fragment))
+    if flavor == flavors.DEFAULT:  # The metal flavor has Debian's kernel.
+        for fragments in (repo_root() / "os/kernel/fragments", directory / "kernel.d"):
+            for fragment in sorted(fragments.glob("*.config")):
+                scan.add_kernel_features(inventory, textfile.read(fragment))
     return inventory
 
 
 def _leave_out(inventory: Inventory, brand: Brand) -> None:
+    """Delete the files of the packages and parts that a brand removes from `inventory`."""
     patterns = optional_parts.files(removed_packages(brand), brand.removed.parts)
     for path in list(inventory.nodes):
         if any(fnmatchcase(path, f"/{pattern}") for pattern in patterns):

@@ -110,9 +110,15 @@ def _write_locks(
         if keep_versions and commands.is_locked(path, arch):
             packages += len(load_lock(commands.lock_file_of(path, arch)).packages)
             continue
-        before = commands.lock_file_of(path, arch)
-        has_holds = all_holds and path == commands.package_list_path(root) and before.exists()
-        held = partial(holds.kept, all_holds, load_lock(before).packages if has_holds else ())
+        old_lock_file = commands.lock_file_of(path, arch)
+        # A hold in any brand's holds.toml keeps a package of the base's list at its version.
+        # `held` gives the resolver those packages.
+        has_holds = (
+            all_holds and path == commands.package_list_path(root) and old_lock_file.exists()
+        )
+        held = partial(
+            holds.kept, all_holds, load_lock(old_lock_file).packages if has_holds else ()
+        )
         if has_holds and arch != NATIVE:
             is_used = any(arch in debian_architectures(brand) for brand in _brands())
             held = partial(

@@ -63,7 +63,7 @@ def console(
     container's memory limit, mounts a new disk, installs an update and rolls it back. The exit
     status is 1 if a step fails.
     """
-    if image if namespaces else tree:
+    if (namespaces and image) or (tree and not namespaces):
         raise click.UsageError("--tree needs --namespaces, and --image excludes it")
     run = administration.run_in_namespaces if namespaces else administration.run_in_machine
     with scenario({IMAGE: image, TREE: tree, "os/image:cockpit-sysext": extension}) as context:

@@ -1,4 +1,8 @@
-"""Run a scenario from the command line, with the progress of builds and with its exit status."""
+"""Run a scenario from the command line, with the progress of builds and with its exit status.
+
+A scenario's *subject* is where its images come from: a published release under qualification, or
+else a build of the work tree.
+"""
 
 from __future__ import annotations
 

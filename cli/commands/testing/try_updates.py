@@ -213,7 +213,9 @@ def rollout(machines: int | None, vm: bool, plain: bool, port: int, keep: bool |
     """
     if vm + plain + bool(machines) > 1:
         raise click.UsageError("--vm, --plain and --machines are separate scenarios: choose one")
-    listen, keep = f"127.0.0.1:{port}", sys.stdin.isatty() if keep is None else keep
+    listen = f"127.0.0.1:{port}"
+    if keep is None:
+        keep = sys.stdin.isatty()
     with scenario() as context:
         if plain:
             wheel = contents.strake(repo_root(), prepare(repo_root(), cache_dir()), b"").pure()
