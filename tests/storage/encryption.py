@@ -1,4 +1,9 @@
-"""Take a machine with an encrypted STATE through its life, as an operator would."""
+"""Take a machine with an encrypted STATE through its life, as an operator would.
+
+STATE is the writable partition. LUKS2 encrypts it, and the TPM unlocks it for any release with a
+TPM policy that a trusted key has signed. `host` starts the virtual machine, and keeps its disk, its
+TPM and its recovery key between boots.
+"""
 
 from __future__ import annotations
 
@@ -77,6 +82,7 @@ class Releases:
         return cls(
             first,
             good,
+            # Another command line changes PCR 11, which the signed policy then does not match.
             replace(wrong, uki=wrong.uki.replace(b" panic=1 ", b" panic=2 ")),
             replace(new, uki=with_policy_signed(new.uki, work / "new.key")),
             replace(old, uki=old.uki.replace(b".pcrpkey", b".nothing", 1)),
@@ -120,9 +126,12 @@ def run(context: Context, parts: Collection[str], seed: int, cpus: int, keep: Pa
 def run_power_cuts(host: EncryptedMachine, seed: int) -> None:
     """Cut the power at each stage of the first boot. No file may be lost or exposed."""
     rng = random.Random(seed)
-    first = replace(host, setup=replace(host.setup, files=(File(f"/var/{_EARLY}", "early"),)))
+    with_early_file = replace(
+        host, setup=replace(host.setup, files=(File(f"/var/{_EARLY}", "early"),))
+    )
     for number, (stage, longest) in enumerate(_CUTS):
-        with (host if number else first).machine(fresh=not number) as machine:
+        is_first_boot = number == 0
+        with (with_early_file if is_first_boot else host).machine(fresh=is_first_boot) as machine:
             wait_console(machine, "|".join((*_STAGES[stage:], LOGIN)))
             time.sleep(machine.spec.accel.scale_timeout(rng.uniform(0, longest)))
         reached = [text for text in _STAGES if text in machine.console.text]

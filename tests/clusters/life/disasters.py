@@ -1,4 +1,8 @@
-"""The steps that end with a restore or a forced recovery. They raise ScenarioError."""
+"""The steps that end with a restore or a forced recovery. They raise ScenarioError.
+
+A client writes numbered keys throughout. Each step notes the writes that must survive it, and adds
+the other acknowledged ones to `site.forgiven`, which the later checks allow to be lost.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ def lose_majority(site: Site) -> None:
     """One member survives. New machines at the others' addresses wait until it has recovered."""
     config, (survivor, *lost) = site.member_config(), site.shuffled_members()
     fail(survivor, "fleetctl member recover", reason="has its quorum")
-    certain = rules.stored(survivor)
+    must_survive = rules.stored(survivor)
     if _has_first_ca(site, survivor) and all(f'"{m.address}"' in site.first_config for m in lost):
         config = site.first_config
     for member in lost:
@@ -32,7 +36,7 @@ def lose_majority(site: Site) -> None:
     new = [site.boot_at(member, config) for member in lost]
     for machine in new:
         steps.await_waiting(machine)
-    site.forgiven |= site.acknowledged() - certain
+    site.forgiven |= site.acknowledged() - must_survive
     expect_in("lost", succeed(survivor, "fleetctl member recover"))
     site.members += new
     for machine in new:
@@ -40,15 +44,16 @@ def lose_majority(site: Site) -> None:
 
 
 def _has_first_ca(site: Site, member: System) -> bool:
+    """Return whether the cluster still has the CA of its first config. A PEM line tells."""
     return output(member, f"cat {PATHS.ca}").splitlines()[2] in site.first_config
 
 
 def move_all(site: Site) -> None:
     """All members get new addresses at once, as after a move to another network."""
     first, *others = site.shuffled_members()
-    certain = rules.stored(first)
+    must_survive = rules.stored(first)
     first, *others = map(site.change_address, (first, *others))
-    site.forgiven |= site.acknowledged() - certain
+    site.forgiven |= site.acknowledged() - must_survive
     succeed(first, "fleetctl member recover")
     for member in others:
         succeed(member, f"fleetctl member rejoin {first.address}")
@@ -57,7 +62,7 @@ def move_all(site: Site) -> None:
 
 def roll_back(site: Site) -> None:
     """The running members are restored from a backup that was saved by hand."""
-    certain = site.acknowledged()
+    must_survive = site.acknowledged()
     save = f"fleetctl backup save --passphrase-file {PASSPHRASE_FILE}"
     site.admin(f"{save} {programs.BACKUP_DIRECTORY}/by-hand")
     site.start_unit()
@@ -68,7 +73,7 @@ def roll_back(site: Site) -> None:
     expect_in("can be restored", succeed(site.members[0], drill))
     for member in site.members:
         succeed(member, "systemctl stop etcd")
-    site.forgiven |= site.acknowledged() - certain
+    site.forgiven |= site.acknowledged() - must_survive
     for member in site.members:
         succeed(member, f"{_restore(site)} --force")
     _resume_backups(site)
@@ -79,13 +84,13 @@ def lose_all(site: Site) -> None:
     """Blank machines at new addresses take over from the last scheduled backup."""
     if site.backed_up is None:
         steps.backup(site)
-    certain = site.backed_up or set()
+    must_survive = site.backed_up or set()
     site.wait("fleetctl backup status --json | grep '\"problem\": null'")
     site.start_unit()
     count = len(site.members)
     for member in list(site.members):
         site.power_off(member)
-    site.forgiven |= site.acknowledged() - certain
+    site.forgiven |= site.acknowledged() - must_survive
     site.members = site.boot(count=count)
     newest = output(site.workstation, f"ls {programs.BACKUP_DIRECTORY} | tail -n 1")
     _fetch(site, newest, site.members)
@@ -118,6 +123,7 @@ def _restore(site: Site) -> str:
 
 
 def _point_at(site: Site, member: System) -> None:
+    """Tell the workers and the workstation the new address of a member."""
     for worker in (*site.workers, site.client):
         if "refresh" in output(worker, "fleetctl help member"):
             succeed(worker, f"fleetctl member refresh {member.address}")

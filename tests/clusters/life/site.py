@@ -46,6 +46,9 @@ class Site:
     """A cluster as it should be, by the steps so far.
 
     Attributes:
+        members: the machines that run etcd. `workers` are in the cluster, but do not.
+        workstation: a machine outside the cluster, with the administrator's credentials.
+        first_config: the members' config from the cluster's creation.
         client: a worker that lives through all steps. It runs the writer and the `units`.
         units: the invocation ID of each unit on the client.
         forgiven: the acknowledged writes that a restore or a forced recovery was allowed to lose.

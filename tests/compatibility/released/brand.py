@@ -28,6 +28,7 @@ def check_rules(archive: Path, work: Path) -> str:
 
 
 def _run_program(name: str, archive: Path, work: Path) -> None:
+    """Run a script from this directory in a process of its own, because it patches modules."""
     sample, root = recorded.unpack(archive, work), repo_root()
     program = Path(__file__).with_name(name).read_text()
     argv = (sys.executable, "-c", program, sample, work / "vendor")

@@ -1,5 +1,6 @@
 """Checks of what a released cluster member and a released gear stored, on a system in a lab.
 
+A *sample* is an archive of such data, with the recorded output of some commands in `expected`.
 The system must be the first of its lab, because the member's certificates name that address.
 """
 
@@ -17,6 +18,7 @@ from tests.harness.scenario.shell import PODMAN_SETUP, succeed
 from tools.lab import System
 
 _SAMPLE = "/var/tmp/sample"
+# The JSON fields that differ from the recorded outputs for a good reason, and are not compared.
 _OF_THE_HOST = ("since", "room", "hostname", "problem")
 _OF_THE_RESTORE = ("machineID", "last", "lastGood", "next")
 """A resumed schedule makes an overdue backup at once, and plans the next from then."""
@@ -175,19 +177,6 @@ def _restore_volume(system: System, expected: Path) -> None:
     if has_directories:
         recorded.expect_output(expected / "state.txt", output("sh list-state.sh"))
     recorded.expect_output(expected / "volume.txt", output("sh list-volume.sh shop_rows"))
-
-
-def _restore_project(system: System, expected: Path) -> None:
-    """Restore the backup of the whole project, and compare its addresses, files and directories."""
-
-    def output(command: str) -> str:
-        return system.run(f"cd {_SAMPLE}/files && {command}").text
-
-    output("gear restore shop shop.zip --replace && gear deploy shop/compose.yaml")
-    recorded.expect_output(expected / "state.txt", output("sh list-state.sh"))
-    recorded.expect_output(expected / "volume.txt", output("sh list-volume.sh shop_rows"))
-    expect_in("Nothing to change", output("gear deploy --dry-run shop/compose.yaml 2>&1"))
-    expect_in("shop-web-1", output("gear deploy --dry-run --rollback shop/compose.yaml 2>&1"))
 
 
 def _install(archive: Path, system: System, folder: str) -> None:

@@ -1,4 +1,8 @@
-"""The recorded outputs of released update servers that were wrong, and what is right instead."""
+"""The recorded outputs of released update servers that were wrong, and what is right instead.
+
+A *sample* is the data that a released server has stored, with the outputs that it gave. It is named
+after the server's commit. The keys below are the sample, the group and, for a rollout, its version.
+"""
 
 from __future__ import annotations
 

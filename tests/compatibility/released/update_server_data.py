@@ -1,4 +1,8 @@
-"""Checks of a released update server's databases, tokens and REST routes."""
+"""Checks of a released update server's databases, tokens and REST routes.
+
+A *sample* has the data that such a server stored, and its recorded outputs in `expected`. It has
+three API tokens: `admin`, the viewer `vera`, and `revoked`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,11 @@
-"""Follow a tutorial in a new clone, with real builds and a real machine."""
+"""Follow a tutorial in a new clone, with real builds and a real machine.
+
+Each code block of the page has a mark that says where it is typed:
+- `first` is the main terminal, `second` runs `./strake serve`, and `third` boots the machine.
+- `vm` is the machine's shell, in the third terminal.
+- `remote` needs a host that the test lacks, and is skipped.
+- `output` is not typed. It shows what the block before it prints.
+"""
 
 from __future__ import annotations
 
