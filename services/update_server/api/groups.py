@@ -23,6 +23,7 @@ from services.update_server.api.access import Access, AppId, Authenticated, one,
 from services.update_server.api.routing import Input, Items, Name, Text, items
 from services.update_server.api.statistics import PRESENT
 from services.update_server.auth.roles import Role
+from services.update_server.model.settings import interval_warning
 from services.update_server.policy import stages
 from services.update_server.store import catalog, machines, rows, schema, strays
 from services.update_server.store.groups import lock
@@ -89,6 +90,7 @@ class Group(BaseModel):
     versions: dict[str, int]
     states: dict[str, int]
     rollout: rollouts.Rollout | None
+    interval_warning: str = Field(description="Why machines do not follow the interval, or empty.")
 
 
 @router.get("/groups")
@@ -245,6 +247,7 @@ async def describe(
             versions=versions[group.app_id, group.id],
             states=states[group.app_id, group.id],
             rollout=await rollouts.current(access, conn, group),
+            interval_warning=interval_warning(group.policy.interval),
         )
         for group in found
     ]

@@ -20,7 +20,7 @@ from services.update_server.api.access import Access, AppId, Authenticated, one
 from services.update_server.api.routing import MAX_INTEGER, Input, Items, Paging, Scope, items
 from services.update_server.api.statistics import Period, seen_within
 from services.update_server.auth.roles import Role
-from services.update_server.model.settings import parse_labels
+from services.update_server.model.settings import interval_warning, parse_labels
 from services.update_server.policy import architecture, clones
 from services.update_server.store import orders, schema, strays
 from services.update_server.store.schema import events, machines, tallies
@@ -88,6 +88,12 @@ class Machine(_WithError, _MachineFields):
     @property
     def flavor(self) -> str:
         return next((name for name in flavors.ALL if self.board.endswith(f"-{name}")), "")
+
+
+    @computed_field(description="Why it does not follow its interval, or empty.")  # type: ignore[prop-decorator]
+    @property
+    def interval_warning(self) -> str:
+        return interval_warning(self.interval)
 
 
 class Stray(BaseModel):

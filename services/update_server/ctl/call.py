@@ -117,6 +117,12 @@ def note(line: str) -> None:
     print(f"note: {text(line)}", file=sys.stderr)
 
 
+def note_interval(record: Record) -> None:
+    """Say so if machines do not follow the interval of a group or a machine."""
+    if warning := record.get("interval_warning"):  # An older server has no such field.
+        note(warning)
+
+
 def text(value: object) -> str:
     """Format a value. Control characters are escaped, since machines choose much of the text."""
     if isinstance(value, bool):

@@ -18,6 +18,7 @@ from services.update_server.ctl.call import (
     Record,
     fields,
     note,
+    note_interval,
     table,
     text,
 )
@@ -133,6 +134,7 @@ def _show(call: Call) -> None:
     failures = call.items(call.in_group("failures"))
     lines += ["", *table(FAILURE_COLUMNS, failures)] if failures else []
     call.report(group | {"waiting": waiting, "failures": failures}, *lines)
+    note_interval(group)
 
 
 def _counts(key: str, group: Record) -> str:
@@ -144,6 +146,7 @@ def _create(call: Call) -> None:
     new = {"id": call["group-id"], **_settings(call, new_group=True), **call.given([_PAUSED])}
     group = call.client.send("POST", call.in_app("groups"), new)
     call.table(_COLUMNS, group)
+    note_interval(group)
     policy = group["policy"]
     held = group["paused"] or policy["plan"] or policy["require_approval"]
     if policy["follow"] and group["channel_version"] and not held:
@@ -158,6 +161,8 @@ def _update(call: Call) -> None:
         raise UsageError("there is nothing to change", command="updateservicectl group update -h")
     group = call.client.send("PATCH", call.in_group(), changes)
     call.table(_COLUMNS, group)
+    if call["interval"]:
+        note_interval(group)
     plan, rollout = group["policy"]["plan"], group["rollout"]
     if plan and "plan" in changes.get("policy", ()):
         note(f"the plan is now: {plans.describe(plan)}")

@@ -20,6 +20,7 @@ from services.update_server.ctl.call import (
     Record,
     fields,
     note,
+    note_interval,
     table,
     text,
     when,
@@ -162,6 +163,7 @@ def _show(call: Call) -> None:
     events = call.pages("events", call["limit"], **scope)[::-1]
     lines = (*fields(_FIELDS, machine), "", *table(_EVENT_COLUMNS, events))
     call.report({**machine, "events": events}, *lines)
+    note_interval(machine)
 
 
 def _order(call: Call) -> None:
@@ -181,6 +183,8 @@ def _set(call: Call) -> None:
     changes = call.changes(_SETTINGS)
     machine = call.client.send("PATCH", call.in_app("machines", _find(call)["id"]), changes)
     call.report(machine, *fields(_FIELDS, machine))
+    if call["interval"]:
+        note_interval(machine)
 
 
 def _delete(call: Call) -> None:

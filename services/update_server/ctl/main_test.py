@@ -141,6 +141,36 @@ def test_machines_by_alias_and_their_text(ctl, admin, tmp_path):
     assert len(ctl(f"instance list --app-id {app} --search WEB --json")) == 1
 
 
+@pytest.mark.parametrize(
+    ("interval", "seconds", "warning"),
+    [
+        ("4h", 14400, "still checks about every 45 minutes"),
+        ("1s", 1, "at most every 5 seconds"),
+        ("45m", 2700, ""),
+        ("5s", 5, ""),
+    ],
+)
+def test_an_interval_that_the_agent_does_not_follow_is_kept_and_named(
+    ctl, admin, capsys, interval, seconds, warning
+):
+    app = admin.new_app("g")
+    admin.offer(app, "g", "m")
+    channel = ctl(f"group show --app-id {app} --group-id g --json")["channel"]
+    for line in (
+        f"group create --group-id new --channel {channel} --paused --interval {interval}",
+        f"group update --group-id g --interval {interval}",
+        "group show --group-id g",
+        f"instance set m --interval {interval}",
+        "instance show m",
+    ):
+        assert main(shlex.split(f"{line} --app-id {app} --json")) == 0
+        out, err = capsys.readouterr()
+        record = json.loads(out)
+        assert record.get("policy", record)["interval"] == seconds
+        assert warning in record["interval_warning"]
+        assert err == (f"note: {record['interval_warning']}\n" if warning else "")
+
+
 def test_users_locks_and_webhooks(ctl, admin):
     key = ctl("admin-user create deputy").strip()
     assert rows(ctl(f"whoami --key {key}")) == [["deputy", "admin"]]

@@ -13,6 +13,9 @@ from services.update_server.errors import InvalidError
 from services.update_server.model.versions import is_version
 
 MAX_PERIOD = 31 * 86400
+DEFAULT_INTERVAL = 45 * 60
+"""The mean time between the checks of a machine that is told nothing else."""
+_AGENT_MIN_INTERVAL = 5
 _MAX_DURATION = 366 * 86400
 _MAX_COUNT = 1_000_000_000
 _MAX_CANARIES = 200
@@ -207,6 +210,21 @@ class Policy:
 def require_interval(interval: int | None) -> None:
     """Raise `InvalidError` unless machines can be told to check every `interval` seconds."""
     require_range("interval", interval, 1, 4 * 3600)
+
+
+def interval_warning(interval: int | None) -> str:
+    """Return what the update agent does in place of an interval that it cannot follow, or "".
+
+    Such an interval is valid, because other Omaha clients may follow it.
+    """
+    if interval is not None and interval > DEFAULT_INTERVAL:
+        return (
+            "the update agent still checks about every 45 minutes, because the server can only"
+            " shorten its interval"
+        )
+    if interval is not None and interval < _AGENT_MIN_INTERVAL:
+        return f"the update agent checks at most every {_AGENT_MIN_INTERVAL} seconds"
+    return ""
 
 
 def format_labels(labels: dict[str, str]) -> str:

@@ -41,13 +41,12 @@ from services.update_server.model import (
     version_key,
 )
 from services.update_server.model.files import ServedFiles
+from services.update_server.model.settings import DEFAULT_INTERVAL
 from services.update_server.policy import architecture, halts, limits, rollouts, shares, stages
 from services.update_server.policy.catalog import Catalog, above
 from services.update_server.policy.limits import Usage
 from services.update_server.policy.waits import Wait, moment
 
-DEFAULT_INTERVAL = 45 * 60
-"""The time between the checks of a machine that is told nothing else."""
 _QUEUED_INTERVAL = 5 * 60
 QUEUED = limits.REASONS | {Reason.REBOOT_HELD}
 _PACED = QUEUED | {Reason.WINDOW}

@@ -41,9 +41,10 @@ from services.update_server.model import (
     VariantTally,
     same_version,
 )
+from services.update_server.model.settings import DEFAULT_INTERVAL
 from services.update_server.policy import rollouts, stages
 from services.update_server.policy.catalog import above
-from services.update_server.policy.decision import DEFAULT_INTERVAL, QUEUED, needs
+from services.update_server.policy.decision import QUEUED, needs
 
 HOUR = 3600
 DAY = 24 * HOUR

@@ -30,9 +30,10 @@ from services.update_server.model import (
     RolloutState,
     State,
 )
+from services.update_server.model.settings import DEFAULT_INTERVAL
 from services.update_server.policy import evidence, limits, obstacles, rollouts, stages
 from services.update_server.policy.catalog import above
-from services.update_server.policy.decision import DEFAULT_INTERVAL, GroupState
+from services.update_server.policy.decision import GroupState
 from services.update_server.policy.evidence import DAY, GroupCount
 from services.update_server.policy.obstacles import Obstacle
 from services.update_server.policy.waits import moment

@@ -60,6 +60,7 @@ export function view({ machine, events, group, exposure }, query) {
   const url = path`/apps/${appId}/machines/${id}`,
     orderUrl = path`/apps/${appId}/orders/${id}`;
   const interval = machine.interval ?? group.policy.interval;
+  const intervalWarning = (machine.interval ? machine : group).interval_warning;
   const cancel = async () => {
     await send("DELETE", orderUrl);
     changed("Cancelled the order.");
@@ -128,7 +129,10 @@ export function view({ machine, events, group, exposure }, query) {
           ["Architecture", machine.architecture],
           ["Flavor", machine.flavor],
           ["Board", machine.board],
-          ["Checks", interval && `Every ${duration(interval)}`],
+          [
+            "Checks",
+            interval && `Every ${duration(interval)}${intervalWarning && `; ${intervalWarning}`}`,
+          ],
           ["In this state since", moment(machine.changed_at)],
           ["First seen", moment(machine.first_seen)],
         ]),

@@ -120,7 +120,11 @@ export function describePolicy(group) {
     ["Proven versions", Object.keys(proven).slice(-5).join(", ")],
     ["Highest version", policy.max_version],
     ["Excluded OEMs", policy.oem_blacklist.join(", ")],
-    ["Checks", policy.interval && `Every ${duration(policy.interval)}`],
+    [
+      "Checks",
+      policy.interval &&
+        [`Every ${duration(policy.interval)}`, group.interval_warning].filter(Boolean).join("; "),
+    ],
     ["Silence", `A failure after ${duration(policy.silence_timeout)}`],
     [
       "Errors",
