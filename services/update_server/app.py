@@ -131,6 +131,7 @@ class App:
             yield
 
     async def _tick(self) -> None:
+        """Advance the rollouts, and refresh what requests need to know without a query."""
         try:
             await self._ticker.tick()
         except Exception as error:
@@ -152,6 +153,7 @@ class App:
         return ""
 
     async def _may_lock(self, request: Request, client: str) -> bool:
+        """Return whether a request may take or release the reboot lock in a client's name."""
         if not self._options.require_lock_credential:
             return True
         caller = await self._credentials.identify(request.headers.get("authorization"))

@@ -21,7 +21,9 @@ from services.update_server.store.copy import is_used
 from services.update_server.store.database import FILE_NAME, Database
 
 TRUST = "trust"
+"""The subdirectory for TUF metadata. It shows that a server ran here before there was a marker."""
 _MARKER = "last-database"
+"""Names the database that the directory was last used with. It is empty during a first start."""
 _LOADED_AT = "last-load"
 """Holds the time of that database's last restore or move, which tells two copies of it apart."""
 
@@ -60,25 +62,29 @@ def moved_to(directory: Path) -> str | None:
 
 
 async def require_own_database(directory: Path, db: Database, *, start_empty: bool) -> None:
-    """Raise ConflictError if a database is not the one that has the directory's data."""
+    """Raise ConflictError if a database is not the one that has the directory's data.
+
+    A database with data is refused if the directory was later used with another one. An empty one
+    is refused, unless `start_empty`, if the directory shows that a server has run here.
+    """
     async with db.read() as conn:
         loaded_at = (await restore_history.require_current(conn, db.name)).loaded_at
-        used = await is_used(conn)
+        has_data = await is_used(conn)
     on_sqlite, last = db.engine.dialect.name == "sqlite", _remembered(directory)
-    if used and on_sqlite and (other := moved_to(directory)):
+    if has_data and on_sqlite and (other := moved_to(directory)):
         raise ConflictError(
             f"{db.name} is out of date, because {directory} was later used with {other}",
             f"pass --database again, or bring the data back with `update-server move --from URL"
             f" --to {directory} --replace`; to use the old data, delete {directory / _MARKER}",
         )
-    if used and last and loaded_at < _last_load(directory):
+    if has_data and last and loaded_at < _last_load(directory):
         raise ConflictError(
             f"{db.name} is out of date, because {directory} was used with {last} after a later"
             " restore or move",
             "use that database, or load a backup with `update-server restore`; to use the old"
             f" data, delete {directory / _MARKER}",
         )
-    if used:
+    if has_data:
         remember_load(directory, loaded_at)
         return
     if not start_empty:
@@ -93,11 +99,11 @@ async def require_own_database(directory: Path, db: Database, *, start_empty: bo
 
 
 def _empty(db: Database, sign: str, source: Path | None) -> ConflictError:
-    cure = f"move --from {source} --to URL" if source else "restore FILE"
+    command = f"move --from {source} --to URL" if source else "restore FILE"
     return ConflictError(
         f"the database {db.name} is empty, but {sign}; without the groups' rules and stops, every"
         " machine would get the newest release",
-        f"bring the data over with `update-server {cure}`, or pass --start-empty once",
+        f"bring the data over with `update-server {command}`, or pass --start-empty once",
     )
 
 

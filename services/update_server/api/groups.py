@@ -193,6 +193,8 @@ async def _set_paused(access: Access, app_id: str, group_id: str, since: float |
 
 
 def _changed(group: model.Group, new: GroupChanges) -> model.Group:
+    """Return a group with the fields and the policy's settings that a request has set."""
+
     def given(changes: BaseModel) -> dict[str, Any]:
         return {
             name: getattr(changes, name) for name in changes.model_fields_set - {"id", "paused"}
@@ -208,6 +210,7 @@ async def _require_channel(conn: AsyncConnection, app_id: str, name: str) -> Non
 
 
 async def _proven(conn: AsyncConnection, group: model.Group) -> dict[str, Proof]:
+    """Return the results of the group's earlier rollouts that have reached 100 %."""
     found, proven = await latest_of(conn, group, group.earlier), {}
     for version in group.earlier:
         if (rollout := found.get(version)) and rollout.percent >= 100:

@@ -89,7 +89,6 @@ class Machine(_WithError, _MachineFields):
     def flavor(self) -> str:
         return next((name for name in flavors.ALL if self.board.endswith(f"-{name}")), "")
 
-
     @computed_field(description="Why it does not follow its interval, or empty.")  # type: ignore[prop-decorator]
     @property
     def interval_warning(self) -> str:

@@ -209,6 +209,7 @@ async def count_rollout_failures(
     async with access.db.read() as conn:
         rollout = await rollouts.find(access, conn, rollout_id)
         scope = {"app_id": rollout.app_id, "group_id": rollout.group_id}
+        # Events count until the group's next rollout of the same version began, if there is one.
         later = sa.select(sa.func.min(schema.rollouts.c.created_at)).filter_by(**scope)
         same = schema.rollouts.c.version == rollout.version
         end = await conn.scalar(later.where(schema.rollouts.c.id > rollout.id, same))
@@ -223,7 +224,7 @@ async def count_rollout_failures(
         )
         if end:
             return await _by_cause(conn, rollout.app_id, failed)
-        # These also have the failures of barriers, and of machines that have left the group.
+        # The rollout's own records add the failures of barriers, and of machines that have left.
         kept = schema.participants.c
         recorded = sa.select(kept.failure, kept.error_code, kept.machine_id, kept.detail).where(
             participants.in_rollout(rollout), kept.failure > ""

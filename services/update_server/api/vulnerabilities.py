@@ -6,6 +6,9 @@ the machine's *build*: the version and the flavor or architecture that it last r
 An answer must not look better than the facts. So the counts include the machines that have stopped
 checking in, and the *strays* that name a group which does not exist. Whatever cannot be counted,
 such as deleted machines or releases without advisories, is stated in the response's `notes`.
+
+A machine is `restored` if its last request is known only from a restored backup, so that its
+version may be out of date. A `Question` judges one vulnerability for any build.
 """
 
 from __future__ import annotations
@@ -186,24 +189,25 @@ async def _fleet(
     access: Access, conn: AsyncConnection, query: ExposureQuery, machine_id: str | None = None
 ) -> sa.Subquery:
     """Return each machine once, even if it is gone or names an unknown group."""
-    known, lost = machines.c, schema.strays.c
-    same = (lost.app_id == known.app_id) & (lost.machine_id == known.id)
-    has_no_group = lost.problem == strays.Problem.UNKNOWN_GROUP.value
+    machine, stray = machines.c, schema.strays.c
+    same = (stray.app_id == machine.app_id) & (stray.machine_id == machine.id)
+    has_no_group = stray.problem == strays.Problem.UNKNOWN_GROUP.value
     # Anyone can send a request for an unknown group, and clones report different versions.
-    uncertain = (lost.version != known.version) | known.shared_at.is_not(None)
+    uncertain = (stray.version != machine.version) | machine.shared_at.is_not(None)
+    # A known machine whose latest request named an unknown group gets that as its reason.
     registered = sa.select(
-        *known["id", "alias", "app_id", "group_id", "variant", "state", "target", "error_text"],
-        sa.case((uncertain, ""), else_=known.version).label("version"),
-        sa.func.coalesce(lost.last_seen, known.last_seen).label("last_seen"),
-        sa.func.coalesce(lost.problem, known.reason).label("reason"),
-        sa.func.coalesce(lost.detail, known.reason_text).label("reason_text"),
+        *machine["id", "alias", "app_id", "group_id", "variant", "state", "target", "error_text"],
+        sa.case((uncertain, ""), else_=machine.version).label("version"),
+        sa.func.coalesce(stray.last_seen, machine.last_seen).label("last_seen"),
+        sa.func.coalesce(stray.problem, machine.reason).label("reason"),
+        sa.func.coalesce(stray.detail, machine.reason_text).label("reason_text"),
     ).outerjoin_from(
-        machines, schema.strays, same & has_no_group & (lost.last_seen >= known.last_seen)
+        machines, schema.strays, same & has_no_group & (stray.last_seen >= machine.last_seen)
     )
     unregistered = sa.select(
-        *lost["machine_id", "alias", "app_id", "group_id", "variant"],
+        *stray["machine_id", "alias", "app_id", "group_id", "variant"],
         *map(sa.literal, (model.State.WAITING.value, "", "")),
-        *lost["version", "last_seen", "problem", "detail"],
+        *stray["version", "last_seen", "problem", "detail"],
     ).where(has_no_group, ~sa.exists().where(same))
     both = sa.union_all(
         registered.where(await access.scoped(conn, machines, None, query.group_id)),
@@ -215,6 +219,7 @@ async def _fleet(
 
 
 async def _offers(conn: AsyncConnection) -> dict[str, _GroupOffer]:
+    """Return what each group offers, by its ID."""
     latest = schema.rollouts.c
     query = sa.select(groups.c.id, groups.c.channel, latest.version, latest.plan)
     query = query.outerjoin_from(groups, schema.rollouts, latest.id == groups.c.rollout_id)
@@ -243,6 +248,7 @@ def _builds(rows: Sequence[sa.Row[Any]]) -> Counter[Build]:
 
 
 def _listed(advisories: Advisories, builds: Mapping[Build, int]) -> list[Vulnerability]:
+    """Return the vulnerabilities of some builds, with their machines, the most severe first."""
     counts: dict[str, Counter[Exposure]] = {}
     entries: dict[str, tuple[published.Vulnerability, ...]] = {}
     for build in sorted(builds, key=lambda each: model.version_key(each.version)):
@@ -272,6 +278,7 @@ def _described(
 def _tally(
     question: Question, rows: Sequence[sa.Row[Any]], offers: Mapping[str, _GroupOffer]
 ) -> tuple[Counter[Exposure], Counter[str]]:
+    """Count the machines by exposure, and those that are not free by their reason to wait."""
     counts: Counter[Exposure] = Counter()
     reasons: Counter[str] = Counter()
     for row in rows:
@@ -350,9 +357,13 @@ def _absent(rows: Sequence[sa.Row[Any]]) -> list[str]:
         notes.append(f"machines that are gone, and count with their last version: {gone}")
     if restored := sum(row.machines for row in rows if row.restored):
         notes.append(f"machines whose version is known only from a restored backup: {restored}")
-    if lost := sum(row.machines for row in rows if row.reason == model.Reason.UNKNOWN_GROUP):
-        more = ", and perhaps more that are not counted" if lost >= strays.MAX_KEPT else ""
-        notes.append(f"machines that name an unknown group, and get no updates: {lost}{more}")
+    if strays_count := sum(
+        row.machines for row in rows if row.reason == model.Reason.UNKNOWN_GROUP
+    ):
+        more = ", and perhaps more that are not counted" if strays_count >= strays.MAX_KEPT else ""
+        notes.append(
+            f"machines that name an unknown group, and get no updates: {strays_count}{more}"
+        )
     return notes
 
 
@@ -360,13 +371,15 @@ async def _forgotten(
     access: Access, conn: AsyncConnection, query: ExposureQuery, question: Question | None = None
 ) -> list[str]:
     """Say which machines the server has lost, unless they were free of the vulnerability."""
-    kept = schema.strays.select().filter_by(app_id=model.OS_APP_ID, problem=strays.FORGOTTEN)
-    total = await conn.scalar(sa.select(sa.func.count()).select_from(kept.subquery())) or 0
-    mine = kept.where(access.visible(schema.strays, None, query.group_id), ~strays.IS_REGISTERED)
-    mine = mine.add_columns(sa.literal(False).label("restored"))
+    deleted = schema.strays.select().filter_by(app_id=model.OS_APP_ID, problem=strays.FORGOTTEN)
+    total = await conn.scalar(sa.select(sa.func.count()).select_from(deleted.subquery())) or 0
+    visible = deleted.where(
+        access.visible(schema.strays, None, query.group_id), ~strays.IS_REGISTERED
+    )
+    visible = visible.add_columns(sa.literal(False).label("restored"))
     count = sum(
         row.machines
-        for row in await _counted(conn, mine.subquery())
+        for row in await _counted(conn, visible.subquery())
         if question is None or question.exposure(_build(row))[0] is not Exposure.FREE
     )
     more = " or more" if total >= strays.MAX_KEPT else ""

@@ -62,6 +62,7 @@ class Batches:
                 await self._answer(batch)
 
     async def _answer(self, batch: Sequence[_Waiting]) -> None:
+        """Commit a batch and resolve its futures. After an unexpected error, try each half."""
         try:
             results = await self._commit([submission for submission, _ in batch])
         except UnavailableError as error:
@@ -80,6 +81,7 @@ class Batches:
                     future.set_result(result)
 
     async def _commit(self, submissions: Sequence[Submission]) -> list[Answer | Refusal]:
+        """Run one transaction. Repeat it with more locks if machines have left other groups."""
         server = self._server
         more_groups: set[tuple[str, str]] = set()
         while True:

@@ -8,6 +8,10 @@ in its group's figures. After 30 days it is deleted, unless its record still mat
 - An operator has ordered it back to an older version.
 
 Nothing ages out just after an outage of the server, when no machine could have checked in.
+
+A rollout's record of a machine is its *participant*, and *tallies* are a group's counts of
+machines. A machine's `left_version` is set while it is ordered back, and a barrier's `pilot` is the
+machine that tests it.
 """
 
 from __future__ import annotations
@@ -74,25 +78,27 @@ async def sweep(db: Database, retention: Retention, now: float, listening_since:
 
 
 async def _age_out(db: Database, retention: Retention, now: float) -> None:
+    """Mark and delete machines, and delete old rows. A step returns whether there may be more."""
     async with db.read() as conn:
         found = (await conn.execute(sa.select(groups.c.app_id, groups.c.id))).all()
-    old = now - retention.forget_after
+    forget_before = now - retention.forget_after
     for row in found:
         for mark in (_mark_updating_gone, _mark_gone):
             while await mark(db, (row.app_id, row.id), now, now - retention.gone_after):
                 pass
-        while await _forget(db, (row.app_id, row.id), now, old):
+        while await _forget(db, (row.app_id, row.id), now, forget_before):
             pass
-    while await _delete_events(db, old):
+    while await _delete_events(db, forget_before):
         pass
-    while await _delete_participants(db, old):
+    while await _delete_participants(db, forget_before):
         pass
     while await _delete_audit(db, retention, now):
         pass
     async with db.write() as conn:
         await samples.thin(conn, now)
-        await strays.age_out(conn, old)
+        await strays.age_out(conn, forget_before)
         # A group's last total before the longest period is the base of all later ones.
+        # `grants` has running totals, for the limit on updates per period.
         later = grants.alias()
         superseded = sa.exists().where(
             later.c.app_id == grants.c.app_id,

@@ -25,9 +25,9 @@ async def rewind(db: Database, clock: Callable[[], float]) -> None:
                 group, now = found[0], clock()
                 await groups.save(conn, group, rules.rewind_group(group, now))
                 await groups.rewind_grants(conn, group, now)
-                replaced = await rollouts.latest_of(conn, group, group.earlier)
+                earlier_rollouts = await rollouts.latest_of(conn, group, group.earlier)
                 current = await rollouts.current(conn, group)
-                for rollout in filter(None, (*replaced.values(), current)):
+                for rollout in filter(None, (*earlier_rollouts.values(), current)):
                     await rollouts.save(conn, rollout, rules.rewind_rollout(rollout, now))
     while await _rewind_machines(db, clock()):
         pass

@@ -13,6 +13,9 @@ machine's silence nor as a stage's soak time.
 
 Every replica runs a ticker. Each change is made under the group's lock, from what is stored, so it
 does not matter which replica makes it.
+
+A group's *earlier* rollouts are those that were replaced and go on. `GroupCount` is a cheap count
+of the whole group by version, while a `Snapshot` needs a query over its machines.
 """
 
 from __future__ import annotations
@@ -22,9 +25,11 @@ import time
 from dataclasses import dataclass
 
 import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update_server.checks.rewind import rewind
 from services.update_server.checks.transaction import (
+    LockedGroup,
     load_participants,
     lock_group,
     save_group,
@@ -72,13 +77,20 @@ class Ticker:
         self._files = server.files
         self._catalogs = Catalogs()
         self._recent: dict[int, _Recent] = {}
+        """The last count of each rollout, by its ID."""
         self._counted: set[int] = set()
+        """The rollouts that this tick has looked at. The counts of the others are dropped."""
         self._silence_checked: dict[tuple[str, str], float] = {}
         self._sampled = 0.0
         self._analyzed = 0
-        self._awake_since = self._ticked = self._clock()
+        """The number of machines at PostgreSQL's last ANALYZE."""
         self._rewound = False
-        self._last_round = self._started = self._ticked
+        """Whether stored times in the future have been corrected since the clock last went back."""
+        self._started = self._awake_since = self._clock()
+        self._last_round = self._started
+        """When the last tick began."""
+        self._ticked = self._started
+        """When the last tick ended, or when the running one began."""
 
     @property
     def listening_since(self) -> float:
@@ -121,25 +133,31 @@ class Ticker:
             self._ticked = max(self._ticked, self._clock())
 
     async def _tick_group(self, group: Group, revision: str, since: float) -> None:
-        """Look without a lock first, because most groups have nothing to do most of the time."""
+        """Bring one group up to the present. Time before `since` does not count as soak time.
+
+        Most groups have nothing to do most of the time. So the tick is first tried on a copy that
+        is read without a lock, and is repeated under the lock only if it changes something.
+        """
         key = group.app_id, group.id
         async with self._db.read() as conn:
             catalog = await self._catalogs.get(conn, group.app_id, revision)
             rollout = await rollouts.current(conn, group)
             counts = await machines.counts(conn, *key)
-            seen = GroupState(catalog, group, rollout, files=self._files)
-            seen.earlier = await rollouts.latest_of(conn, group, _wanted_earlier(seen, counts))
+            unlocked = GroupState(catalog, group, rollout, files=self._files)
+            unlocked.earlier = await rollouts.latest_of(
+                conn, group, _wanted_earlier(unlocked, counts)
+            )
         counted = []
-        for candidate in filter(None, (*seen.earlier.values(), rollout)):
+        for candidate in filter(None, (*unlocked.earlier.values(), rollout)):
             whole = evidence.of_group(candidate, counts)
             if candidate.state in _COUNTED or evidence.is_wanted(candidate, whole):
-                counted.append((whole, await self._snapshot(seen, candidate, whole)))
+                counted.append((whole, await self._snapshot(unlocked, candidate, whole)))
         busy = any(count.state in lifecycle.MAY_FALL_SILENT for count in counts)
         silent_since = self._silent_since(group) if busy else None
-        before = seen.rollout, dict(seen.earlier)
-        self._advance(seen, counted, counts, self._clock(), since)
-        moves = (seen.rollout, seen.earlier) != before
-        if not (moves or silent_since or rules.version_to_follow(catalog, group)):
+        before = unlocked.rollout, dict(unlocked.earlier)
+        self._advance(unlocked, counted, counts, self._clock(), since)
+        has_changed = (unlocked.rollout, unlocked.earlier) != before
+        if not (has_changed or silent_since or rules.version_to_follow(catalog, group)):
             return
         async with self._db.write() as conn:
             locked = await lock_group(conn, self._catalogs, key, self._clock)
@@ -147,22 +165,29 @@ class Ticker:
                 return
             state, now = locked.state, self._clock()
             if silent_since:
-                silent = await machines.lock_unseen(
-                    conn, key, lifecycle.MAY_FALL_SILENT, silent_since, _MAX_SILENT
-                )
-                goals = {machine.granted_for for machine in silent}
-                await load_participants(conn, [locked], [each.id for each in silent], goals)
-                changes = [lifecycle.fall_silent(state, machine, now) for machine in silent]
-                await machines.save(conn, zip(silent, (c.machine for c in changes), strict=True))
-                await save_timelines(conn, changes)
-                if len(silent) == _MAX_SILENT:
-                    del self._silence_checked[key]
-            await load_participants(conn, [locked], (), seen.earlier)
+                await self._mark_silent(conn, locked, silent_since, now)
+            await load_participants(conn, [locked], (), unlocked.earlier)
             state.files = self._files
             self._advance(state, counted, counts, now, since)
             await save_group(conn, locked, now)
             if locked.rollout:
                 await rollouts.announce_stall(conn, state, locked.rollout, now)
+
+    async def _mark_silent(
+        self, conn: AsyncConnection, locked: LockedGroup, unseen_since: float, now: float
+    ) -> None:
+        """Mark a group's updating machines as silent if they were last seen before a time."""
+        key = locked.group.app_id, locked.group.id
+        silent = await machines.lock_unseen(
+            conn, key, lifecycle.MAY_FALL_SILENT, unseen_since, _MAX_SILENT
+        )
+        goals = {machine.granted_for for machine in silent}
+        await load_participants(conn, [locked], [machine.id for machine in silent], goals)
+        changes = [lifecycle.fall_silent(locked.state, machine, now) for machine in silent]
+        await machines.save(conn, zip(silent, (change.machine for change in changes), strict=True))
+        await save_timelines(conn, changes)
+        if len(silent) == _MAX_SILENT:  # There may be more, so the next tick looks again.
+            del self._silence_checked[key]
 
     def _advance(
         self,
@@ -184,6 +209,7 @@ class Ticker:
             state.rollout = stalls.watch(state, current, whole, found, now)
 
     async def _snapshot(self, state: GroupState, rollout: Rollout, whole: GroupCount) -> Snapshot:
+        """Return a count of a rollout's machines. The longer one takes, the longer it is reused."""
         known, now, started = self._recent.get(rollout.id), self._clock(), time.monotonic()
         if not (known and now < known.due and widening.can_use(known.snapshot, rollout)):
             async with self._db.read() as conn:
@@ -201,9 +227,9 @@ class Ticker:
         """Return the time since which an unseen machine is silent, if it is time to look."""
         now, timeout, key = self._clock(), group.policy.silence_timeout, (group.app_id, group.id)
         checked = self._silence_checked.get(key, 0)
-        if now - timeout < self.listening_since or now - checked < min(
-            timeout / 10, _SILENCE_INTERVAL
-        ):
+        had_outage = now - timeout < self.listening_since
+        is_due = now - checked >= min(timeout / 10, _SILENCE_INTERVAL)
+        if had_outage or not is_due:
             return None
         self._silence_checked[key] = now
         return now - timeout

@@ -72,7 +72,10 @@ class MoreGroupsError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class LockedGroup:
-    """A group's state, which the policy changes, and what the database has of it."""
+    """A group's `state`, which the policy changes.
+
+    The other fields are what the database has, so that `save_group` writes only the differences.
+    """
 
     state: GroupState
     group: Group
@@ -178,10 +181,13 @@ class Batch:
         self._conn, self._catalogs, self._admission, self._clock = conn, catalogs, admission, clock
         self._groups: dict[tuple[str, str], LockedGroup | Refusal] = {}
         self._stored: dict[tuple[str, str], MachineRecord] = {}
+        """The machines as the database has them, by application and ID."""
         self._machines: dict[tuple[str, str], MachineRecord] = {}
+        """The machines as the requests so far have left them."""
         self._event_ids: set[tuple[str, str, str]] = set()
         self._changes: list[lifecycle.Change] = []
         self._strays: dict[strays.Problem, list[tuple[Report, str]]] = {}
+        """The requests that name an unknown group or share an ID, each with an explanation."""
 
     async def run(
         self, submissions: Sequence[Submission], more_groups: Collection[tuple[str, str]] = ()
@@ -220,30 +226,39 @@ class Batch:
             self._groups[key] = locked or refusal
 
     async def _lock_machines(self, reports: Sequence[Report]) -> None:
+        """Lock the machines that have sent reports, and load what handling those will need."""
         locked = [each for each in self._groups.values() if isinstance(each, LockedGroup)]
         for app_id in sorted({each.group.app_id for each in locked}):
-            mine = [report for report in reports if report.app_id == app_id]
-            found = await machines.lock(self._conn, app_id, {report.machine_id for report in mine})
+            app_reports = [report for report in reports if report.app_id == app_id]
+            found = await machines.lock(
+                self._conn, app_id, {report.machine_id for report in app_reports}
+            )
             self._stored.update({(app_id, machine.id): machine for machine in found.values()})
-            of_app = [each for each in locked if each.group.app_id == app_id]
-            await self._load_counts(of_app, [(found.get(r.machine_id), r) for r in mine])
-            sent = {(r.machine_id, e.event_id) for r in mine for e in r.events if e.event_id}
+            app_groups = [each for each in locked if each.group.app_id == app_id]
+            await self._load_counts(app_groups, [(found.get(r.machine_id), r) for r in app_reports])
+            sent = {(r.machine_id, e.event_id) for r in app_reports for e in r.events if e.event_id}
             stored = await machines.stored_events(self._conn, app_id, sent)
             self._event_ids.update((app_id, *pair) for pair in stored)
 
     async def _load_counts(
         self, locked: Sequence[LockedGroup], requests: Sequence[tuple[MachineRecord | None, Report]]
     ) -> None:
-        """Load the rollouts and records for which the requests can count."""
-        names, versions = set(), set[str | None]()
+        """Load the rollouts and records for which the requests can count.
+
+        Each request is a machine's stored record, or None for a new one, with its report.
+
+        Raises:
+            MoreGroupsError: a machine's group, or the one that granted its update, is not locked.
+        """
+        group_ids, versions = set(), set[str | None]()
         for known, report in requests:
             versions.add(report.pin)
             versions.update(event.target for event in report.events)
             if known:
-                names.add(known.group_id)
+                group_ids.add(known.group_id)
                 versions.add(known.ordered_version)
                 if lifecycle.may_have_outcome(known, report):
-                    names.add(known.granted_by)
+                    group_ids.add(known.granted_by)
                     versions.update((known.granted_for, known.target))
         running = {report.version for _, report in requests}
         running.update(known.version for known, _ in requests if known)
@@ -254,13 +269,15 @@ class Batch:
                 if known and known.version in group.group.earlier:
                     versions.update((known.version, report.version))
         app_id, packages = locked[0].group.app_id, locked[0].state.catalog.packages
-        if missing := {(app_id, name) for name in names} - self._groups.keys():
+        if missing := {(app_id, name) for name in group_ids} - self._groups.keys():
             raise MoreGroupsError(missing)
         granted = {known.granted_for for known, _ in requests if known}
-        real = {each for each in versions if each and (each in packages or each in granted)}
-        await load_participants(self._conn, locked, {r.machine_id for _, r in requests}, real)
+        # Machines can send any text as a version.
+        existing = {name for name in versions if name and (name in packages or name in granted)}
+        await load_participants(self._conn, locked, {r.machine_id for _, r in requests}, existing)
 
     def _handle(self, submission: Submission, now: float) -> Answer | Refusal:
+        """Refuse one report, or apply it to the state in memory."""
         report = submission.report
         locked = self._groups[report.app_id, report.group_id]
         if isinstance(locked, Refusal):
@@ -270,11 +287,10 @@ class Batch:
             return locked
         state, key = locked.state, (report.app_id, report.machine_id)
         known = self._machines.get(key) or self._stored.get(key)
-        # Otherwise anyone who knows a machine's ID could take it out of a protected group.
-        leaves = known and known.group_id != report.group_id
-        if not _may_act(submission, state) or (
-            known and leaves and not _may_act(submission, self._state(key[0], known.group_id))
-        ):
+        # A move needs the credential of the old group too. Otherwise anyone who knows a machine's
+        # ID could take it out of a protected group.
+        old_group = self._state(report.app_id, known.group_id) if known else None
+        if not (_may_act(submission, state) and _may_act(submission, old_group)):
             return Refusal.NO_CREDENTIAL
         if not report.machine_id:
             return Refusal.NO_MACHINE_ID
@@ -309,6 +325,7 @@ class Batch:
 
 
 def _may_act(submission: Submission, state: GroupState | None) -> bool:
+    """Return whether a request has the credential that a group requires, if it requires one."""
     if state is None or not state.group.require_credential:
         return True
     caller, group = submission.credential, state.group

@@ -159,6 +159,7 @@ def _find_slot(call: Call, holder: str) -> tuple[str, str]:
         for name, client in slots
         if holder in (client["id"], client["machine_id"])
     ]
+    # If the holder has slots in several lock groups, the default group's is meant.
     found = [slot for slot in found if slot[0] == _LOCK.default] or found
     found = found or [(name, client["id"]) for name, client in slots if holder == client["alias"]]
     if not found:

@@ -96,10 +96,11 @@ class Locks:
             await conn.execute(lock_clients.delete().where(in_group, gave_up))
             await _expire(conn, group, client, now)
             rows = (await conn.execute(lock_clients.select().where(in_group))).all()
-            held = [row.since for row in rows if row.holding]
+            held_since = [row.since for row in rows if row.holding]
             own = next((row for row in rows if row.id == client), None)
-            holding = bool(own and own.holding) or len(held) < slots
-            if holding or own or len(rows) - len(held) < MAX_WAITING:
+            holding = bool(own and own.holding) or len(held_since) < slots
+            # Only so many waiting clients are recorded.
+            if holding or own or len(rows) - len(held_since) < MAX_WAITING:
                 since = own.since if own and own.holding == holding else now
                 values = {"address": address, "holding": holding, "since": since, "seen": now}
                 await conn.execute(
@@ -108,7 +109,7 @@ class Locks:
                     .on_conflict_do_update(index_elements=["group_name", "id"], set_=values)
                 )
         if not holding:
-            raise FullError(_why_full(group, slots, held, now))
+            raise FullError(_why_full(group, slots, held_since, now))
 
     async def steady(self, group: str, client: str) -> None:
         """Release the client's slot if it has one. Raises InvalidError for a group's name."""

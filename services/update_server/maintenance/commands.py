@@ -147,6 +147,7 @@ def _name(place: Place) -> str:
 
 @contextlib.asynccontextmanager
 async def _opened(location: Path | str, revision: str | None = "head") -> AsyncIterator[Database]:
+    """Open a database, and migrate it to a schema revision. With None, its schema stays."""
     db = await Database.open(location, revision)
     try:
         yield db
@@ -210,6 +211,7 @@ def _copy_file(source: Path, target: Path) -> None:
 
 
 async def _load(snapshot: Path, target: Place, say: Say, *, replace: bool) -> None:
+    """Make a snapshot the target's data, and note the time, which outdates all other copies."""
     # It is migrated, and its log is merged, before anything is replaced.
     async with _opened(snapshot) as db, db.write() as conn:
         loaded_at = max(time.time(), (await restore_history.load(conn)).loaded_at + 0.001)

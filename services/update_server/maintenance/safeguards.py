@@ -13,6 +13,9 @@ in between. Otherwise, the output tells the operator which later changes may hav
 For example, the backup is from Monday, the rollout of 402.0.0 stopped on Tuesday, and the backup is
 restored on Wednesday. Over the old database, 402.0.0 stays halted. On a new disk, nothing shows the
 stop, so the output asks the operator to repeat it.
+
+A *halt* keeps a stopped or cancelled version from a group's machines. A group's *earlier* versions
+are those whose replaced rollouts go on.
 """
 
 from __future__ import annotations
@@ -150,6 +153,7 @@ async def _unknown_since_backup(conn: AsyncConnection, now: float) -> list[str]:
 
 
 async def _keep_revocations(conn: AsyncConnection, replaced: Replaced) -> list[str]:
+    """Delete the backup's tokens and webhooks that were revoked or deleted after it."""
     await revoke(conn, replaced.revoked)
     tokens, hooks, revoked = schema.tokens, schema.webhooks, schema.revocations.select()
     found = await conn.execute(tokens.delete().where(tokens.c.id.in_(revoked)).returning(tokens))
@@ -164,7 +168,12 @@ async def _keep_revocations(conn: AsyncConnection, replaced: Replaced) -> list[s
 
 
 async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> list[str]:
-    known = {(group.app_id, group.id): group for group in await _groups(conn)}
+    """Carry the halted versions and the pauses of the replaced groups into the backup.
+
+    A group that the backup lacks is added if it has any, or if it is the default group of a channel
+    that the backup lacks too. It is lost if the backup does not have its application.
+    """
+    backed_up = {(group.app_id, group.id): group for group in await _groups(conn)}
     apps: set[str] = set(await conn.scalars(sa.select(schema.applications.c.id)))
     channels: set[str] = set(
         await conn.scalars(sa.select(schema.channels.c.name).filter_by(app_id=OS_APP_ID))
@@ -175,10 +184,10 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
         is_paused = key in replaced.paused_rollouts
         is_held = later.halts or later.paused_at or is_paused
         of_new_channel = key == (OS_APP_ID, later.channel) and later.id not in channels
-        if old := known.get(key):
-            rollout = await _keep_in_group(conn, old, later, now, is_paused=is_paused)
+        if in_backup := backed_up.get(key):
+            rollout = await _keep_in_group(conn, in_backup, later, now, is_paused=is_paused)
             if rollout and rules.is_paused(rollout):
-                paused.append(f"{rollout.version} in {_name(old)}")
+                paused.append(f"{rollout.version} in {_name(in_backup)}")
         elif later.app_id in apps and (is_held or of_new_channel):
             # If this group were created again later, it would lack its halts and its policy.
             added.append(_name(later))
@@ -189,8 +198,8 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
             if is_held:
                 lost.append(f"{_name(later)}, halted versions: {', '.join(later.halts) or 'none'}")
             continue
-        new = later.halts.keys() - (old.halts if old else ())
-        kept += [f"{version} in {_name(later)}" for version in sorted(new)]
+        new_halts = later.halts.keys() - (in_backup.halts if in_backup else ())
+        kept += [f"{version} in {_name(later)}" for version in sorted(new_halts)]
     return [
         *_listed("these groups are newer than the backup, and stay with their rules", added),
         *_listed("these groups are lost with a pause or a halt; create them with --paused", lost),
@@ -217,6 +226,7 @@ async def _keep_in_group(
 
 
 async def _undone_changes(conn: AsyncConnection, replaced: Replaced, since: float) -> list[str]:
+    """List the changes that operators made after the backup's time, `since`."""
     current = {group.rollout_id for group in await _groups(conn)}
     lines = []
     for entry in reversed(replaced.changes):
@@ -249,6 +259,7 @@ async def _doubtful_locks(conn: AsyncConnection) -> list[str]:
 
 
 async def _doubtful_tokens(conn: AsyncConnection, still_valid: set[str], now: float) -> list[str]:
+    """List the backup's tokens, except those that are known to be `still_valid`."""
     found = await conn.execute(schema.tokens.select().where(unexpired(now)))
     return _listed(
         "these tokens are valid; if you revoked one later, repeat `updateservicectl token revoke`",

@@ -130,10 +130,14 @@ class TimeWindow:
         """Return the start once for each day of a range."""
         if match := _DAY_RANGE.fullmatch(self.start):
             ends = [
-                n for i in (1, 2) for n, day in enumerate(_DAYS) if day.startswith(match[i].lower())
+                number
+                for name in (match[1], match[2])
+                for number, day in enumerate(_DAYS)
+                if day.startswith(name.lower())
             ]
             if len(ends) == 2:
-                days = range(ends[0], ends[0] + (ends[1] - ends[0]) % 7 + 1)
+                first, last = ends
+                days = range(first, first + (last - first) % 7 + 1)
                 return [f"{_DAYS[day % 7][:3].title()} {match[3]}" for day in days]
         return [self.start]
 

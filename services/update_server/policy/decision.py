@@ -19,6 +19,9 @@ outside the 10 % gets 401.0.0.
 Nothing is changed here, so `decide` also serves to explain why a machine would wait. Throughout,
 `wanted` is the version meant for the machine, `step` is the next one to install on the way there,
 and `source` is the repository's channel that must have signed both.
+
+Only Strake's agent sends `report.channel`. A version is *staged* on a machine that has installed it
+and has not booted it yet. A *variant* is a flavor of x86-64, or another architecture.
 """
 
 from __future__ import annotations
@@ -49,6 +52,7 @@ from services.update_server.policy.waits import Wait, moment
 
 _QUEUED_INTERVAL = 5 * 60
 QUEUED = limits.REASONS | {Reason.REBOOT_HELD}
+"""The reasons of a machine that waits for others, or for an operator to allow its reboot."""
 _PACED = QUEUED | {Reason.WINDOW}
 """The reasons of a machine that may have a version, but not yet."""
 _SLOT_KEPT_FOR = 12 * 3600
@@ -153,7 +157,8 @@ def _goes_on(state: GroupState, machine: MachineRecord, version: str) -> bool:
     if rollout is None or not state.may_widen(rollout):
         return False
     # No further machine should be the first to try a release that is out of date.
-    is_tried = rollout.succeeded > 0 or rollout.cleared is not None
+    has_widened = rollout.cleared is not None
+    is_tried = rollout.succeeded > 0 or has_widened
     return is_tried or (version, machine.id) in state.participants
 
 
@@ -163,6 +168,7 @@ def fallbacks(state: GroupState, running: str) -> list[str]:
     if rollout is None:
         return []
     found = [v for v in group.earlier[::-1] if above(v, running) and above(rollout.version, v)]
+    # A finished downgrade still takes late machines back from the version that it has left.
     if (halt := group.halts.get(running)) and halt.recalled:
         found.append(halt.back_to)
     return found
@@ -179,6 +185,7 @@ def _may_have(state: GroupState, machine: MachineRecord, version: str, decision:
 def _decide_pinned(
     state: GroupState, machine: MachineRecord, report: Report, now: float
 ) -> Decision:
+    """Decide for a machine whose owner has pinned it to a version."""
     pin, catalog = report.pin, state.catalog
     pinned = Wait(Reason.PINNED, f"the machine is pinned to {pin}")
     if catalog.runs(machine.version, pin):
@@ -202,6 +209,7 @@ def _decide_pinned(
 def _decide_version(
     state: GroupState, machine: MachineRecord, report: Report, wanted: str, now: float
 ) -> Decision:
+    """Ask the second and the third question about one version."""
     source = report.channel or state.catalog.source(state.group.channel)
     package = _next_package(state, machine, report, source, wanted)
     if isinstance(package, Wait):
@@ -226,24 +234,27 @@ def _decide_version(
         or no_files
     ):
         return Decision(wait=refusal, staged=staged)
-    go_on, wait = _pace(state, machine, report, version, now)
+    may_install, wait = _pace(state, machine, report, version, now)
     order = f"retry-{retry_before}" if version in report.failed else ""
-    return Decision(package if go_on else None, wait, staged, order, wanted)
+    return Decision(package if may_install else None, wait, staged, order, wanted)
 
 
 def _next_package(
     state: GroupState, machine: MachineRecord, report: Report, source: str, wanted: str
 ) -> Package | Wait:
     """Return the package of a version or of its barrier, or why the machine can have neither."""
-    catalog, own = state.catalog, architecture.named(machine.board, report.architecture)
+    catalog, machine_architecture = (
+        state.catalog,
+        architecture.named(machine.board, report.architecture),
+    )
     version = _unusable(state, source, wanted) or catalog.next_step(source, machine.version, wanted)
     if isinstance(version, Wait):
         return version
     later = [barrier for barrier in catalog.barriers(source, wanted) if above(barrier, version)]
     for step in (version, *later):
-        if lacking := architecture.wait(catalog, source, step, own):
+        if lacking := architecture.wait(catalog, source, step, machine_architecture):
             return lacking
-    return architecture.package(catalog, source, version, own, machine.board)
+    return architecture.package(catalog, source, version, machine_architecture, machine.board)
 
 
 def _turn_wait(
@@ -322,6 +333,7 @@ def futile_order(state: GroupState, machine: MachineRecord, report: Report) -> s
 
 
 def _rollout_version(state: GroupState, machine: MachineRecord, now: float) -> str | Wait:
+    """Return the version of the group's rollout if the machine needs it, or else why not."""
     group, rollout, running = state.group, state.rollout, machine.version
     if rollout and needs(rollout, running):
         return rollout.version
@@ -367,6 +379,7 @@ def _evidence_wait(
 
 
 def _unusable(state: GroupState, source: str, version: str) -> Wait | None:
+    """Return why no machine of the group can have a version, or None."""
     catalog = state.catalog
     if state.files.moved and catalog.application.signed:
         return Wait(Reason.REPOSITORY, state.files.outage)
@@ -412,6 +425,10 @@ def _failure_wait(
     retry_before: float,
     now: float,
 ) -> Wait | None:
+    """Return the wait after a version's error or rollback on this machine, or None.
+
+    An operator has allowed another attempt after all failures before the time `retry_before`.
+    """
     recorded = machine.failed_version == version
     if retry_before > (machine.failed_at if recorded else 0):
         return None
@@ -471,6 +488,11 @@ def _share_wait(
     version: str,
     step: str,
 ) -> Wait | None:
+    """Return the wait for the smallest percentage that leaves a machine out, or None.
+
+    There are three: that of the rollout's stage, the group's own, and the one that is signed in the
+    repository.
+    """
     group_percent = state.group.policy.percent
     excluding = []
     record = state.participants.get((version, machine.id))
@@ -497,6 +519,7 @@ def _share_wait(
 def _files_wait(
     state: GroupState, machine: MachineRecord, source: str, version: str, *, staged: bool
 ) -> Wait | None:
+    """Return a wait if this replica cannot serve the files that the machine would download."""
     if not state.catalog.application.signed:
         return None
     # A refusal would cancel an update that another replica has served.
@@ -515,19 +538,19 @@ def _pace(
 ) -> tuple[bool, Wait | None]:
     """Return whether a machine may have the package now, and what it or its reboot waits for."""
     policy, usage = state.group.policy, state.usage
-    same, staged = machine.target == version, _is_staged(machine, report, version)
-    has_slot = same and machine.state in BUSY
-    cleared = same and machine.cleared and (has_slot or staged)
-    closed = limits.window_wait(policy, now)
-    hold = closed
+    is_granted, staged = machine.target == version, _is_staged(machine, report, version)
+    has_slot = is_granted and machine.state in BUSY
+    is_reboot_counted = is_granted and machine.cleared and (has_slot or staged)
+    window_wait = limits.window_wait(policy, now)
+    hold = window_wait
     if policy.hold_reboots:
         hold = Wait(Reason.REBOOT_HELD, "the group holds all reboots until an operator allows them")
     needs_no_slot = has_slot or (staged and yields_slot(state.group, machine, report, now))
-    no_slot = None if needs_no_slot else limits.slot_wait(policy, usage, machine.zone)
-    no_reboot = None if cleared else limits.period_wait(policy, usage.reboots)
+    slot_wait = None if needs_no_slot else limits.slot_wait(policy, usage, machine.zone)
+    reboot_wait = None if is_reboot_counted else limits.period_wait(policy, usage.reboots)
     if staged or has_slot:
-        return True, hold or no_slot or no_reboot
-    if closed and not policy.download_early:
-        return False, closed
-    refusal = no_slot or limits.period_wait(policy, usage.downloads)
-    return not refusal, refusal or hold or no_reboot
+        return True, hold or slot_wait or reboot_wait
+    if window_wait and not policy.download_early:
+        return False, window_wait
+    download_wait = slot_wait or limits.period_wait(policy, usage.downloads)
+    return not download_wait, download_wait or hold or reboot_wait

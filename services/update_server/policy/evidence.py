@@ -17,6 +17,10 @@ from after running it for the stage's soak time. It stays a proof when it is swi
 
 For example, a stage has two places and needs both. web-2 is a proof, and web-5 is missing, so web-7
 takes its place. If web-7 goes missing too, no further machine is asked.
+
+`judge` gives each `Alike` its `Part` in the stage, and counts the parts. Throughout, `stage_state`
+is how far one variant has come. A stage of 0 % has only the plan's named canaries. A *ramp* is a
+plan whose share grows steadily with time.
 """
 
 from __future__ import annotations
@@ -232,7 +236,7 @@ def of_group(rollout: Rollout, counts: Iterable[Count]) -> GroupCount:
 def needs_complete_count(rollout: Rollout, whole: GroupCount) -> bool:
     """Return whether some machines may still wait for proofs, so that all have to be counted."""
     is_waiting = whole.reasons[Reason.STAGE] or whole.reasons[Reason.UNPROVEN]
-    is_behind = any(own.percent < 100 for own in rollout.by_variant.values())
+    is_behind = any(stage_state.percent < 100 for stage_state in rollout.by_variant.values())
     return rollout.percent < 100 or is_behind or bool(is_waiting)
 
 
@@ -254,6 +258,7 @@ def part_of(rollout: Rollout, alike: Alike, soak: float, waited: float) -> Part:
 
 
 def _part_before_update(rollout: Rollout, alike: Alike, waited: float) -> Part:
+    """Return the part of machines that the rollout has yet to update."""
     if alike.is_updating:
         under_way_for = waited if alike.is_canary else min(alike.age, waited)
         return Part.UPDATING if under_way_for < RESERVED_FOR else Part.UNABLE
@@ -271,23 +276,28 @@ def _part_before_update(rollout: Rollout, alike: Alike, waited: float) -> Part:
     return Part.EXPECTED if is_invited and not alike.is_silent else Part.SPARE
 
 
-def judge(rollout: Rollout, own: VariantStage, machines: Sequence[Alike], now: float) -> Verdict:
+def judge(
+    rollout: Rollout, stage_state: VariantStage, machines: Sequence[Alike], now: float
+) -> Verdict:
     """Weigh the machines of one variant in its stage."""
-    waited = 0 if own.since is None else now - own.since
+    waited = 0 if stage_state.since is None else now - stage_state.since
     still_for = 0 if rollout.moved_at is None else now - rollout.moved_at
-    soak = stages.settings(rollout.plan, own.stage).soak
+    soak = stages.settings(rollout.plan, stage_state.stage).soak
     parts = Parts({alike: part_of(rollout, alike, soak, waited) for alike in machines})
+    # If mainly the updated machines fall silent, the release may kill them after the soak time.
     for alike in _vanished(rollout, machines):
         if parts[alike] is Part.PROOF:
             parts[alike] = Part.EXEMPT if alike.forgiven else Part.MISSING
     canaries = parts.only(lambda alike: alike.is_canary)
-    has_canaries = own.percent == 0 and canaries.count(*_CANARY_GOES) > 0
+    has_canaries = stage_state.percent == 0 and canaries.count(*_CANARY_GOES) > 0
     if has_canaries:
         parts = canaries
-    found = _weigh(rollout.plan, own, parts)
-    free = _free_places(rollout.plan, own, parts, found, waited=waited, still_for=still_for)
+    weighed = _weigh(rollout.plan, stage_state, parts)
+    free = _free_places(
+        rollout.plan, stage_state, parts, weighed, waited=waited, still_for=still_for
+    )
     running = _machines(a for a in parts if a.ran >= 0 and same_version(a.version, rollout.version))
-    return Verdict(found, running, has_canaries, *free)
+    return Verdict(weighed, running, has_canaries, *free)
 
 
 def _vanished(rollout: Rollout, machines: Sequence[Alike]) -> list[Alike]:
@@ -297,20 +307,26 @@ def _vanished(rollout: Rollout, machines: Sequence[Alike]) -> list[Alike]:
         return _machines(alike for alike in some if alike.is_silent) / max(_machines(some), 1)
 
     running = {alike for alike in machines if same_version(alike.version, rollout.version)}
-    updated = silent_share([alike for alike in running if alike.ran >= 0 and not alike.forgiven])
-    others = silent_share([alike for alike in {*machines} - running if alike.in_group])
-    is_singled_out = updated == 1 or updated > 0.5 > others
+    silent_among_updated = silent_share(
+        [alike for alike in running if alike.ran >= 0 and not alike.forgiven]
+    )
+    silent_among_others = silent_share([alike for alike in {*machines} - running if alike.in_group])
+    is_singled_out = silent_among_updated == 1 or silent_among_updated > 0.5 > silent_among_others
     return [alike for alike in running if alike.is_silent and is_singled_out]
 
 
-def _weigh(plan: Plan, own: VariantStage, parts: Parts) -> Evidence:
-    """Return the proofs that a stage has and needs, and the losses that it cannot spare."""
-    stage, is_for_canaries = stages.settings(plan, own.stage), own.percent == 0
+def _weigh(plan: Plan, stage_state: VariantStage, parts: Parts) -> Evidence:
+    """Return the proofs that a stage has and needs, and the losses that it cannot spare.
+
+    `size` is the stage's number of places, and `taken` that of the machines which hold one.
+    """
+    stage, is_for_canaries = stages.settings(plan, stage_state.stage), stage_state.percent == 0
     share = parts.only(lambda alike: alike.in_share)
     size, taken = share.count(*_IN_PLAY), parts.count(*_HAS_PLACE)
     able = taken + parts.count(Part.EXPECTED) + (0 if is_for_canaries else parts.count(Part.SPARE))
     wanted = max(math.ceil(size * stage.success_percent / 100), 1)
     missing, rolled_back = parts.count(Part.MISSING), parts.count(Part.ROLLED_BACK)
+    # A stage can spare the machines that it does not need as proofs, and a ramp a tenth.
     tolerated = size // 10 if plan.ramp else max(size - wanted, 0)
     irreplaceable = rolled_back + (share.count(Part.MISSING) if is_for_canaries else 0)
     is_stuck = irreplaceable > tolerated or missing + rolled_back > max(tolerated, 1)
@@ -318,7 +334,7 @@ def _weigh(plan: Plan, own: VariantStage, parts: Parts) -> Evidence:
     return Evidence(
         members=max(size, taken + missing + rolled_back),
         updated=parts.count(*_UPDATED),
-        confirmed=parts.count(Part.PROOF) if own.elapsed >= stage.soak else 0,
+        confirmed=parts.count(Part.PROOF) if stage_state.elapsed >= stage.soak else 0,
         overdue=parts.only(lambda alike: alike.is_silent).count(*_UPDATED),
         queued=parts.only(lambda alike: alike.reason in QUEUED).count(Part.EXPECTED, Part.UPDATING),
         deferred=parts.only(lambda alike: alike.reason == Reason.MACHINE).count(Part.UPDATING),
@@ -331,9 +347,18 @@ def _weigh(plan: Plan, own: VariantStage, parts: Parts) -> Evidence:
 
 
 def _free_places(
-    plan: Plan, own: VariantStage, parts: Parts, found: Evidence, *, waited: float, still_for: float
+    plan: Plan,
+    stage_state: VariantStage,
+    parts: Parts,
+    weighed: Evidence,
+    *,
+    waited: float,
+    still_for: float,
 ) -> tuple[int | None, int, int]:
     """Return how many more machines of the share, substitutes and retries a stage takes.
+
+    The first number is None if all machines of the share may update. It is a limit only once
+    substitutes compete for their places.
 
     Args:
         waited: the seconds for which this stage has waited.
@@ -342,25 +367,27 @@ def _free_places(
     share = parts.only(lambda alike: alike.in_share)
     size, taken = share.count(*_IN_PLAY), parts.count(*_HAS_PLACE)
     has_outsiders = taken > share.count(*_HAS_PLACE)
-    late = parts.only(lambda alike: alike.reason == Reason.MACHINE)
+    # A machine that has put off its reboot for a day loses its place to a substitute.
+    deferring = parts.only(lambda alike: alike.reason == Reason.MACHINE)
     # In a group that already stands still, another day's wait could outlast the group's window.
     # A machine that never reboots would then take the place again with each release.
     if still_for < DAY:
-        late = late.only(lambda alike: min(alike.age, waited) >= DAY)
-    may_replace = own.percent > 0 and not parts.count(Part.MISSING, Part.ROLLED_BACK)
-    if may_replace and late.count(Part.UPDATING):
+        deferring = deferring.only(lambda alike: min(alike.age, waited) >= DAY)
+    may_replace = stage_state.percent > 0 and not parts.count(Part.MISSING, Part.ROLLED_BACK)
+    if may_replace and deferring.count(Part.UPDATING):
         taken -= 1  # All of them may be waiting for the same window, so only one is replaced early.
-    substitutes = max(found.needed - taken - parts.count(Part.EXPECTED), 0)
-    if size and not stages.needs_proofs(plan, own):
+    substitutes = max(weighed.needed - taken - parts.count(Part.EXPECTED), 0)
+    if size and not stages.needs_proofs(plan, stage_state):
         substitutes = 0
-    free = 0 if found.stuck else max(max(size, 1) - taken, 0)
+    free = 0 if weighed.stuck else max(max(size, 1) - taken, 0)
     places = free if (substitutes or has_outsiders) and not plan.ramp else None
     # Machines that have not failed go first. Otherwise, they and the retries would share a place.
     untried = parts.only(lambda alike: not alike.has_record and not alike.is_silent)
     promised = untried.count(Part.EXPECTED)
     if waited < DAY:
         promised += min(substitutes, untried.count(Part.SPARE))
-    return places, 0 if found.stuck else substitutes, max(free - promised, 0)
+    retries = max(free - promised, 0)
+    return places, 0 if weighed.stuck else substitutes, retries
 
 
 def hold(rollout: Rollout, variant: str, machines: Sequence[Alike]) -> tuple[str, bool]:
@@ -368,8 +395,8 @@ def hold(rollout: Rollout, variant: str, machines: Sequence[Alike]) -> tuple[str
     failed = [alike for alike in machines if not alike.succeeded and not alike.forgiven]
     silent = _machines(a for a in failed if a.strike == State.SILENT and a.is_silent)
     # Without the operator's own threshold, a few full disks must not keep everyone waiting.
-    lasts = HOUR if rollouts.has_default_rules(rollout.plan) else math.inf
-    recent = [a for a in failed if a.strike == State.FAILED and a.age < lasts]
+    errors_count_for = HOUR if rollouts.has_default_rules(rollout.plan) else math.inf
+    recent = [a for a in failed if a.strike == State.FAILED and a.age < errors_count_for]
     errors = _machines(alike for alike in recent if _is_meant(rollout, alike))
     if not silent and not errors:
         return "", False

@@ -6,6 +6,8 @@ machines rolled it back.
 
 For example, 403.0.0 requires 402.0.0 first, and the rollout of 403.0.0 stops because machines roll
 back 402.0.0. Both are halted. A later rollout of 404.0.0 does not give 402.0.0 to any machine.
+
+A downgrade halts the versions that it leaves, and their `back_to` names its own.
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ def add(group: Group, rollout: Rollout, note: str, now: float) -> Group:
     """Halt a rollout's version, and the barriers that have failed in it."""
     halt = Halt(rollout.version, now, note, rollout.state is RolloutState.CANCELLED)
     versions = (rollout.version, *(rollout.failed_barriers if note else ()))
+    # An existing halt keeps its time and note, unless the rollout has just been cancelled.
     new = {version: halt for version in versions if version not in group.halts}
     if halt.cancelled and rollout.halted_at == now:
         new[rollout.version] = halt

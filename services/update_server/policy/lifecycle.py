@@ -17,7 +17,16 @@ next request comes from 401.0.0, the update is complete. If it comes from a new 
 update counts as rolled back, which may stop the rollout.
 
 An *order* is an operator's instruction to install a version on one machine. *Clones* are machines
-that share one ID.
+that share one ID, and their record has `shared_at` set. These fields of the record are used here:
+
+- `granted_by` and `granted_for`: the group and the goal of its last grant.
+- `installed_in`: the boot in which it installed `target`. It is None once that has an outcome.
+- `cleared`: whether it has been allowed to reboot into `target`.
+- `left_version`: the version from which an operator ordered it back.
+
+Only Strake's agent sends `report.channel`. It also lists what it has staged and rolled back, while
+for other clients that has to be inferred. Throughout, `state` is the machine's group, `known` is
+its record before the request, and `change.machine` is the copy that the functions modify.
 """
 
 from __future__ import annotations
@@ -125,7 +134,7 @@ class Change:
     def explain(self, wait: Wait | None) -> None:
         """Set or clear the machine's reason."""
         self.machine.reason, self.machine.reason_text = (
-            (wait[0].value, wait[1]) if wait else ("", "")
+            (wait.reason.value, wait.text) if wait else ("", "")
         )
 
 
@@ -192,6 +201,7 @@ def fall_silent(state: GroupState, known: MachineRecord, now: float, silence: fl
 
 
 def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
+    """Copy or create the machine's record, and give it the request's group and attributes."""
     if known is None:
         new = MachineRecord(
             report.app_id, report.machine_id, report.group_id, report.version, now, now
@@ -233,22 +243,24 @@ def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
 
 
 def _limit_timeline(change: Change) -> None:
+    """Drop the new events that exceed the machine's hourly limit. Alarms are always kept."""
     machine, kept = change.machine, []
     if not 0 <= change.now - machine.logged_since < _HOUR:
         machine.logged, machine.logged_since = 0, change.now
     for event in change.events:
-        room = MAX_LOGGED // 2 if event.kind in _IDLE_TALK else MAX_LOGGED
-        if machine.logged < room or event in change.alarms:
+        limit = MAX_LOGGED // 2 if event.kind in _IDLE_TALK else MAX_LOGGED
+        if machine.logged < limit or event in change.alarms:
             machine.logged += 1
             kept.append(event)
     change.events = kept
 
 
 def _apply_event(state: GroupState, change: Change, event: Event) -> None:
+    """Log an event, and apply it to the machine if it concerns an update without an outcome."""
     machine, kind = change.machine, event.kind
-    same = not event.target or state.catalog.runs(event.target, machine.target)
-    version = machine.target if same else event.target
-    under_way = same and machine.state in UNDER_WAY
+    is_about_target = not event.target or state.catalog.runs(event.target, machine.target)
+    version = machine.target if is_about_target else event.target
+    under_way = is_about_target and machine.state in UNDER_WAY
     if kind in (EventKind.FAILED, EventKind.ROLLED_BACK) and not event.detail:
         event = replace(event, detail=error_name(event.error_code or 0))
     event = change.log(replace(event, target=version))
@@ -258,10 +270,10 @@ def _apply_event(state: GroupState, change: Change, event: Event) -> None:
         ):
             _fail(state, change, event, State.ROLLED_BACK)
         return
-    if same and kind is EventKind.DECLINED:
+    if is_about_target and kind is EventKind.DECLINED:
         machine.installed_in = None
     # The machine may have been silent, been told to wait, or changed its group since the grant.
-    if not under_way and not (same and _awaits_outcome(change)):
+    if not under_way and not (is_about_target and _awaits_outcome(change)):
         return
     if kind is EventKind.FAILED:
         _fail(state, change, event, State.FAILED)
@@ -290,11 +302,10 @@ def _awaits_outcome(change: Change) -> bool:
     if origin is None or record is None or origin.catalog.runs(machine.version, machine.target):
         return False
     # A machine that its own group told to wait has given up the update.
-    interrupted = machine.group_id != machine.granted_by or State.SILENT in (
-        machine.state,
-        record.failure,
-    )
-    return interrupted and not record.succeeded and machine.failed_version != machine.target
+    has_moved = machine.group_id != machine.granted_by
+    was_silent = State.SILENT in (machine.state, record.failure)
+    has_outcome = record.succeeded or machine.failed_version == machine.target
+    return (has_moved or was_silent) and not has_outcome
 
 
 def _has_rolled_back(machine: MachineRecord, version: str) -> bool:
@@ -345,6 +356,7 @@ def _infer_rollback(state: GroupState, change: Change, version: str, detail: str
 
 
 def _fail(state: GroupState, change: Change, event: Event, outcome: State) -> None:
+    """Record an error or a rollback, and count it in each group that hands out the version."""
     machine, version, rollout = change.machine, event.target, state.rollout
     counts_for: list[tuple[GroupState, str]] = []
     if change.origin and version == machine.target:
@@ -354,11 +366,14 @@ def _fail(state: GroupState, change: Change, event: Event, outcome: State) -> No
     # The machine's present group hands the version out too, even if another group granted it.
     source = state.catalog.source(state.group.channel)
     if rollout and version in (rollout.version, *state.catalog.barriers(source, rollout.version)):
-        counted = any(each is state and goal == rollout.version for each, goal in counts_for)
+        counted = any(group is state and goal == rollout.version for group, goal in counts_for)
         if not counted:
             counts_for.append((state, rollout.version))
-    last = machine.failed_version
-    is_unresolved = above(last, machine.version) and not _has_rolled_back(machine, last)
+    # An error that began with another release says little about this one.
+    last_failed = machine.failed_version
+    is_unresolved = above(last_failed, machine.version) and not _has_rolled_back(
+        machine, last_failed
+    )
     machine.target = machine.failed_version = version
     machine.failed_at, machine.installed_in = change.now, None
     machine.error_code, machine.error_text = event.error_code, event.detail
@@ -366,48 +381,62 @@ def _fail(state: GroupState, change: Change, event: Event, outcome: State) -> No
     change.enter(outcome)
     change.explain(None)
     for group, goal in counts_for or [(state, version)]:
-        _count_failure(group, change, goal, event, failed_before=is_unresolved and last != goal)
+        _count_failure(
+            group, change, goal, event, failed_before=is_unresolved and last_failed != goal
+        )
 
 
 def _apply_version(state: GroupState, change: Change, report: Report, last_seen: float) -> None:
+    """Apply a change of the machine's version: a completed update, a rollback, or neither."""
     machine, catalog, version = change.machine, state.catalog, report.version
-    previous, machine.version = machine.version, version
-    updated_at = machine.updated_at
-    if not catalog.runs(previous, version) and not catalog.runs(version, previous):
+    previous, previous_since = machine.version, machine.updated_at
+    machine.version = version
+    is_only_respelled = catalog.runs(previous, version) or catalog.runs(version, previous)
+    if not is_only_respelled:
         machine.updated_at = change.now
     record = state.participants.get((previous, machine.id))
-    if record and updated_at is not None and above(version, previous):
-        ran_for = max(last_seen - updated_at, 0)
+    if record and previous_since is not None and above(version, previous):
+        ran_for = max(last_seen - previous_since, 0)
         state.participants[previous, machine.id] = replace(record, ran_for=ran_for)
-    if not above(machine.left_version, version):
-        machine.left_version = ""
-    if ordered := machine.ordered_version:
-        if catalog.runs(version, ordered):
-            newest = max(previous, machine.left_version, key=version_key)
-            machine.left_version = newest if above(newest, version) else ""
-            machine.ordered_version = machine.ordered_at = None
-        elif not (above(ordered, previous) and above(ordered, version)) and not (
-            above(previous, version) and above(version, ordered)
-        ):
-            _end_order(change, f"the machine changed to {version} in another way")
+    _settle_order(state, change, previous)
     if machine.target and catalog.runs(version, machine.target):
         if not catalog.runs(previous, machine.target):
             _complete(change, previous)
         return
     change.log(Event(EventKind.VERSION_CHANGED, detail=f"from {previous} to {version}"))
-    left = _abandoned(state, machine, previous)
-    is_soon = updated_at is not None and change.now - updated_at < _RETURN_IS_ROLLBACK
-    if state.rollout and above(version, previous) and (updated_at or 0) < state.rollout.created_at:
+    abandoned = _abandoned(state, machine, previous)
+    is_soon = previous_since is not None and change.now - previous_since < _RETURN_IS_ROLLBACK
+    predates_rollout = state.rollout and (previous_since or 0) < state.rollout.created_at
+    if predates_rollout and above(version, previous):
         is_soon = False  # It never took the downgrade, so it cannot have returned from that.
-    # A client that names its channel also lists its rollbacks.
-    if left not in report.failed and (report.channel or not is_soon):
-        left = None
-    if left and not _has_rolled_back(machine, left) and machine.shared_at is None:
-        _infer_rollback(state, change, left, f"the machine returned from {previous} to {version}")
+    # A client that names its channel lists its rollbacks. For others, a quick return counts as one.
+    is_rollback = abandoned in report.failed or (is_soon and not report.channel)
+    is_clone = machine.shared_at is not None
+    if abandoned and is_rollback and not is_clone and not _has_rolled_back(machine, abandoned):
+        detail = f"the machine returned from {previous} to {version}"
+        _infer_rollback(state, change, abandoned, detail)
     elif machine.state not in FAILURES:
         machine.installed_in = None
         change.enter(State.IDLE)
         change.explain(None)
+
+
+def _settle_order(state: GroupState, change: Change, previous: str) -> None:
+    """End the machine's order if its new version fulfils that, or is not on the way there."""
+    machine = change.machine
+    version, ordered = machine.version, machine.ordered_version
+    if not above(machine.left_version, version):
+        machine.left_version = ""
+    if not ordered:
+        return
+    is_on_way_up = above(ordered, previous) and above(ordered, version)
+    is_on_way_down = above(previous, version) and above(version, ordered)
+    if state.catalog.runs(version, ordered):
+        newest = max(previous, machine.left_version, key=version_key)
+        machine.left_version = newest if above(newest, version) else ""
+        machine.ordered_version = machine.ordered_at = None
+    elif not (is_on_way_up or is_on_way_down):
+        _end_order(change, f"the machine changed to {version} in another way")
 
 
 def _abandoned(state: GroupState, machine: MachineRecord, previous: str) -> str | None:
@@ -427,6 +456,7 @@ def _abandoned(state: GroupState, machine: MachineRecord, previous: str) -> str 
 
 
 def _complete(change: Change, previous: str) -> None:
+    """Record that the machine runs its target. The rollout has a success if that is the goal."""
     machine = change.machine
     if change.origin:
         arrived, shared = machine.target == machine.granted_for, machine.shared_at is not None
@@ -452,6 +482,7 @@ def _end_order(change: Change, why: str) -> None:
 
 
 def _apply_decision(state: GroupState, change: Change, decision: Decision, report: Report) -> None:
+    """Give the machine the state and the reason to wait that follow from its check."""
     machine, wait = change.machine, decision.wait
     if decision.package:
         yields = decision.staged and yields_slot(state.group, machine, report, change.now)
@@ -461,11 +492,11 @@ def _apply_decision(state: GroupState, change: Change, decision: Decision, repor
             return
         _grant(state, change, decision, decision.package.version)
         if decision.staged and not wait:
-            own_wait = report.wait_reason or (
-                machine.state is State.DEFERRED and not report.channel
-            )
-            change.enter(State.DEFERRED if own_wait else State.INSTALLED)
-            if own_wait:
+            # Other clients report a deferral only once, as an event.
+            is_still_deferred = machine.state is State.DEFERRED and not report.channel
+            defers_reboot = report.wait_reason or is_still_deferred
+            change.enter(State.DEFERRED if defers_reboot else State.INSTALLED)
+            if defers_reboot:
                 wait = Wait(Reason.MACHINE, report.wait_reason or machine.reason_text)
     elif wait:
         change.enter(_waiting_state(state, machine, wait, staged=decision.staged))
@@ -475,8 +506,9 @@ def _apply_decision(state: GroupState, change: Change, decision: Decision, repor
 
 
 def _grant(state: GroupState, change: Change, decision: Decision, version: str) -> None:
+    """Grant a version, or renew its grant, and count that in the stage and the group's limits."""
     machine = change.machine
-    goes_on = machine.target == version and (machine.state in BUSY or decision.staged)
+    is_renewal = machine.target == version and (machine.state in BUSY or decision.staged)
     if rollout := state.rollout_of(decision.goal):
         record = state.participants.get((decision.goal, machine.id))
         rollout = stages.take_place(rollout, machine, record)
@@ -491,22 +523,25 @@ def _grant(state: GroupState, change: Change, decision: Decision, version: str) 
     machine.granted_by, machine.granted_for = state.group.id, decision.goal
     if decision.staged and machine.installed_in is None:
         machine.installed_in = machine.boot_id
-    if not goes_on:
+    if not is_renewal:
         machine.target, machine.cleared = version, False
         machine.installed_in = machine.boot_id if decision.staged else None
-        state.usage.downloads += not decision.staged
+        if not decision.staged:
+            state.usage.downloads += 1
         change.log(Event(EventKind.GRANTED, target=version))
         change.enter(State.GRANTED)
     if decision.wait is None:
-        if goes_on and (not machine.cleared or machine.state not in BUSY):
+        if is_renewal and (not machine.cleared or machine.state not in BUSY):
             change.log(Event(EventKind.REBOOT_ALLOWED, target=version))
-        state.usage.reboots += not machine.cleared
+        if not machine.cleared:
+            state.usage.reboots += 1
         machine.cleared = True
     elif decision.staged:
         change.enter(State.HELD)
 
 
 def _waiting_state(state: GroupState, machine: MachineRecord, wait: Wait, *, staged: bool) -> State:
+    """Return the state of a machine that gets no package. A recent outcome stays visible."""
     if wait.reason in _AFTER_FAILURE:
         return _AFTER_FAILURE[wait.reason]
     version = state.rollout.version if state.rollout else None
@@ -522,14 +557,21 @@ def _waiting_state(state: GroupState, machine: MachineRecord, wait: Wait, *, sta
 def _count_failure(
     state: GroupState, change: Change, goal: str, event: Event, *, failed_before: bool = False
 ) -> None:
-    known, rollout = state.participants.get((goal, change.machine.id)), state.rollout_of(goal)
-    before = tally.in_this_round(known, rollout).strike if known else ""
-    if rollout and event.kind is EventKind.FAILED and known and known.failure == State.FAILED:
+    """Count a failure in the rollout of `goal`, and raise an alarm if it is a new or worse one.
+
+    A record's `strike` is the machine's worst failure since the rollout's last reset.
+    """
+    record, rollout = state.participants.get((goal, change.machine.id)), state.rollout_of(goal)
+    old_strike = tally.in_this_round(record, rollout).strike if record else ""
+    if rollout and event.kind is EventKind.FAILED and record and record.failure == State.FAILED:
         state.put(stages.end_retry(rollout, change.machine))
     rolled_back = event.target if event.kind is EventKind.ROLLED_BACK else ""
-    step = partial(tally.failed, event=event, failed_before=failed_before)
-    _count(state, change, goal, step, rolled_back)
-    if state.participants[goal, change.machine.id].strike != before and event not in change.alarms:
+    fail = partial(tally.failed, event=event, failed_before=failed_before)
+    _count(state, change, goal, fail, rolled_back)
+    if (
+        state.participants[goal, change.machine.id].strike != old_strike
+        and event not in change.alarms
+    ):
         change.alarms.append(event)
 
 
@@ -537,30 +579,35 @@ def _count(
     state: GroupState,
     change: Change,
     goal: str,
-    step: Callable[[Participant], Participant],
+    update: Callable[[Participant], Participant],
     rolled_back: str = "",
 ) -> None:
-    """Change a machine's record for the version `goal`, and with it that version's rollout."""
+    """Change a machine's record for the version `goal`, and with it that version's rollout.
+
+    `update` returns the new record. `rolled_back` is the version that the machine has just rolled
+    back, if any: the goal or one of its barriers. That can stop the rollout, and halt the version.
+    """
     group, machine_id, now = state.group, change.machine.id, change.now
     rollout, old = state.rollout_of(goal), state.participants.get((goal, machine_id))
     variant = architecture.counted_as(change.machine.variant)
     record = old or Participant(group.app_id, group.id, goal, machine_id, variant=variant)
-    new = step(tally.in_this_round(record, rollout))
+    new = update(tally.in_this_round(record, rollout))
     if new == old and rolled_back in ("", goal):
         return
     # A repeated error does not renew the record's time, whatever its text.
-    is_news = (
+    is_new_outcome = (
         old is None or rolled_back or (old.succeeded, old.strike) != (new.succeeded, new.strike)
     )
-    state.participants[goal, machine_id] = replace(new, changed_at=now) if is_news else new
+    state.participants[goal, machine_id] = replace(new, changed_at=now) if is_new_outcome else new
     if rollout is None:
         return
-    current, rollout = rollout is state.rollout, tally.recount(rollout, old, new)
+    is_current = rollout is state.rollout
+    rollout = tally.recount(rollout, old, new)
     if rolled_back not in ("", goal, *rollout.failed_barriers):
         rollout = replace(rollout, failed_barriers=(*rollout.failed_barriers, rolled_back))
     if rolled_back:
-        rollout = rollouts.brake(rollout, now) if current else rollout
-        state.group = rollouts.remember(group, rollout, now, current=current)
+        rollout = rollouts.brake(rollout, now) if is_current else rollout
+        state.group = rollouts.remember(group, rollout, now, current=is_current)
     state.put(rollout)
-    if new.succeeded and is_news and state.rollout and state.rollout.moved_at is not None:
+    if new.succeeded and is_new_outcome and state.rollout and state.rollout.moved_at is not None:
         state.rollout = replace(state.rollout, moved_at=now)

@@ -12,6 +12,9 @@ A *variant* is a flavor of x86-64, or another architecture, and has its own stag
 updated machine that was heard from after the stage's soak time. A *ramp* is a plan whose share of
 the group grows steadily. Throughout, `whole` counts the whole group, and `names` lists some of the
 machines that the rollout waits for.
+
+Canaries are the machines that a plan names for its first stage. `rollout.evidence` has each
+variant's last count, and `moved_at` is when the rollout last made progress.
 """
 
 from __future__ import annotations
@@ -107,14 +110,17 @@ def _causes(whole: GroupCount) -> Iterator[str]:
 
 
 def _needed(rollout: Rollout) -> int:
+    """Return how many machines must update for the current stage to succeed."""
     success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
     if rollout.evidence and rollout.percent < 100:
         return sum(max(found.needed, 1) for found in rollout.evidence.values())
-    members = max(rollout.members, rollout.had_members or not rollout.percent)
+    needs_one = rollout.had_members or not rollout.percent
+    members = max(rollout.members, 1 if needs_one else 0)
     return math.ceil(members * success_percent / 100)
 
 
 def _going_on(state: GroupState, whole: GroupCount) -> Iterator[EarlierRollout]:
+    """Yield the replaced rollouts that are still on their way to some machines."""
     for version, rollout in state.earlier.items():
         is_needed = any(above(version, running) for running in whole.versions)
         if is_needed and rollout.state is RolloutState.SUPERSEDED and state.may_widen(rollout):
@@ -208,6 +214,7 @@ def _held_up(rollout: Rollout, names: str) -> Iterator[Obstacle]:
 
 
 def _waits_for_operator(rollout: Rollout) -> Obstacle | None:
+    """Return an obstacle if the plan has ended below 100 %, or a stage needs a confirmation."""
     if not rollout.plan.stages or rollout.percent >= 100:
         return None
     leading = {
@@ -241,21 +248,22 @@ def _activity(state: GroupState, rollout: Rollout, whole: GroupCount, now: float
 
 
 def _of_variant(rollout: Rollout, variant: str) -> str:
-    own, found = stages.of_variant(rollout, variant), rollout.evidence[variant]
+    """Describe the stage or the ramp of one variant."""
+    stage_state, found = stages.of_variant(rollout, variant), rollout.evidence[variant]
     noun = _noun(rollout, variant)
     if rollout.plan.ramp:
-        text = f"the ramp has reached {own.percent:g}% of {noun}s"
+        text = f"the ramp has reached {stage_state.percent:g}% of {noun}s"
         if backlog := obstacles.backlog(found):
             return f"{text}, and waits for {backlog}"
         awaited = f", and waits until one {noun} has updated and is heard from again"
         return text if found.proofs else text + awaited
-    stage = f"stage {own.stage + 1} of {len(rollout.plan.stages)}"
+    stage = f"stage {stage_state.stage + 1} of {len(rollout.plan.stages)}"
     if not found.members:
         return f"{stage} takes the next {noun} that checks"
     if found.updated < found.needed:
         members = counted(found.members, noun)
         return f"{stage}: {found.updated} of {members} updated, {found.needed} needed"
-    left = rollout.plan.stages[own.stage].soak - own.elapsed
+    left = rollout.plan.stages[stage_state.stage].soak - stage_state.elapsed
     if left > 0 or found.proofs >= found.needed:
         whose = "" if noun == "machine" else f" on {noun}s"
         return f"{stage} has succeeded{whose}, and soaks for another {format_age(left, prose=True)}"
@@ -339,41 +347,52 @@ def _noun(rollout: Rollout, variant: str) -> str:
 def _is_predictable(state: GroupState, rollout: Rollout, whole: GroupCount, now: float) -> bool:
     """Return whether the end depends only on the plan, the limits and the machines' usual pace."""
     policy = state.group.policy
-    pace = 2 * (policy.interval or DEFAULT_INTERVAL) + (
-        policy.period if policy.max_per_period else 0
-    )
-    is_slow = rollout.moved_at is not None and now - rollout.moved_at > max(
-        pace, policy.silence_timeout
-    )
+    usual_gap: float = 2 * (policy.interval or DEFAULT_INTERVAL)
+    if policy.max_per_period:
+        usual_gap += policy.period
+    longest_gap = max(usual_gap, policy.silence_timeout)
+    is_slow = rollout.moved_at is not None and now - rollout.moved_at > longest_gap
     needs_windows = policy.windows and (rollout.percent < 100 or limits.window_wait(policy, now))
     needs_operator = any(stage.confirm for stage in rollout.plan.stages[rollout.stage : -1])
-    is_behind = any(own.percent < rollout.percent for own in rollout.by_variant.values())
+    is_behind = any(
+        stage_state.percent < rollout.percent for stage_state in rollout.by_variant.values()
+    )
     waits_for_machines = whole.reasons[Reason.MACHINE] or (is_behind and rollout.evidence)
     is_open_ended = needs_windows or needs_operator or waits_for_machines
     return not (rollout.stalled_at or is_slow or is_open_ended)
 
 
 def _seconds_left(state: GroupState, rollout: Rollout, whole: GroupCount, now: float) -> float:
-    """Add the soaks to the time for the updates, at the pace seen so far or set by the limits."""
+    """Add the plan's own waits to the time for the updates, which the group's limit may extend."""
     policy, plan = state.group.policy, rollout.plan
-    interval = policy.interval or DEFAULT_INTERVAL
     if plan.ramp and rollout.percent < 100:
-        fixed, updating = plan.ramp.duration - rollout.elapsed, 0.0
+        waiting, updating = plan.ramp.duration - rollout.elapsed, 0.0
     else:
         soaks = [stage.soak for stage in plan.stages[rollout.stage : -1]]
-        fixed = sum(soaks) - (rollout.elapsed if soaks else 0)
-        earlier = plan.stages[rollout.stage - 1].percent if rollout.stage else 0
-        before = rollout.members * earlier / rollout.percent if earlier else 0
-        goal = _needed(rollout) if soaks else rollout.members
-        done = min((rollout.updated - before) / (goal - before), 1) if goal > before else 1
-        spent = max(now - rollout.stage_started_at - rollout.elapsed, 0)
-        per_stage = spent / done if done > 0 and rollout.members else interval
-        later = float(len(soaks))
-        if soaks and rollout.percent and (policy.max_concurrent or policy.max_per_zone):
-            # With a fixed number of slots, a stage takes longer the more machines it has.
-            later = (plan.stages[-1].percent - rollout.percent) / (rollout.percent - earlier)
-        updating = per_stage * (1 - max(done, 0) + later)
+        waiting = sum(soaks) - (rollout.elapsed if soaks else 0)
+        updating = _seconds_to_update(state, rollout, later_stages=len(soaks), now=now)
     if policy.max_per_period:
         periods = (whole.members - whole.updated - 1) // policy.max_per_period
-        updating = max(updating, periods * policy.period - fixed)
-    return max(fixed + updating, 0)
+        updating = max(updating, periods * policy.period - waiting)
+    return max(waiting + updating, 0)
+
+
+def _seconds_to_update(
+    state: GroupState, rollout: Rollout, *, later_stages: int, now: float
+) -> float:
+    """Estimate the time for the updates of all remaining stages, at the pace of the current one."""
+    policy, plan = state.group.policy, rollout.plan
+    previous_percent = plan.stages[rollout.stage - 1].percent if rollout.stage else 0
+    # The share includes the machines of the earlier stages, which say nothing about this one.
+    at_start = rollout.members * previous_percent / rollout.percent if previous_percent else 0
+    goal = _needed(rollout) if later_stages else rollout.members
+    part_done = min((rollout.updated - at_start) / (goal - at_start), 1) if goal > at_start else 1
+    spent = max(now - rollout.stage_started_at - rollout.elapsed, 0)
+    interval = policy.interval or DEFAULT_INTERVAL
+    per_stage = spent / part_done if part_done > 0 and rollout.members else interval
+    stages_to_come = float(later_stages)
+    if later_stages and rollout.percent and (policy.max_concurrent or policy.max_per_zone):
+        # With a fixed number of slots, a stage takes longer the more machines it has.
+        percent_to_come = plan.stages[-1].percent - rollout.percent
+        stages_to_come = percent_to_come / (rollout.percent - previous_percent)
+    return per_stage * (1 - max(part_done, 0) + stages_to_come)

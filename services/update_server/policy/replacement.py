@@ -12,6 +12,9 @@ cases:
 A stop or a cancellation *halts* the version in the group, and that outlasts the rollout. A
 downgrade halts the versions that it leaves. The group also remembers the last plan, for the next
 rollout that is given none.
+
+A rollout's `cohort` is the release whose unfinished rollout a hotfix continues. One that the group
+has started by itself is `AUTOMATIC`.
 """
 
 from __future__ import annotations
@@ -30,9 +33,10 @@ from services.update_server.model import (
 from services.update_server.policy import halts, rollouts
 from services.update_server.policy.catalog import Catalog, above
 
-_MAX_OPEN = 50
+_MAX_COMPLETE = 50
 """The most earlier rollouts that are kept after they have reached 100 %."""
 _MAX_STAGED = 200
+"""The most earlier rollouts that are kept below 100 %."""
 _MAX_UNTRIED = 5
 """A rollout in which no machine has updated is kept only while it is among this many newest."""
 
@@ -45,7 +49,9 @@ def retire(
     version, versions = rollout.version, set(group.earlier)
     if rollouts.is_paused(rollout):
         # An inherited pause was meant for another version.
-        if rollout.halted_at != rollout.created_at or rollout.created_by != rollouts.AUTOMATIC:
+        is_automatic = rollout.created_by == rollouts.AUTOMATIC
+        is_inherited = is_automatic and rollout.halted_at == rollout.created_at
+        if not is_inherited:
             versions.discard(version)
     elif rollout.state in rollouts.SERVING:
         if rollout.plan.downgrade and rollout.percent >= 100:
@@ -61,19 +67,21 @@ def retire(
 
 
 def _still_useful(earlier: list[Rollout], new: Rollout) -> tuple[str, ...]:
-    opened = [rollout for rollout in earlier if rollout.percent >= 100]
+    """Return the versions of the replaced rollouts that go on. Both lists have the oldest first."""
+    complete = [rollout for rollout in earlier if rollout.percent >= 100]
     staged = []
     for rollout in earlier:
-        is_overtaken = bool(opened) and not above(rollout.version, opened[-1].version)
+        is_overtaken = bool(complete) and not above(rollout.version, complete[-1].version)
         has_hotfix = new.cohort == (rollout.cohort or rollout.version)
         is_tried = rollout.succeeded > 0 or rollout in earlier[-_MAX_UNTRIED:]
         if is_tried and not is_overtaken and not has_hotfix:
             staged.append(rollout)
-    return tuple(rollout.version for rollout in opened[-_MAX_OPEN:] + staged[-_MAX_STAGED:])
+    return tuple(rollout.version for rollout in complete[-_MAX_COMPLETE:] + staged[-_MAX_STAGED:])
 
 
 def adopt(catalog: Catalog, group: Group, rollout: Rollout) -> Group:
     """Return the group with `rollout` as its current one. The rollouts of newer versions end."""
+    # A rollout that resumes its version's old plan does not make that the group's plan.
     is_continued = rollout.created_by == rollouts.AUTOMATIC and rollout.plan != group.next_plan
     return replace(
         group,
@@ -111,16 +119,16 @@ def choose(catalog: Catalog, group: Group, previous: Rollout | None, rollout: Ro
         group = halts.lift(group, rollout.version)
     if not rollout.plan.downgrade:
         return group
-    source, left = catalog.source(group.channel), {}
+    source, left_behind = catalog.source(group.channel), {}
     newest = max(group.followed or "", previous.version if previous else "", key=version_key)
     for version, package in catalog.packages.items():
         in_channel = source in package.offers or not catalog.application.signed
         if in_channel and above(version, rollout.version) and not above(version, newest):
             halt = group.halts.get(version) or Halt(version, 0, cancelled=True)
-            left[version] = replace(
+            left_behind[version] = replace(
                 halt, time=rollout.created_at, back_to=rollout.version, recalled=False
             )
-    return halts.extend(group, left)
+    return halts.extend(group, left_behind)
 
 
 def outlasts(group: Group, rollout: Rollout, version: str) -> bool:
@@ -129,7 +137,11 @@ def outlasts(group: Group, rollout: Rollout, version: str) -> bool:
 
 
 def steered(group: Group, old: Rollout, new: Rollout) -> Group:
-    """Return a group whose rollout an operator has changed."""
+    """Return a group whose rollout an operator has changed.
+
+    A reset, or the approval of an operator's rollout, lifts the version's halt. A stop or a
+    cancellation adds one.
+    """
     approved = new.approved_by != old.approved_by and new.created_by != rollouts.AUTOMATIC
     if new.resets != old.resets or (approved and not new.note):
         return halts.lift(group, new.version)

@@ -1,4 +1,17 @@
-"""What operators and failures do to a rollout. Each function returns the new record."""
+"""What operators and failures do to a rollout. Each function returns the new record.
+
+A rollout takes one version to a group of machines, in stages or as a steadily growing *ramp*. Each
+*variant* (a flavor of x86-64, or another architecture) has a stage of its own, in `by_variant`. The
+rollout's `stage` and `percent` are those of the furthest one. `cleared` lists the variants that
+have left their first stage. While it is None, a variant that appears late starts with the others.
+
+Rollbacks *stop* a rollout, and its `note` then says why. The `brake_*` totals count the updates
+since the last reset. A stop or a cancellation also *halts* the version in the group, which outlasts
+the rollout. `was_paused` keeps an operator's pause while the rollout is in another state.
+
+For example, a machine rolls back 402.0.0. `brake` stops its rollout, and `remember` halts the
+version. If the channel later returns to 402.0.0, `follow` creates a rollout that is stopped too.
+"""
 
 from __future__ import annotations
 
@@ -17,11 +30,13 @@ AUTOMATIC = "server"
 _DEFAULT_STOP_FAILURES = 3
 _DEFAULT_STOP_PERCENT = 5
 SERVING = (RolloutState.RUNNING, RolloutState.FINISHED)
+"""The states in which machines get the version."""
 _INHERITED = (
     *("granted", "succeeded", "failed", "rolled_back", "silent", "had_members", "retry_before"),
     *("brake_granted", "brake_failed", "brake_rolled_back", "resets", "failed_barriers"),
     "variants",
 )
+"""The counts that a new rollout takes over from an earlier one of the same version."""
 _PROGRESS = ("stage", "percent", "skipped", "cleared", "barriers")
 _CURRENT = (*SERVING, RolloutState.PENDING, RolloutState.PAUSED, RolloutState.STOPPED)
 
@@ -87,7 +102,10 @@ def follow(
         rollout = replace(rollout, moved_at=previous.moved_at or now)
     if previous and not (previous.percent or previous.succeeded or rollout.percent):
         # The wait for the canaries goes on. Otherwise, each release would give them new time.
-        waits = {name: VariantStage(since=own.since) for name, own in previous.by_variant.items()}
+        waits = {
+            name: VariantStage(since=stage_state.since)
+            for name, stage_state in previous.by_variant.items()
+        }
         rollout = replace(rollout, by_variant=waits)
     if earlier:
         rollout = replace(rollout, **{name: getattr(earlier, name) for name in _INHERITED})
@@ -97,19 +115,22 @@ def follow(
 
 def _continued(group: Group, rollout: Rollout, earlier: Rollout) -> Rollout:
     """Give a rollout the plan that its version had. Only the soak of its stage starts again."""
-    goes_on = rollout.version in group.earlier and not rollout.plan.downgrade
+    is_still_serving = rollout.version in group.earlier and not rollout.plan.downgrade
     was_under_way = earlier.percent < 100 and earlier.plan.downgrade == rollout.plan.downgrade
     plan = replace(earlier.plan, downgrade=rollout.plan.downgrade)
-    if goes_on or was_under_way:
+    if is_still_serving or was_under_way:
         progress = {name: getattr(earlier, name) for name in _PROGRESS}
         if earlier.plan.downgrade and not plan.downgrade:
             plan = replace(plan, stop_after_failures=None, stop_above_percent=None)
         by_variant = {
-            variant: replace(own, since=None, elapsed=own.elapsed if plan.ramp else 0)
-            for variant, own in earlier.by_variant.items()
+            variant: replace(
+                stage_state, since=None, elapsed=stage_state.elapsed if plan.ramp else 0
+            )
+            for variant, stage_state in earlier.by_variant.items()
         }
         elapsed = earlier.elapsed if plan.ramp else 0
         return replace(rollout, **progress, plan=plan, elapsed=elapsed, by_variant=by_variant)
+    # The group's plan stays, unless that would give the version to all at once only by default.
     if rollout.percent < 100 or earlier.plan.downgrade or group.policy.plan:
         return rollout
     return replace(rollout, plan=plan, percent=stages.first_percent(plan))
@@ -215,8 +236,8 @@ def reset(rollout: Rollout, now: float, *, retry: bool) -> Rollout:
             for name, tally in rollout.variants.items()
         },
         by_variant={
-            name: replace(own, hold="", holds_reboots=False)
-            for name, own in rollout.by_variant.items()
+            name: replace(stage_state, hold="", holds_reboots=False)
+            for name, stage_state in rollout.by_variant.items()
         },
         moved_at=now,
         was_paused=False,
@@ -227,9 +248,12 @@ def reset(rollout: Rollout, now: float, *, retry: bool) -> Rollout:
 def advance(rollout: Rollout, now: float, expected: int | None = None) -> Rollout:
     """Go to the next stage, whether or not the current one has succeeded.
 
-    A variant stays behind if another has passed its stage, or has a live machine on the version
-    while it has none.
-    In the last stage, this ends the wait of such variants, and that for update barriers.
+    Of the variants in that stage, only the best tested ones go on: those that have passed it, or
+    else those with a live machine on the version, or else all. In the last stage, this ends the
+    wait of the variants that stayed behind, and that for update barriers.
+
+    Args:
+        expected: the stage that the operator has seen. The rollout must still be in it.
     """
     _require(rollout, "advanced", [*SERVING, RolloutState.PAUSED, RolloutState.SUPERSEDED])
     if expected not in (None, rollout.stage):
@@ -257,15 +281,23 @@ def advance(rollout: Rollout, now: float, expected: int | None = None) -> Rollou
 
 
 def _waive(rollout: Rollout) -> Rollout:
-    behind = [name for name, own in rollout.by_variant.items() if own.percent < rollout.percent]
+    """Let all variants catch up, and let machines pass update barriers that are not tested."""
+    behind = [
+        name
+        for name, stage_state in rollout.by_variant.items()
+        if stage_state.percent < rollout.percent
+    ]
     has_untested = rollout.cleared is not None and not all(t.passed for t in rollout.barriers)
     if not behind and not has_untested:
         raise ConflictError(f"rollout {rollout.id} has no further stage")
-    ahead = {name: own for name, own in rollout.by_variant.items() if name not in behind}
+    ahead = {
+        name: stage_state for name, stage_state in rollout.by_variant.items() if name not in behind
+    }
     return replace(rollout, by_variant=ahead, cleared=None, evidence={}, stuck=0, stuck_reason="")
 
 
 def _has_live_update(rollout: Rollout, variant: str) -> bool:
+    """Return whether some machine of a variant has updated, and still checks in."""
     found, tally = rollout.evidence.get(variant, Evidence()), rollout.variants.get(variant)
     # The last count may be older than the first success.
     updated = max(found.updated, tally.succeeded - found.lost if tally else 0)
@@ -274,13 +306,17 @@ def _has_live_update(rollout: Rollout, variant: str) -> bool:
 
 def with_variants(rollout: Rollout, by_variant: dict[str, VariantStage], now: float) -> Rollout:
     """Return a rollout whose variants have moved by themselves. It shows the furthest one."""
-    widened = [v for v, own in by_variant.items() if own.percent > rollout.by_variant[v].percent]
+    widened = [
+        v
+        for v, stage_state in by_variant.items()
+        if stage_state.percent > rollout.by_variant[v].percent
+    ]
     rollout = replace(rollout, by_variant=by_variant, cleared=_cleared(rollout, widened))
-    for own in by_variant.values():
-        if own.stage > rollout.stage:
-            rollout = _in_stage(rollout, own.stage, now)
-        elif own.stage == rollout.stage and own.elapsed > rollout.elapsed:
-            rollout = replace(rollout, elapsed=own.elapsed, percent=own.percent)
+    for stage_state in by_variant.values():
+        if stage_state.stage > rollout.stage:
+            rollout = _in_stage(rollout, stage_state.stage, now)
+        elif stage_state.stage == rollout.stage and stage_state.elapsed > rollout.elapsed:
+            rollout = replace(rollout, elapsed=stage_state.elapsed, percent=stage_state.percent)
     return rollout
 
 
@@ -334,7 +370,7 @@ def has_passed(rollout: Rollout, variant: str) -> bool:
 
 def held(rollout: Rollout) -> list[str]:
     """Return why some variants are on hold."""
-    return [own.hold for own in rollout.by_variant.values() if own.hold]
+    return [stage_state.hold for stage_state in rollout.by_variant.values() if stage_state.hold]
 
 
 def has_default_rules(plan: Plan) -> bool:

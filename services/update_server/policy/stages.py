@@ -15,6 +15,12 @@ For example, a 25 % stage has web-2 and web-5. The disk of web-2 is full, so web
 place. When web-2 asks again, both places are taken, and it waits for the next stage.
 
 `widening` counts the free places, and each grant takes one under the group's lock.
+
+Throughout, `stage_state` is how far one variant has come, with its free `places`, `substitutes` and
+`retries`. `places` is None while the whole share may update. `record` is a machine's outcome in the
+rollout so far, or None if it has not been granted the version. `Rollout.cleared` lists the variants
+that have left their first stage. It is None until one has, or after an operator has ended all
+waits.
 """
 
 from __future__ import annotations
@@ -76,20 +82,20 @@ def of_machine(rollout: Rollout, machine: MachineRecord) -> VariantStage:
     return of_variant(rollout, architecture.counted_as(machine.variant))
 
 
-def needs_proofs(plan: Plan, own: VariantStage) -> bool:
+def needs_proofs(plan: Plan, stage_state: VariantStage) -> bool:
     """Return whether the plan goes on to more machines of a variant."""
-    return own.percent < 100 if plan.ramp else own.stage + 1 < len(plan.stages)
+    return stage_state.percent < 100 if plan.ramp else stage_state.stage + 1 < len(plan.stages)
 
 
-def enter(plan: Plan, own: VariantStage, index: int) -> VariantStage:
+def enter(plan: Plan, stage_state: VariantStage, index: int) -> VariantStage:
     """Return a variant at the start of a stage, whose places have yet to be counted."""
     return replace(
-        own,
+        stage_state,
         stage=index,
         percent=plan.stages[index].percent,
         elapsed=0.0,
         since=None,
-        places=None if own.places is None else 0,
+        places=None if stage_state.places is None else 0,
         substitutes=0,
         retries=0,
     )
@@ -104,29 +110,29 @@ def longest_soak(rollout: Rollout) -> float:
 
 def end_of_soak(rollout: Rollout, machine: MachineRecord) -> float | None:
     """Return when a machine that runs the version becomes a proof, if its stage needs proofs."""
-    own = of_machine(rollout, machine)
-    if machine.updated_at is None or not needs_proofs(rollout.plan, own):
+    stage_state = of_machine(rollout, machine)
+    if machine.updated_at is None or not needs_proofs(rollout.plan, stage_state):
         return None
-    return machine.updated_at + settings(rollout.plan, own.stage).soak
+    return machine.updated_at + settings(rollout.plan, stage_state.stage).soak
 
 
 def admits(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> bool:
     """Return whether the stage of a machine's variant has a place for it."""
-    own = of_machine(rollout, machine)
-    if own.percent >= 100 or _has_place(rollout, machine, record):
+    stage_state = of_machine(rollout, machine)
+    if stage_state.percent >= 100 or _has_place(rollout, machine, record):
         return True
     if shares.is_canary(rollout, machine):
         return True
-    in_share = shares.includes(own.percent, machine.id, rollout.cohort or rollout.version)
-    if in_share and (own.places is None or not needs_proofs(rollout.plan, own)):
+    in_share = shares.includes(stage_state.percent, machine.id, rollout.cohort or rollout.version)
+    if in_share and (stage_state.places is None or not needs_proofs(rollout.plan, stage_state)):
         return True
     if record:
-        return own.retries > 0
-    if in_share and own.places:
+        return stage_state.retries > 0
+    if in_share and stage_state.places:
         return True
     # While a fleet registers, the share's own machines may yet arrive.
     may_substitute = machine.first_seen < machine.last_seen or rollout.cleared is not None
-    return may_substitute and own.substitutes > 0
+    return may_substitute and stage_state.substitutes > 0
 
 
 def _has_place(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> bool:
@@ -145,33 +151,36 @@ def take_place(rollout: Rollout, machine: MachineRecord, record: Participant | N
     """Return a rollout after its grant to a machine."""
     if _has_place(rollout, machine, record):
         return rollout
-    own = of_machine(rollout, machine)
+    stage_state = of_machine(rollout, machine)
     if record:
-        own = replace(own, retries=max(own.retries - 1, 0))
+        stage_state = replace(stage_state, retries=max(stage_state.retries - 1, 0))
     else:
-        places = own.places and own.places - 1
-        own = replace(own, places=places, substitutes=max(own.substitutes - 1, 0))
-    return _with_stage(rollout, machine, replace(own, grants=own.grants + 1))
+        places = stage_state.places and stage_state.places - 1
+        stage_state = replace(
+            stage_state, places=places, substitutes=max(stage_state.substitutes - 1, 0)
+        )
+    return _with_stage(rollout, machine, replace(stage_state, grants=stage_state.grants + 1))
 
 
 def end_retry(rollout: Rollout, machine: MachineRecord) -> Rollout:
     """Free the place of a machine that has failed again, so that it keeps no other one out."""
-    own = of_machine(rollout, machine)
-    return _with_stage(rollout, machine, replace(own, retries=max(own.retries, 1)))
+    stage_state = of_machine(rollout, machine)
+    return _with_stage(rollout, machine, replace(stage_state, retries=max(stage_state.retries, 1)))
 
 
-def _with_stage(rollout: Rollout, machine: MachineRecord, own: VariantStage) -> Rollout:
-    by_variant = rollout.by_variant | {architecture.counted_as(machine.variant): own}
-    is_counted = own.percent < 100 and len(by_variant) <= MAX_VARIANTS
+def _with_stage(rollout: Rollout, machine: MachineRecord, stage_state: VariantStage) -> Rollout:
+    """Store the state of a machine's variant. At 100 %, there are no places to count."""
+    by_variant = rollout.by_variant | {architecture.counted_as(machine.variant): stage_state}
+    is_counted = stage_state.percent < 100 and len(by_variant) <= MAX_VARIANTS
     return replace(rollout, by_variant=by_variant) if is_counted else rollout
 
 
 def hold_wait(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> Wait | None:
     """Return the hold of a machine's variant. The machines that caused it may go on, and end it."""
-    own = of_machine(rollout, machine)
-    if not own.hold or (record and (record.failure or not own.holds_reboots)):
+    stage_state = of_machine(rollout, machine)
+    if not stage_state.hold or (record and (record.failure or not stage_state.holds_reboots)):
         return None
-    return Wait(Reason.UNPROVEN, f"the rollout of {rollout.version} is on hold: {own.hold}")
+    return Wait(Reason.UNPROVEN, f"the rollout of {rollout.version} is on hold: {stage_state.hold}")
 
 
 def barrier_wait(rollout: Rollout, machine: MachineRecord, barrier: str) -> Wait | None:
@@ -179,6 +188,7 @@ def barrier_wait(rollout: Rollout, machine: MachineRecord, barrier: str) -> Wait
     trials = _trials(rollout, machine, barrier)
     if rollout.cleared is None or any(t.passed or t.pilot == machine.id for t in trials):
         return None
+    # If the first tester has gone missing, one more machine may try.
     if len(trials) < 2 and all(trial.missing for trial in trials):
         return None
     variant = architecture.counted_as(machine.variant)

@@ -12,6 +12,9 @@ these cases, and stays so until it moves:
 Machines that keep checking in, and only wait for their own reboot window, get eight days instead of
 one, which covers a weekly window. Other causes, such as a reboot lock or a failed hook, may never
 end, so they get one day.
+
+Throughout, `whole` counts the group's machines: its `members` have or need the version. A
+snapshot's `reboot_waits` are the reasons that machines give for putting off their reboot.
 """
 
 from __future__ import annotations
@@ -48,16 +51,18 @@ def watch(
     if not _has_work(rollout, whole):
         moved_at = None
     else:
+        # The progress of a replaced rollout counts too.
         earlier = (replaced.moved_at or 0 for replaced in state.earlier.values())
         moved_at = max((moved_at or now, *earlier))
-    is_stalled = moved_at is not None and (
-        moved_at < (rollout.stalled_at or 0)
-        or _is_held_up(rollout, now - moved_at)
-        or (
-            _is_overdue(state.group.policy, moved_at, now)
-            and (now - moved_at > RESERVED_FOR or not _only_waits(state, rollout, whole, snapshot))
-        )
-    )
+    is_stalled = False
+    if moved_at is not None:
+        still_for = now - moved_at
+        stays_stalled = moved_at < (rollout.stalled_at or 0)
+        if stays_stalled or _is_held_up(rollout, still_for):
+            is_stalled = True
+        elif _is_overdue(state.group.policy, moved_at, now):
+            is_excused = still_for <= RESERVED_FOR and _only_waits(state, rollout, whole, snapshot)
+            is_stalled = not is_excused
     stalled_at = (rollout.stalled_at or now) if is_stalled else None
     return replace(rollout, moved_at=moved_at, stalled_at=stalled_at)
 
@@ -70,6 +75,7 @@ def _is_held_up(rollout: Rollout, still_for: float) -> bool:
 
 
 def _has_work(rollout: Rollout, whole: GroupCount) -> bool:
+    """Return whether a rollout still has machines to update."""
     if rollout.state is RolloutState.FINISHED:
         return whole.reasons[Reason.UNPROVEN] > 0
     if rollout.plan.stages and rollouts.is_last_stage(rollout) and rollout.percent < 100:
@@ -93,6 +99,7 @@ def _is_own_window(reason: str) -> bool:
 
 
 def _is_overdue(policy: Policy, moved_at: float, now: float) -> bool:
+    """Return whether a day has passed since the last move, and a window too if there are any."""
     pace = policy.period + HOUR if policy.max_per_period else 0
     if now < moved_at + max(DAY, pace):
         return False

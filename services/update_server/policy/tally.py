@@ -35,6 +35,7 @@ def failed(participant: Participant, event: Event, *, failed_before: bool) -> Pa
     `failed_before` says that the machine has not updated since an error with another release.
     """
     kind = strike = event.kind.value
+    # Whether an error is carried over is decided at the machine's first error in this rollout.
     is_first = participant.failure != State.FAILED
     is_carried_over = failed_before if is_first else participant.strike == CARRIED_OVER
     if kind == State.FAILED and is_carried_over:
@@ -63,21 +64,22 @@ def recount(rollout: Rollout, old: Participant | None, new: Participant) -> Roll
     if old and old.resets != new.resets and (old.succeeded or old.failure):
         changes["brake_granted"] = 1
     totals = {name: max(getattr(rollout, name) + by, 0) for name, by in changes.items() if by}
-    own = rollout.variants.get(new.variant, VariantTally())
-    own = VariantTally(
-        own.granted + changes["granted"],
-        max(own.succeeded + changes["succeeded"], 0),
-        max(own.failed + changes["brake_failed"], 0),
-        max(own.rolled_back + changes["brake_rolled_back"], 0),
+    variant_tally = rollout.variants.get(new.variant, VariantTally())
+    variant_tally = VariantTally(
+        variant_tally.granted + changes["granted"],
+        max(variant_tally.succeeded + changes["succeeded"], 0),
+        max(variant_tally.failed + changes["brake_failed"], 0),
+        max(variant_tally.rolled_back + changes["brake_rolled_back"], 0),
     )
     variants = rollout.variants
     if new.variant in variants or len(variants) < MAX_VARIANTS:
-        variants = variants | {new.variant: own}
+        variants = variants | {new.variant: variant_tally}
     had_members = rollout.had_members or new.member
     return replace(rollout, **totals, variants=variants, had_members=had_members)
 
 
 def _counts(participant: Participant | None) -> dict[str, int]:
+    """Return what one record adds to each of the rollout's totals: 0 or 1."""
     failure, strike = (participant.failure, participant.strike) if participant else ("", "")
     return {
         "granted": participant is not None,

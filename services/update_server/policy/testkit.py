@@ -1,4 +1,9 @@
-"""A group in memory, for tests of the policy."""
+"""A group in memory, for tests of the policy.
+
+`World` takes the place of the database and the ticker. It calls the real policy with machines'
+requests, operators' commands and the passing of time. For example, `World().check("web-1")` returns
+"2.0.0" if that version is offered, or a reason such as "paused".
+"""
 
 from __future__ import annotations
 
@@ -76,9 +81,10 @@ class World:
     def rollout(self, rollout: Rollout) -> None:
         self.state.rollout = rollout
 
-    def sign(self, version: str, **terms: Any) -> None:
+    def sign(self, version: str, **offer_fields: Any) -> None:
+        """Add a release to the channel. The keywords are the fields of its `Offer`."""
         old = self.state.catalog
-        package = Package("os", version, offers={"alpha": Offer(**terms)})
+        package = Package("os", version, offers={"alpha": Offer(**offer_fields)})
         packages = {**old.packages, version: package}
         self.state.catalog = Catalog(old.application, packages, old.channels)
 
@@ -88,6 +94,7 @@ class World:
         self.state.files = ServedFiles(served, "the repository has moved" if moved else "", moved)
 
     def start(self, version: str, plan: Plan | None = None) -> None:
+        """Start a rollout, as an operator does."""
         state, previous = self.state, self.state.rollout
         plan = plan or state.group.next_plan
         self._replace(rollouts.new(state.group, version, plan, "author", self.now))
@@ -95,6 +102,7 @@ class World:
         state.participants = {k: v for k, v in state.participants.items() if k[0] != version}
 
     def follow(self) -> None:
+        """Start a rollout if the channel has moved, as the server does."""
         state = self.state
         if (version := rollouts.version_to_follow(state.catalog, state.group)) is None:
             return
@@ -117,6 +125,7 @@ class World:
         state.group = replacement.adopt(state.catalog, state.group, state.rollout)
 
     def steer(self, action: str, *, retry: bool = True) -> None:
+        """Apply an operator's action, which is the name of a function in `rollouts`."""
         old, options = self.rollout, {"retry": retry} if action == "reset" else {}
         self.rollout = getattr(rollouts, action)(old, self.now, **options)
         self.state.group = replacement.steered(self.state.group, old, self.rollout)
@@ -158,6 +167,7 @@ class World:
         self.machines = backup.machines
 
     def set(self, **policy: Any) -> None:
+        """Change settings of the group's policy."""
         group = self.state.group
         self.state.group = replace(group, policy=replace(group.policy, **policy))
 
@@ -248,6 +258,7 @@ class World:
         return [alike._replace(machines=machines) for alike, machines in found.items()]
 
     def _facts(self, rollout: Rollout, name: str) -> evidence.Alike:
+        """Return the facts about one machine that decide its part in a stage."""
         stored = self.state.participants.get((rollout.version, name))
         record = stored or Participant("os", "g", rollout.version, name, self.now)
         is_known = name in self.machines

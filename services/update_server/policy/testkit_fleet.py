@@ -112,6 +112,7 @@ class Fleet:
         return [host.id for host in able if _number(host.version) < _number(version)]
 
     def _live(self, host: Host) -> None:
+        """Let a machine do what it does in one step: be off, boot, or check."""
         now = self.world.now
         if host.is_dead or not host.is_on(now):
             host.was_off = True
@@ -123,6 +124,7 @@ class Fleet:
             self._check(host)
 
     def _check(self, host: Host) -> None:
+        """Send an update check, and act on the response as the agent would."""
         now = self.world.now
         own_wait = "its own window is closed" if host.staged and not host.may_reboot(now) else ""
         decision = self._send(host, check=True, wait_reason=own_wait)
@@ -186,7 +188,7 @@ _MISHAPS = ("full disk", "switched off", "never reboots", "lone arm64", "outage"
 OPERATIONS = (*_HABITS, *_MISHAPS, "daily releases")
 
 
-def _strike(fleet: Fleet, mishap: str, host: Host) -> None:
+def _inject_mishap(fleet: Fleet, mishap: str, host: Host) -> None:
     if mishap == "outage":
         fleet.outage_until = fleet.world.now + 3 * HOUR
         return
@@ -224,17 +226,17 @@ def live_through(seed: int, counts: Counter[str]) -> None:
         expect("contained", sum(host.is_dead for host in hosts) <= most)
         expect("says so", fleet.world.rollout.stalled_at)
         return
-    between = rng.choice((WEEK, WEEK, DAY))
-    counts["daily releases"] += between == DAY
+    release_interval = rng.choice((WEEK, WEEK, DAY))
+    counts["daily releases"] += release_interval == DAY
     # Each stage may have to wait for a weekly window, and for a machine that never updates.
     is_weekly = bool(policy.get("windows")) or habit in ("own window", "laptops")
-    bound = (4 if plan.ramp else len(plan.stages)) * WEEK + 2 * WEEK if is_weekly else 2 * WEEK
-    strikes_on = rng.choice((0, 0, 1, 2))
-    for day in range(bound // DAY):
-        if day == strikes_on and mishap != "deadly release":
+    time_limit = (4 if plan.ramp else len(plan.stages)) * WEEK + 2 * WEEK if is_weekly else 2 * WEEK
+    mishap_day = rng.choice((0, 0, 1, 2))
+    for day in range(time_limit // DAY):
+        if day == mishap_day and mishap != "deadly release":
             counts[mishap] += 1
-            _strike(fleet, mishap, rng.choice(hosts))
-        if day and day * DAY % between == 0:
+            _inject_mishap(fleet, mishap, rng.choice(hosts))
+        if day and day * DAY % release_interval == 0:
             fleet.publish()
         fleet.run(DAY)
         world = fleet.world

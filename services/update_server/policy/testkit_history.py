@@ -2,6 +2,10 @@
 
 A history keeps its own record of what machines and operators did, and judges the policy by that.
 `search` also runs the fleets of `testkit_fleet`, whose rules say what has to happen in the end.
+
+A *variant* is a flavor of x86-64, or another architecture. A *floor* is the update barrier of a
+release. Each update has a random *fate*, such as an error or a rollback. The `_judge_*` methods
+compare what the server has offered with the history's own record.
 """
 
 from __future__ import annotations
@@ -105,6 +109,7 @@ class _Host:
     version: str
     dead: bool = False
     troubled: bool = False
+    """Whether it has had a failure, a wait or a restore, so that it may be offered less."""
     updated_at: float | None = None
 
     @property
@@ -121,13 +126,18 @@ class _Memory:
     last_paused: int | None = None
     """The rollout that an operator paused. Its successors only inherit the pause."""
     forced: set[str] = field(default_factory=set)
+    """The versions whose rollout an operator has advanced."""
     unfinished: dict[str, tuple[Plan, float] | None] = field(default_factory=dict)
+    """Each replaced version, with its plan and percentage if it has stages left."""
     finished: set[str] = field(default_factory=set)
     held: set[str] = field(default_factory=set)
+    """The versions that must not serve as a fallback."""
     opened_later: set[str] = field(default_factory=set)
+    """The versions whose rollout went on after the backup that was restored."""
     exposed: set[tuple[str, str]] = field(default_factory=set)
     """The versions, each with a machine that has installed it since an operator last stepped in."""
     soaked: set[tuple[str, str]] = field(default_factory=set)
+    """The versions, each with a variant on which a machine has outlasted the soak time."""
 
 
 class History:
@@ -148,8 +158,11 @@ class History:
         self.halted: set[str] = set()
         self.left_behind: set[str] = set()
         self.ways_back: set[str] = set()
+        """The versions to which an operator has started a downgrade."""
         self.doubtful: set[str] = set()
+        """The versions that the server need not offer, after a failure, a halt or a downgrade."""
         self.witnessed: defaultdict[str, set[str]] = defaultdict(set)
+        """For each version, the variants that were heard from after the soak time."""
         self.rolled_back: set[str] = set()
         self.closed = self.moved = False
         self.backup: tuple[World, _Memory] | None = None
@@ -296,6 +309,7 @@ class History:
     # Operators
 
     def close(self) -> bool:
+        """Keep all machines from rebooting: by a window, a hold or a limit of 0 %."""
         if self.world.rollout.plan.ramp:
             self.calm()  # Only a ramp that has its evidence could go on.
         self.closed = True
@@ -303,6 +317,7 @@ class History:
         return True
 
     def open(self) -> bool:
+        """Undo `close`, and repair the repository."""
         was_closed = self.closed or self.moved or bool(self.missing)
         self.closed = self.moved = False
         self.missing.clear()
@@ -443,6 +458,7 @@ class History:
         self.memory.opened_later.discard(version)
 
     def _replaced(self, rollout: Rollout) -> None:
+        """Note what must become of a rollout that another has replaced."""
         is_paused = rollout.state == "paused"
         if is_paused and rollout.id == self.memory.last_paused:
             self.memory.held.add(rollout.version)
@@ -519,6 +535,7 @@ class History:
         host.dead = fate in ("never boots", "dies later")
 
     def _judge_offer(self, host: _Host, version: str, goal: str) -> None:
+        """Check that a machine may have the version that it is offered."""
         rollout = self.world.rollout
         # A machine that is in the middle of its update may have downloaded the files.
         has_files = host.troubled or (version, host.variant) not in self.missing
@@ -536,6 +553,7 @@ class History:
         self.expect("pause", not self.memory.paused)
 
     def _judge_exposure(self, host: _Host, goal: str) -> None:
+        """Check that an untested version reaches few machines outside its first stage."""
         rollout = self.world.state.rollout_of(goal)
         is_recall = goal != self.world.rollout.version and goal in self.ways_back
         if rollout is None or is_recall or goal in self.memory.forced:
@@ -554,6 +572,7 @@ class History:
         self.expect("variant", is_within or host.variant in self.witnessed[goal])
 
     def _judge_fallback(self, host: _Host, goal: str) -> None:
+        """Check that a machine is offered no less than a version whose rollout has finished."""
         if self.closed or self.moved or host.troubled:
             return
         for version in self.memory.finished - self.memory.held - self.withdrawn - self.doubtful:
@@ -583,6 +602,7 @@ class History:
             self.expect("canaries", {host.id for host in self.hosts} >= set(plan.canaries))
 
     def _observe(self) -> None:
+        """Check the rules that hold after every step."""
         rollout = self.world.rollout
         if rollout.state in ("stopped", "cancelled"):
             self.halted.add(rollout.version)

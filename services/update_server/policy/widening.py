@@ -14,6 +14,10 @@ A *ramp* has no stages. Its share grows with time, once it has one proof.
 
 A `Snapshot` is a count of the group's machines, from which `evidence.judge` makes a `Verdict` for
 each variant: its proofs, and how many more machines its stage lets update.
+
+Throughout, `stage_state` is how far one variant has come, and `whole` counts the whole group. An
+`Alike` stands for machines with the same facts. A variant is *on hold* while too many of its
+updates have failed. A *substitute* takes the place of a machine that does not update.
 """
 
 from __future__ import annotations
@@ -57,15 +61,16 @@ def tick(
 
     The time before `since` does not count, because nobody has watched it.
     """
-    passed = now - max(rollout.ticked_at, since)
-    if not 0 < passed <= MAX_TICK:
-        passed = 0
-    old, machines = rollout, _by_variant(state, rollout, snapshot)
+    seconds = now - max(rollout.ticked_at, since)
+    if not 0 < seconds <= MAX_TICK:
+        seconds = 0
+    old = rollout
+    machines = _by_variant(state, rollout, snapshot)
     rollout = _with_holds(replace(rollout, unmatched=snapshot.unmatched), machines)
     verdicts = {}
-    for variant, own in rollout.by_variant.items():
-        if snapshot.is_complete and own.percent < 100 and variant in machines:
-            verdicts[variant] = evidence.judge(rollout, own, machines[variant], now)
+    for variant, stage_state in rollout.by_variant.items():
+        if snapshot.is_complete and stage_state.percent < 100 and variant in machines:
+            verdicts[variant] = evidence.judge(rollout, stage_state, machines[variant], now)
     members, updated = whole.members, whole.updated
     if rollout.percent < 100:
         members = sum(verdict.evidence.members for verdict in verdicts.values())
@@ -74,17 +79,25 @@ def tick(
         had_members = rollout.had_members or members > 0
         rollout = replace(rollout, members=members, updated=updated, had_members=had_members)
     if state.may_widen(rollout) and not obstacles.suspension(state, rollout):
-        rollout = _widen(state, rollout, snapshot, verdicts, now, passed)
+        rollout = _widen(state, rollout, snapshot, verdicts, now, seconds)
         if snapshot.is_complete:
             rollout = replace(rollout, barriers=_barriers(state, rollout, snapshot, now))
         rollout = _finish(rollout, whole, now)
     else:
-        idle = {v: replace(own, since=None, substitutes=0) for v, own in rollout.by_variant.items()}
+        idle = {
+            v: replace(stage_state, since=None, substitutes=0)
+            for v, stage_state in rollout.by_variant.items()
+        }
         rollout = replace(rollout, by_variant=idle)
+    return _with_times(old, rollout, now)
+
+
+def _with_times(old: Rollout, rollout: Rollout, now: float) -> Rollout:
+    """Renew a rollout's times only if it has changed, so that an idle tick needs no write."""
     was = {variant: stages.of_variant(old, variant) for variant in rollout.by_variant}
     has_moved = any(
-        (own.percent, own.elapsed) != (was[variant].percent, was[variant].elapsed)
-        for variant, own in rollout.by_variant.items()
+        (stage_state.percent, stage_state.elapsed) != (was[variant].percent, was[variant].elapsed)
+        for variant, stage_state in rollout.by_variant.items()
     )
     if has_moved:
         rollout = replace(rollout, moved_at=now)
@@ -105,6 +118,7 @@ def can_use(snapshot: Snapshot, rollout: Rollout) -> bool:
 
 
 def _by_variant(state: GroupState, rollout: Rollout, snapshot: Snapshot) -> dict[str, list[Alike]]:
+    """Return the counted machines by variant, without those that the version is not for."""
     source = state.catalog.source(state.group.channel)
     found = defaultdict(list)
     for alike in snapshot.machines:
@@ -123,8 +137,8 @@ def _with_holds(rollout: Rollout, machines: dict[str, list[Alike]]) -> Rollout:
     by_variant = {}
     for variant in list(variants)[: stages.MAX_VARIANTS]:
         hold, holds_reboots = evidence.hold(rollout, variant, machines.get(variant, []))
-        own = stages.of_variant(rollout, variant)
-        by_variant[variant] = replace(own, hold=hold, holds_reboots=holds_reboots)
+        stage_state = stages.of_variant(rollout, variant)
+        by_variant[variant] = replace(stage_state, hold=hold, holds_reboots=holds_reboots)
     return replace(rollout, by_variant=by_variant)
 
 
@@ -134,28 +148,31 @@ def _widen(
     snapshot: Snapshot,
     verdicts: dict[str, Verdict],
     now: float,
-    passed: float,
+    seconds: float,
 ) -> Rollout:
+    """Give each variant the free places of its verdict, and let its stage or ramp go on."""
     by_variant = dict(rollout.by_variant)
     for variant, verdict in verdicts.items():
-        own, found = by_variant[variant], verdict.evidence
+        stage_state, stage_evidence = by_variant[variant], verdict.evidence
         is_suspended = _cannot_start(state, rollout, variant, verdicts)
-        is_idle = is_suspended or obstacles.restriction(state, rollout, own.percent)
-        taken = max(own.grants - stages.of_variant(snapshot.rollout, variant).grants, 0)
-        own = replace(
-            own,
-            since=None if is_idle else own.since or now,
-            places=verdict.places and max(verdict.places - taken, 0),
-            substitutes=0 if is_idle else max(verdict.substitutes - taken, 0),
-            retries=max(verdict.retries - taken, 0),
+        is_idle = is_suspended or obstacles.restriction(state, rollout, stage_state.percent)
+        # The count may be some seconds old, and each grant since then has taken a place.
+        grants_at_count = stages.of_variant(snapshot.rollout, variant).grants
+        granted_since_count = max(stage_state.grants - grants_at_count, 0)
+        stage_state = replace(
+            stage_state,
+            since=None if is_idle else stage_state.since or now,
+            places=verdict.places and max(verdict.places - granted_since_count, 0),
+            substitutes=0 if is_idle else max(verdict.substitutes - granted_since_count, 0),
+            retries=max(verdict.retries - granted_since_count, 0),
         )
-        may_go_on = not (is_suspended or own.hold or found.stuck)
-        if may_go_on and stages.needs_proofs(rollout.plan, own):
+        may_go_on = not (is_suspended or stage_state.hold or stage_evidence.stuck)
+        if may_go_on and stages.needs_proofs(rollout.plan, stage_state):
             if not rollout.plan.ramp:
-                own = _soak(rollout, variant, own, found, passed)
+                stage_state = _soak(rollout, variant, stage_state, stage_evidence, seconds)
             elif not is_idle and not limits.window_wait(state.group.policy, now):
-                own = _climb(rollout.plan.ramp, own, found, passed)
-        by_variant[variant] = own
+                stage_state = _climb(rollout.plan.ramp, stage_state, stage_evidence, seconds)
+        by_variant[variant] = stage_state
     counted = {
         variant: verdict.evidence
         for variant, verdict in verdicts.items()
@@ -168,7 +185,9 @@ def _widen(
         evidence=counted,
         stuck=sum(found.stuck for found in stuck),
         stuck_reason=stuck[0].stuck_reason if stuck else "",
-        vacancies=tuple(sorted(v for v, own in by_variant.items() if own.substitutes)),
+        vacancies=tuple(
+            sorted(v for v, stage_state in by_variant.items() if stage_state.substitutes)
+        ),
     )
 
 
@@ -191,30 +210,36 @@ def _cannot_start(
 
 
 def _soak(
-    rollout: Rollout, variant: str, own: VariantStage, found: Evidence, passed: float
+    rollout: Rollout, variant: str, stage_state: VariantStage, found: Evidence, seconds: float
 ) -> VariantStage:
+    """Let the soak time run while enough machines have updated, and then enter the next stage."""
     if found.updated < found.needed:
-        return own
-    stage, before = rollout.plan.stages[own.stage], rollout.evidence.get(variant)
+        return stage_state
+    stage, before = rollout.plan.stages[stage_state.stage], rollout.evidence.get(variant)
     if before and before.updated >= before.needed:
-        own = replace(own, elapsed=min(own.elapsed + passed, stage.soak))
-    is_confirmed = not stage.confirm or rollout.stage > own.stage
-    if own.elapsed < stage.soak or found.proofs < found.needed or not is_confirmed:
-        return own
-    return stages.enter(rollout.plan, own, own.stage + 1)
+        stage_state = replace(stage_state, elapsed=min(stage_state.elapsed + seconds, stage.soak))
+    is_confirmed = not stage.confirm or rollout.stage > stage_state.stage
+    if stage_state.elapsed < stage.soak or found.proofs < found.needed or not is_confirmed:
+        return stage_state
+    return stages.enter(rollout.plan, stage_state, stage_state.stage + 1)
 
 
-def _climb(ramp: Ramp, own: VariantStage, found: Evidence, passed: float) -> VariantStage:
+def _climb(ramp: Ramp, stage_state: VariantStage, found: Evidence, seconds: float) -> VariantStage:
+    """Let a ramp's share grow, if it has a proof and no machines are queuing."""
     if obstacles.backlog(found) or not found.proofs:
-        return own
-    elapsed = own.elapsed + passed
-    return replace(own, elapsed=elapsed, percent=stages.ramp_percent(ramp, elapsed))
+        return stage_state
+    elapsed = stage_state.elapsed + seconds
+    return replace(stage_state, elapsed=elapsed, percent=stages.ramp_percent(ramp, elapsed))
 
 
 def _barriers(
     state: GroupState, rollout: Rollout, snapshot: Snapshot, now: float
 ) -> tuple[BarrierTrial, ...]:
-    """Pass the barriers whose tester is a proof, and free those whose tester has dropped out."""
+    """Pass the barriers whose tester is a proof, and free those whose tester has dropped out.
+
+    An *update barrier* is a release that cannot be skipped. One machine, the trial's `pilot`, goes
+    through it first. The soak counts only since the server's clock last jumped (`steady_since`).
+    """
     testers = {alike.tester: alike for alike in snapshot.machines if alike.tester}
     soak = max(stages.longest_soak(rollout), stages.settings(rollout.plan, 0).soak)
     trials = []
@@ -223,13 +248,14 @@ def _barriers(
             trials.append(trial)
         elif (tester := testers.get(trial.pilot)) and tester.variant == trial.variant:
             part = evidence.part_of(rollout, tester, soak, waited=tester.age)
-            passed = part is Part.PROOF and now - state.steady_since >= soak
+            is_passed = part is Part.PROOF and now - state.steady_since >= soak
             if part not in (Part.EXPECTED, Part.SPARE, Part.UNABLE, Part.EXEMPT):
-                trials.append(replace(trial, passed=passed, missing=part is Part.MISSING))
+                trials.append(replace(trial, passed=is_passed, missing=part is Part.MISSING))
     return tuple(trials)
 
 
 def _finish(rollout: Rollout, whole: GroupCount, now: float) -> Rollout:
+    """Finish a rollout at 100 % once all machines have tried, and enough have succeeded."""
     if rollout.state is not RolloutState.RUNNING or rollout.percent < 100 or rollouts.held(rollout):
         return rollout
     all_tried = (

@@ -6,6 +6,9 @@ the signed releases in the TUF repository, and each new channel gets a group of 
 Several replicas share the database, and each reads the repository itself. One whose copy is older
 than what is stored changes nothing. If the repository cannot be read, the stored releases stay, but
 this replica starts no update.
+
+What this replica can serve is kept in `server.files`. Its `outage` is the reason that machines are
+told, and its `problem` fails the health check, so that a load balancer prefers another replica.
 """
 
 from __future__ import annotations
@@ -87,6 +90,7 @@ class Mirror:
             self._read_at, self._timestamp = now, timestamp
 
     async def _accept(self, contents: reader.Contents, now: float) -> None:
+        """Store a successful reading, serve its files, and log what is missing."""
         known, files = await self._stored_packages(), self._server.files
         contents = await asyncio.to_thread(reader.completed, self._location, contents, known)
         self._contents, files.served = contents, contents.served
@@ -104,6 +108,7 @@ class Mirror:
         if contents.missing:
             names = sorted({version for _, version in contents.missing}, key=version_key)
             warnings.append(f"no machine is offered {', '.join(names[-5:])}: files are missing")
+        # A release that lacks some variants is listed as (channel, version, variant).
         if partial := {key[1] for key in contents.served if len(key) > 2}:
             names = sorted(partial, key=version_key)
             warnings.append(f"some flavors or architectures of {', '.join(names[-5:])} lack files")
@@ -136,13 +141,14 @@ class Mirror:
         self._warning = warning
 
     async def _report(self, error: StrakeError | OSError) -> None:
+        """Log a failed reading, and stop offering updates from this replica."""
         self._warn(f"cannot read the repository: {error}")
         self._server.advisories.problem = "the server cannot read the repository now"
         files, expired = self._server.files, isinstance(error, trust.ExpiredError)
         files.served, self._interval = frozenset(), _INTERVAL if expired else _RETRY
         # Other replicas can do no better with a URL, or with expired metadata.
-        is_own = self._location.directory is not None and not expired
-        files.problem = "the repository cannot be read" if is_own else ""
+        is_local_fault = self._location.directory is not None and not expired
+        files.problem = "the repository cannot be read" if is_local_fault else ""
         files.outage = "the update server cannot read the release repository"
         files.moved = files.moved or isinstance(error, RepositoryMovedError)
         if files.moved:
@@ -190,6 +196,7 @@ async def _store(conn: AsyncConnection, contents: reader.Contents, now: float) -
 async def _store_packages(
     conn: AsyncConnection, known: Catalog, contents: reader.Contents, now: float
 ) -> bool:
+    """Replace the packages that differ, and audit that. Return whether any did."""
     changed = False
     for version in sorted({*known.packages, *contents.packages}):
         old, new = known.packages.get(version), contents.packages.get(version)

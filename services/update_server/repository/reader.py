@@ -86,27 +86,32 @@ def read(
                 channels.append(session.channel(name))
             except (trust.TestKeyError, trust.ExpiredError) as error:
                 left_out.append(f"channel {name} is left out: {error.message}")
-        packages, served, missing = _packages(session, channels), set[tuple[str, ...]](), set()
-        unchanged = previous and previous.snapshot == session.snapshot.version
-        found = previous.served if previous and unchanged and not location.directory else ()
+        packages = _packages(session, channels)
+        served: set[tuple[str, ...]] = set()
+        missing: set[tuple[str, str]] = set()
+        unchanged = previous is not None and previous.snapshot == session.snapshot.version
+        known_served = previous.served if previous and unchanged and not location.directory else ()
         for channel in channels:
-            offers = sorted(channel.offers, key=lambda each: each.version, reverse=True)
+            offers = sorted(channel.offers, key=lambda offer: offer.version, reverse=True)
             barriers = {offer.floor for offer in offers}
             for rank, offer in enumerate(offers):
-                key = channel.name, str(offer.version)
-                if packages[key[1]].offers[channel.name].pruned:
+                version = str(offer.version)
+                key, package = (channel.name, version), packages[version]
+                if package.offers[channel.name].pruned:
                     continue
-                look = location.directory or rank < _NEWEST or offer.version in barriers
-                there = every = {files.variant.name for files in offer.all_files}
-                if look and (rank < _WATCHED or key not in found):
-                    there = _present(source, channel.name, offer)
-                served.update([key] if there == every else ((*key, name) for name in there))
-                if not there:
+                # The files of a release that is not looked at count as present.
+                present = signed = {files.variant.name for files in offer.all_files}
+                is_relevant = location.directory or rank < _NEWEST or offer.version in barriers
+                if is_relevant and (rank < _WATCHED or key not in known_served):
+                    present = _present(source, channel.name, offer)
+                served.update([key] if present == signed else ((*key, name) for name in present))
+                if not present:
                     missing.add(key)
-                elif rank < _NEWEST and not packages[key[1]].release_notes:
-                    old = previous.packages[key[1]] if previous and key in previous.served else None
-                    notes = _notes(session, channel.name, packages[key[1]], old, bool(unchanged))
-                    packages[key[1]] = replace(packages[key[1]], release_notes=notes)
+                elif rank < _NEWEST and not package.release_notes:
+                    was_served = previous and key in previous.served
+                    old = previous.packages[version] if previous and was_served else None
+                    notes = _notes(session, channel.name, package, old, unchanged=unchanged)
+                    packages[version] = replace(package, release_notes=notes)
         names, snapshot = tuple(channel.name for channel in channels), session.snapshot.version
         lists = advisories.read(session, names, previous.advisories if previous else Advisories())
     location.changed()
@@ -174,7 +179,7 @@ def _is_pruned(session: trust.Session, channel: str, offer: trust.Offer) -> bool
 
 
 def _notes(
-    session: trust.Session, channel: str, package: Package, old: Package | None, unchanged: bool
+    session: trust.Session, channel: str, package: Package, old: Package | None, *, unchanged: bool
 ) -> str:
     """Return what a release changes in each of its channels, or else its own notes.
 
@@ -241,6 +246,7 @@ def _first_root(source: trust.Source, location: Location) -> bytes:
 
 
 def _packages(session: trust.Session, channels: list[trust.Channel]) -> dict[str, Package]:
+    """Return a package for each version. One that is withdrawn everywhere has no file."""
     packages: dict[str, Package] = {}
     offers: dict[str, dict[str, Offer]] = {}
     for channel in channels:
@@ -253,7 +259,14 @@ def _packages(session: trust.Session, channels: list[trust.Channel]) -> dict[str
             flavors = {each.flavor: _slot_file(each.slot) for each in offer.flavors}
             pruned = _is_pruned(session, channel.name, offer)
             cohort = str(offer.cohort or "")
-            signed = Offer(offer.rollout, floor, None, others, flavors, pruned, cohort)
+            signed = Offer(
+                percent=offer.rollout,
+                floor=floor,
+                architectures=others,
+                flavors=flavors,
+                pruned=pruned,
+                cohort=cohort,
+            )
             offers.setdefault(version, {})[channel.name] = signed
             packages.setdefault(version, _package(channel.name, offer))
     return {

@@ -7,6 +7,10 @@ group of any size gives few rows, which `policy.evidence` then judges.
 
 The *share* is the part of the group that the current stage covers. A record's *strike* is the
 machine's worst failure since the rollout's last reset.
+
+A *variant* is a flavor of x86-64, or another architecture, and has its own stage. A *proof* is an
+updated machine that was heard from after the stage's soak time. Each condition here mirrors a rule
+of `policy` in SQL.
 """
 
 from __future__ import annotations
@@ -56,11 +60,12 @@ async def snapshot(
     facts = sa.select(*_facts(conn, state, rollout, counts, now))
     recorded = facts.select_from(schema.participants.outerjoin(schema.machines, _SAME_MACHINE))
     recorded = recorded.where(participants.in_rollout(rollout))
+    # A complete count has the group's machines, and the records of those that have left it.
     if is_complete:
         own_record = _SAME_MACHINE & participants.in_rollout(rollout)
         present = facts.select_from(schema.machines.outerjoin(schema.participants, own_record))
-        left = recorded.where(_machine.group_id.is_distinct_from(rollout.group_id))
-        rows = present.where(_in_group(rollout)).union_all(left).subquery()
+        departed = recorded.where(_machine.group_id.is_distinct_from(rollout.group_id))
+        rows = present.where(_in_group(rollout)).union_all(departed).subquery()
     else:
         rows = recorded.where(_record.failure > "").subquery()
     found = await conn.execute(sa.select(rows, sa.func.count()).group_by(*rows.c))
@@ -73,6 +78,7 @@ async def snapshot(
 async def _reboot_waits(
     conn: AsyncConnection, rollout: Rollout, counts: Sequence[rules.Count], now: float
 ) -> frozenset[str]:
+    """Return the reasons for which machines put off their reboot, with "" for a recent start."""
     older = {c.version for c in counts if c.state in UNDER_WAY and needs(rollout, c.version)}
     if not older:
         return frozenset()
@@ -99,16 +105,24 @@ async def unmatched(conn: AsyncConnection, rollout: Rollout) -> tuple[str, ...]:
 async def awaited(
     conn: AsyncConnection, state: GroupState, rollout: Rollout, now: float, most: int
 ) -> list[MachineRecord]:
-    """Return some machines that a rollout waits for, of the kind that is likeliest to hold it."""
+    """Return some machines that a rollout waits for, of the kind that is likeliest to hold it.
+
+    The first of these kinds that has any machine is returned:
+
+    1. If failures hold the rollout up, the machines that caused that. Otherwise, those that have a
+       grant or a place in the stage, and have not updated yet.
+    2. Updated machines that have missed a check, if the stage waits to hear from some.
+    3. Any machine that needs the version and has missed a check.
+    """
     counts = await machines.counts(conn, rollout.app_id, rollout.group_id)
     older = sorted({count.version for count in counts if needs(rollout, count.version)})
-    lacks = _machine.version.in_(older) & _machine.reason.not_in(rules.EXEMPT)
+    needs_version = _machine.version.in_(older) & _machine.reason.not_in(rules.EXEMPT)
     overdue = _machine.last_seen < rules.overdue_before(state.group.policy, now)
     is_present = _machine.state != State.GONE.value
     has_place: _Condition = _machine.reason.not_in((Reason.STAGE, Reason.UNPROVEN))
     if rollout.percent < 100 or rollout.evidence:
         has_place &= _in_share(conn, rollout, _counted_as(_machine.variant))
-    is_granted = lacks & _granted(rollout)
+    is_granted = needs_version & _granted(rollout)
     has_vanished = _has_updated(rollout, counts) & overdue
     if rollout.stuck or any(own.hold for own in rollout.by_variant.values()):
         has_strike = sa.exists().where(
@@ -117,14 +131,14 @@ async def awaited(
             _record.resets == rollout.resets,
             _record.strike.in_(sorted(FAILURES)),
         )
-        is_cause = lacks & has_strike
+        is_cause = needs_version & has_strike
         may_run = (is_granted & overdue & _machine.installed_in.is_not(None)) | has_vanished
         kinds = [is_cause | may_run if rollout.stuck else is_cause]
     else:
-        kinds = [(is_granted | (lacks & has_place)) & is_present]
+        kinds = [(is_granted | (needs_version & has_place)) & is_present]
         if any(found.updated > found.proofs for found in rollout.evidence.values()):
             kinds.append(has_vanished)
-    for kind in (*kinds, lacks & overdue):
+    for kind in (*kinds, needs_version & overdue):
         order = (sa.case((_granted(rollout), 0), else_=1), _machine.alias, _machine.id)
         if found := await machines.find(conn, _in_group(rollout) & kind, order, most):
             return found
@@ -189,6 +203,7 @@ def _granted(rollout: Rollout) -> _Condition:
 
 
 def _has_updated(rollout: Rollout, counts: Sequence[rules.Count]) -> _Condition:
+    """Return the condition that a machine runs the version, and came to it by an update."""
     spellings = {c.version for c in counts if same_version(c.version, rollout.version)}
     # An earlier update to the version says nothing about the way back to it.
     earliest = rollout.created_at if rollout.plan.downgrade else 0
@@ -204,13 +219,13 @@ def _in_share(
     conn: AsyncConnection, rollout: Rollout, variant: sa.ColumnElement[str]
 ) -> _Condition:
     """Return the condition that the share of a machine's variant includes it."""
-    place = sha256(conn, _machine.id + f" {rollout.cohort or rollout.version}")
+    rank_hash = sha256(conn, _machine.id + f" {rollout.cohort or rollout.version}")
 
     def ranked(name: str) -> _Condition:
         bound = shares.bound(stages.of_variant(rollout, name).percent)
         if bound >= shares.PLACES:
             return sa.true()
-        return place < bound.to_bytes(4, "big") if bound else sa.false()
+        return rank_hash < bound.to_bytes(4, "big") if bound else sa.false()
 
     known = sorted({*rollout.by_variant, *(rollout.cleared or ())})
     own = (sa.and_(variant == name, ranked(name)) for name in known)
@@ -218,6 +233,8 @@ def _in_share(
 
 
 def _selected(canary: str) -> sa.ColumnElement[bool]:
+    """Return the condition that a canary's pattern matches a machine's ID, alias or label."""
+
     def like(text: sa.ColumnElement[str], pattern: str) -> sa.ColumnElement[bool]:
         return text.ilike(re.sub(r"[%_!]", r"!\g<0>", pattern).replace("*", "%"), escape="!")
 

@@ -24,17 +24,19 @@ async def order(
     """Order an update to a version, or to the group's. It takes effect at the next check."""
     machine = await _lock(conn, app_id, machine_id)
     group = await groups.get(conn, app_id, machine.group_id)
-    known, rollout = await catalog.load(conn, app_id), await rollouts.current(conn, group)
+    releases, rollout = await catalog.load(conn, app_id), await rollouts.current(conn, group)
     version = version or (
-        rollout.version if rollout else known.head(group.channel, group.policy.max_version)
+        rollout.version if rollout else releases.head(group.channel, group.policy.max_version)
     )
     if version is None:
         raise InvalidError(f"channel {group.channel} has no version", "name a version")
-    require_version(known, group, version)
-    if known.runs(machine.version, version):
+    require_version(releases, group, version)
+    if releases.runs(machine.version, version):
         raise ConflictError(f"machine {machine_id} already runs {version}")
-    own = architecture.of_variant(machine.variant)
-    if lacking := architecture.wait(known, known.source(group.channel), version, own):
+    machine_architecture = architecture.of_variant(machine.variant)
+    if lacking := architecture.wait(
+        releases, releases.source(group.channel), version, machine_architecture
+    ):
         raise InvalidError(lacking.text, "name another version")
     approved = rollout.version if rollout and rollout.approved_by else None
     if group.policy.require_approval and version != approved:

@@ -3,6 +3,9 @@
 A record is created when a machine is granted the version or fails with it, so that it counts once
 however often it tries. The record outlives the machine's own row: deleting a machine, or moving it
 to another group, does not undo its rollback.
+
+A record's `member` says whether a stage may wait for the machine. That ends when an operator
+deletes the machine.
 """
 
 from __future__ import annotations

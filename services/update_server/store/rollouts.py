@@ -1,4 +1,9 @@
-"""Rollouts. Each change locks the group, applies a function of `policy.rollouts` and stores it."""
+"""Rollouts. Each change locks the group, applies a function of `policy.rollouts` and stores it.
+
+A rollout takes one version to a group of machines. The group's *current* rollout is its latest one.
+`Group.earlier` lists the versions whose rollouts were replaced, and go on for the machines that the
+current one has not reached. A rollout's *participants* are its records of each machine's outcome.
+"""
 
 from __future__ import annotations
 
@@ -162,6 +167,7 @@ async def progress(
 async def _describe(
     conn: AsyncConnection, state: GroupState, rollout: Rollout, now: float
 ) -> Progress:
+    """Return the progress of a current rollout, with some machines that it waits for."""
     whole = await evidence.of_group(conn, rollout)
     is_running = rollout.state is RolloutState.RUNNING
     found = []
@@ -213,6 +219,10 @@ async def _change(
     *,
     also_earlier: bool = False,
 ) -> Rollout:
+    """Apply an operator's change to a rollout, and to the halts of its group.
+
+    It must be the current rollout, or with `also_earlier`, a replaced one that goes on.
+    """
     unlocked = await get(conn, rollout_id)
     group = await groups.lock(conn, unlocked.app_id, unlocked.group_id)
     if group.rollout_id != rollout_id:
@@ -235,6 +245,7 @@ async def _change(
 
 
 async def _start(conn: AsyncConnection, state: GroupState, rollout: Rollout, now: float) -> Rollout:
+    """Insert a rollout, and make it the current one in the database and in `state`."""
     rollout = rules.with_cohort(state.catalog, state.group, rollout)
     if previous := state.rollout:
         earlier = await latest_of(conn, state.group, state.group.earlier)

@@ -1,4 +1,7 @@
-"""The tables. A change here needs a migration in `migrations/versions`; a test compares the two."""
+"""The tables. A change here needs a migration in `migrations/versions`; a test compares the two.
+
+The fields of most tables are explained at their records in `model`.
+"""
 
 from __future__ import annotations
 

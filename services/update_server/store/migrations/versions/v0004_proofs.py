@@ -8,6 +8,9 @@ In this schema, only a rollback stops a rollout. One that was stopped for errors
 therefore runs again, and the server holds it for as long as those failures last.
 
 New columns have defaults, so that replicas of the previous version work until they are restarted.
+
+A rollout's `brake_*` totals, and a participant's `strike`, are the failures since its last reset. A
+group's `halts` are the versions that a stop or a cancellation keeps from its machines.
 """
 
 import re
@@ -81,6 +84,7 @@ def _order(version: str) -> tuple[list[int], bool, str]:
 
 
 def _count_rollbacks(rollout: sa.Row[Any]) -> None:
+    """Add the number of rollbacks to each variant's totals."""
     key = {name: getattr(rollout, name) for name in ("app_id", "group_id", "version", "resets")}
     found = {row[0]: row[1] for row in op.get_bind().execute(sa.text(_ROLLBACKS), key)}
     variants = {
