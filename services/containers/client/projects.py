@@ -27,7 +27,10 @@ def records(client: Client, host: Host) -> dict[str, Any]:
 
 
 def is_project(record: Any, *, or_removed: bool = False) -> bool:
-    """Return whether a stored record is that of a Compose project."""
+    """Return whether a stored record is that of a Compose project.
+
+    The record of a removed deployment no longer says so. For that, the result is `or_removed`.
+    """
     if current := record.get("Current"):
         return bool(current["Deployment"].get("OneHost"))
     return or_removed
@@ -71,20 +74,21 @@ def containers_named(name: str, documents: Iterable[Any]) -> list[str]:
 
     Of several projects that have the service, that of the working directory wins. Raises Invalid.
     """
-    matches: dict[str, list[str]] = {}
+    by_project: dict[str, list[str]] = {}
+    local_match: list[str] = []
     for document in documents:
         with suppress(LookupError, TypeError, OSError):
             instances = list(_instances(document["Current"]["Deployment"]))
             if document["Name"] == name:
                 return [instance for instance, _ in instances]
             if found := [instance for instance, names in instances if name in names]:
-                matches[document["Name"]] = found
+                by_project[document["Name"]] = found
                 if _is_here(document):
-                    matches[""] = found
-    if len(matches) > 1 and "" not in matches:
-        choices = " or ".join(f"{project}-{name}" for project in sorted(matches))
+                    local_match = found
+    if len(by_project) > 1 and not local_match:
+        choices = " or ".join(f"{project}-{name}" for project in sorted(by_project))
         raise Invalid(f"several projects have a service {name}", f"write {choices}")
-    return matches[min(matches)] if matches else []
+    return local_match or next(iter(by_project.values()), [])
 
 
 def _is_here(record: Any) -> bool:
@@ -109,6 +113,7 @@ def _instances(deployment: Any) -> Iterator[tuple[str, set[str]]]:
 
 
 def _survey(client: Client, host: Host) -> Any:
+    """Return the names of a host's containers, and its records. An older host reports none."""
     try:
         return client.request(host, "GET", "/deployments").data
     except NotFound:

@@ -10,6 +10,9 @@ from host1. Afterwards the record names host2, and lists host1's pgdata as an ou
 move back may overwrite. If host2 had a pgdata of its own, the move would be refused.
 
 In this module, a `key` is a machine ID, and `sites` are the machines on which instances may run.
+
+The record's `current_hosts` and `copies` are sets of (machine ID, volume or directory): where the
+current data is, and where outdated copies are. An instance's `on` is its machine ID.
 """
 
 from __future__ import annotations
@@ -40,6 +43,21 @@ class Transfer(NamedTuple):
 
     It does not for a volume that the deployment only reads. Each host may have one of its own.
     """
+
+
+class _VolumeUser(NamedTuple):
+    """A container of the deployment that mounts a volume."""
+
+    name: str
+    is_running: bool
+
+
+class _TiedGroup(NamedTuple):
+    """Instances that must share a host, all that they could share, and one thing that they do."""
+
+    members: list[Instance]
+    ties: set[str]
+    reason: str
 
 
 def may_use(wanted: Description, deployed: Description, volume: str) -> bool:
@@ -81,7 +99,7 @@ class Data:
     def _written(self) -> set[str]:
         mounts = (mount for instance in self.wanted.instances for mount in self._mounts(instance))
         return {
-            *(pair[1] for pair in self.record.current_hosts),
+            *(source for _, source in self.record.current_hosts),
             *(mount.source for mount in mounts if not mount.read_only),
         }
 
@@ -101,31 +119,33 @@ class Data:
         holders = [key for key, machine in self.machines.items() if volume in machine.volumes]
         if recorded := [key for key in holders if (key, volume) in self.record.current_hosts]:
             return recorded
-        valid = [key for key in holders if (key, volume) not in self.record.copies]
+        not_outdated = [key for key in holders if (key, volume) not in self.record.copies]
         placed = {(instance.on, instance.id) for instance in self.record.deployed.instances}
         # A container of the deployment is better evidence than the name of a volume.
-        running = [key for key in holders if any(user[1] for user in self._users(key, volume))]
+        running = [
+            key for key in holders if any(user.is_running for user in self._users(key, volume))
+        ]
         installed = [
             key
-            for key in valid
-            if any((key, user[0]) in placed for user in self._users(key, volume))
+            for key in not_outdated
+            if any((key, user.name) in placed for user in self._users(key, volume))
         ]
         accepts_copy = data_rules.OVERRIDES[Verdict.OUTDATED] in self.overrides
-        return running or installed or valid or (holders if accepts_copy else [])
+        return running or installed or not_outdated or (holders if accepts_copy else [])
 
     def groups(self, sites: Collection[str], moves: Mapping[str, str]) -> list[Group]:
         """Return the instances that must share a host, and the host that has their data."""
         found, claimed = [], set[tuple[str, str]]()
-        for members, reason in self._tied():
+        for members, _, reason in self._tied():
             volumes = {name for member in members for name in self.volumes_of(member)}
             current_hosts = {
                 name: self.hosts_with(name) for name in sorted(volumes) if self.is_written(name)
             }
             ids = [member.id for member in members]
             is_placed = any(member.on or member.id in moves for member in members)
-            split = {name: keys for name, keys in current_hosts.items() if len(keys) > 1}
-            if split and not is_placed:
-                name, keys = next(iter(split.items()))
+            ambiguous = {name: keys for name, keys in current_hosts.items() if len(keys) > 1}
+            if ambiguous and not is_placed:
+                name, keys = next(iter(ambiguous.items()))
                 raise Conflict(
                     f"{self._labels(keys)} each have a volume {name}, and gear cannot tell which"
                     " is current",
@@ -134,10 +154,8 @@ class Data:
             candidates = [key for keys in current_hosts.values() for key in keys if key in sites]
             if not is_placed:
                 candidates[:0] = self._directory_host(members, sites, claimed)
-            is_split = (
-                bool(split)
-                and len({moves.get(member.id, member.on) for member in members} - {""}) > 1
-            )
+            member_hosts = {moves.get(member.id, member.on) for member in members} - {""}
+            is_split = bool(ambiguous) and len(member_hosts) > 1
             found.append(Group(ids, reason, candidates[0] if candidates else "", is_split))
         return found
 
@@ -152,11 +170,9 @@ class Data:
                 raise Conflict(message, "create it", command=f"sudo podman volume create {volume}")
             settings = self.wanted.components[instance.component].template.settings
             if settings.options_of_volume(volume):
-                if (
-                    current_hosts
-                    and target.id not in current_hosts
-                    and volume not in target.volumes
-                ):
+                # A volume with driver options is a mount, such as of NFS, and is never copied.
+                is_elsewhere = current_hosts and target.id not in current_hosts
+                if is_elsewhere and volume not in target.volumes:
                     raise Conflict(
                         f"cannot move {instance.id}: its volume {volume} is a mount of"
                         " other storage",
@@ -168,11 +184,12 @@ class Data:
                 sources = [
                     key for key in was_on if key in current_hosts and volume not in target.volumes
                 ]
-                found += (Transfer(volume, self.machines[key], False) for key in sources)
+                found += (Transfer(volume, self.machines[key], is_tracked=False) for key in sources)
                 continue
             if len(current_hosts) > 1:
                 current_hosts = [key for key in was_on if key in current_hosts] or current_hosts
             if not current_hosts and volume in target.volumes:
+                # Only an outdated copy is left, and the instance would start on it.
                 facts = Facts(
                     container=instance.id,
                     place=f"{volume} on {target.host}",
@@ -197,14 +214,17 @@ class Data:
             template = self.wanted.components[instance.component].template
             mounts = {mount.path: mount for mount in self._mounts(instance)}
             for old in self._installed():
-                is_alike = repository_of(old.image) == repository_of(template.image)
-                for mount in old.mounts if old.name not in staying else ():
+                if old.name in staying:
+                    continue
+                is_same_program = repository_of(old.image) == repository_of(template.image)
+                for mount in old.mounts:
                     new = mounts.get(mount.path)
-                    if not new and is_alike and mount.path in old.image_volumes:
+                    if not new and is_same_program and mount.path in old.image_volumes:
+                        # The new image will probably declare this volume too.
                         new = Volume(mount.path, volume_name(instance.id, mount.path))
                     is_empty = new and not new.is_host_path and not self.hosts_with(new.source)
-                    is_left = mount.source not in kept and not mount.read_only
-                    if is_empty and is_left and self.hosts_with(mount.source):
+                    is_dropped = mount.source not in kept and not mount.read_only
+                    if is_empty and is_dropped and self.hosts_with(mount.source):
                         kept_mount = f"{mount.source}:{mount.path}"
                         hosts = self._labels(self.hosts_with(mount.source))
                         yield Facts(
@@ -244,12 +264,13 @@ class Data:
                 for instance in self.wanted.instances
                 if instance.on in keys and name in self.volumes_of(instance)
             ]
-            current_hosts = {
-                pair for pair in current_hosts if pair[1] != name or pair[0] not in self.machines
-            }
+            # The entries of the hosts that were not asked stay. The others are replaced.
+            current_hosts -= {(key, name) for key in self.machines}
             current_hosts |= {(key, name) for key in (keys if len(keys) == 1 else {*used, *chosen})}
         current_hosts = {
-            pair for pair in current_hosts if pair[1].startswith("/") or self._may_have(*pair)
+            (key, source)
+            for key, source in current_hosts
+            if source.startswith("/") or self._may_have(key, source)
         }
         copies = {copy for copy in self.record.copies - current_hosts if self._may_have(*copy)}
         return replace(
@@ -271,6 +292,7 @@ class Data:
     def _volume_warnings(self, volume: str, machine: SurveyedHost) -> Iterator[str]:
         current_hosts = self.hosts_with(volume)
         holders = [key for key, machine in self.machines.items() if volume in machine.volumes]
+        was_deployed = self.record.current or self.record.origin
         if len(current_hosts) > 1:
             yield f"{self._labels(current_hosts)} each have a volume {volume}, with different data"
         elif current_hosts and (current_hosts[0], volume) in self.record.copies:
@@ -281,9 +303,7 @@ class Data:
                 f"the volume {volume} starts empty on {machine.host}; {self._labels(holders)} has"
                 " an outdated copy, which --use-outdated would have used"
             )
-        elif not current_hosts and (
-            self.record.current or self.record.origin
-        ):  # It has been deployed.
+        elif not current_hosts and was_deployed:
             for key, name in sorted(self.record.current_hosts):
                 if name == volume and key in self.machines:
                     yield f"the volume {volume} is gone from {self._labels([key])}"
@@ -299,10 +319,9 @@ class Data:
                         f" used by {mount.container}, which is not in the deployment",
                         f"delete {mount.container} first",
                     )
-        is_in_use = any(running for _, running in self._users(target.id, volume))
-        if volume in target.volumes and (
-            is_in_use or (target.id, volume) not in self.record.copies
-        ):
+        is_in_use = any(user.is_running for user in self._users(target.id, volume))
+        may_overwrite = (target.id, volume) in self.record.copies and not is_in_use
+        if volume in target.volumes and not may_overwrite:
             raise Conflict(
                 f"cannot move {instance.id}: {target.host} has a volume {volume} already, and the"
                 f" current one is on {source.host}",
@@ -313,7 +332,11 @@ class Data:
     def _directory_host(
         self, members: Sequence[Instance], sites: Collection[str], claimed: set[tuple[str, str]]
     ) -> list[str]:
-        """Return the host on which a container has left data in a directory of these instances."""
+        """Return the host on which a container has left data in a directory of these new instances.
+
+        The list has at most one element. Its (machine ID, directory) is added to `claimed`, so that
+        no other group gets the same data.
+        """
         used = {
             (instance.on, mount.source)
             for instance in self.wanted.instances
@@ -322,26 +345,26 @@ class Data:
         known = {instance.id for instance in self.record.deployed.instances}
         written = {*self.record.current_hosts}
         written |= {(key, mount.source) for key, mount in self._written_mounts()}
-        for instance in members:
-            for mount in self._mounts(instance) if instance.id not in known else ():
-                left = sorted(
-                    place for place in written - used - claimed if place[1] == mount.source
-                )
-                if mount.read_only or not mount.is_host_path or not left:
+        unused = sorted(written - used - claimed)
+        new_members = (instance for instance in members if instance.id not in known)
+        for instance in new_members:
+            for mount in self._mounts(instance):
+                holders = [key for key, source in unused if source == mount.source]
+                if mount.read_only or not mount.is_host_path or not holders:
                     continue
-                if not (usable := [place for place in left if place[0] in sites]):
-                    host = self.record.contacts[left[0][0]].locator
+                if not (usable := [key for key in holders if key in sites]):
+                    host = self.record.contacts[holders[0]].locator
                     raise Conflict(
                         f"{instance.id} keeps data in {mount.source}, which is on {host}",
                         f"add that host; or copy the directory, and pass --move {instance.id}=HOST",
                     )
-                claimed.add(usable[0])
-                return [usable[0][0]]
+                claimed.add((usable[0], mount.source))
+                return [usable[0]]
         return []
 
-    def _tied(self) -> list[tuple[list[Instance], str]]:
+    def _tied(self) -> list[_TiedGroup]:
         """Return the instances in groups, each with the reason why it stays together."""
-        groups: list[tuple[list[Instance], list[str], str]] = []
+        groups: list[_TiedGroup] = []
         for instance in self.wanted.instances:
             networks = self.wanted.components[instance.component].template.settings.networks
             ties = ["the project"] if self.wanted.one_host else []
@@ -351,14 +374,14 @@ class Data:
                 if self.is_written(volume)
             )
             ties += (f"the network {network.name}" for network in networks)
-            joined = [group for group in groups if set(ties) & set(group[1])]
-            reason = next((tie for tie in ties if any(tie in group[1] for group in joined)), "")
+            # The instance merges all groups with which it shares something.
+            joined = [group for group in groups if group.ties.intersection(ties)]
+            joined_ties = {tie for group in joined for tie in group.ties}
+            reason = next((tie for tie in ties if tie in joined_ties), "")
+            members = [member for group in joined for member in group.members]
             groups = [group for group in groups if group not in joined]
-            members = [member for group in joined for member in group[0]]
-            groups.append(
-                ([*members, instance], [*ties, *{tie for g in joined for tie in g[1]}], reason)
-            )
-        return [(members, reason) for members, _, reason in groups]
+            groups.append(_TiedGroup([*members, instance], joined_ties.union(ties), reason))
+        return groups
 
     def _mounts(self, instance: Instance) -> Sequence[Volume]:
         return replace(self.wanted.components[instance.component].template, name=instance.id).mounts
@@ -370,11 +393,11 @@ class Data:
             for installed in machine.containers.values()
         )
 
-    def _users(self, key: str, volume: str) -> list[tuple[str, bool]]:
+    def _users(self, key: str, volume: str) -> list[_VolumeUser]:
         """Return the deployment's containers that mount a volume, and whether each one runs."""
         containers = self.machines[key].containers.items()
         return [
-            (name, installed.running)
+            _VolumeUser(name, installed.running)
             for name, installed in containers
             if volume in installed.container.named_volumes
         ]

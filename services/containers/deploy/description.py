@@ -220,7 +220,7 @@ class Description:
             raise Invalid(
                 message, "remove one of them, so that one container can start first"
             ) from None
-        # Release steps come before the switch of every container that they do not need.
+        # Release steps, such as migrations, run before every container that they do not need.
         early = {
             component.name
             for component in self.components.values()

@@ -57,6 +57,7 @@ class FleetCluster(Cluster):
 
 
 def _is_starting(client: Client, name: str, text: str) -> bool:
+    """Return whether a version runs without restarts, and has a `health` other than OK."""
     return any(
         state.get("systemdActiveState") == "active" and not state.get("restarts")
         for state in client.states(name)

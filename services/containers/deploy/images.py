@@ -46,27 +46,28 @@ def supply(
     With `pull`, the registry has the last word on a name that no host has built.
     """
     own = machine.images.get(name)
-    others = [
+    candidates = [
         (other.images[name], other.host)
         for other in machines
         if name in other.images and other.architecture == machine.architecture and "@" not in name
     ]
-    image, host = max(
-        others, key=lambda pair: (pair[0].built, pair[0].created), default=(None, None)
+    best, best_host = max(
+        candidates, key=lambda pair: (pair[0].built, pair[0].created), default=(None, None)
     )
-    if pull and not (image and image.built) and not name.startswith("localhost/"):
+    newest_build = best if best and best.built else None
+    if pull and not newest_build and not name.startswith("localhost/"):
         return ImageSource(machine, name, own.id if own else "", fresh=True)
-    if own and not (image and image.built and (True, image.created) > (own.built, own.created)):
-        return ImageSource(machine, name, own.id)
-    return (
-        ImageSource(machine, name, image.id, host, image.built)
-        if image
-        else ImageSource(machine, name)
-    )
+    if own:
+        is_outdated = newest_build and (not own.built or newest_build.created > own.created)
+        if not is_outdated:
+            return ImageSource(machine, name, own.id)
+    if best:
+        return ImageSource(machine, name, best.id, best_host, built=best.built)
+    return ImageSource(machine, name)
 
 
 def deliver(
-    client: Client, supplies: Sequence[ImageSource], exact: bool, say: Progress
+    client: Client, supplies: Sequence[ImageSource], say: Progress, *, exact: bool
 ) -> list[ImageSource]:
     """Copy and pull images, and return the supplies with their IDs.
 
@@ -95,6 +96,7 @@ def deliver(
             queries.forget("image")
         if exact and not item.id:
             raise NotFound(f"no host has the image {item.name[:12]} of the previous version")
+        # For an image that the host has, this only applies its signature policy.
         return item if exact else pull(item)
 
     # An unknown image must be found before any other is copied.

@@ -62,10 +62,11 @@ def about_changes(
         )
     yield from plan.lost_variables(steps, record)
     for step in steps:
+        # The machine that has the container now.
         holder = step.source or step.machine
         # A newer host warns when it makes the change, and knows the volumes of the new image.
-        is_silent = order.dry_run or step.source or holder.level < 2
-        if is_silent and step.action in (Action.UPDATE, Action.MOVE):
+        host_does_not_warn = order.dry_run or step.source or holder.level < 2
+        if host_does_not_warn and step.action in (Action.UPDATE, Action.MOVE):
             old = holder.containers[step.name].container
             new = replace(step.container, image_volumes=old.image_volumes)
             paths = {mount.path for mount in new.mounts}

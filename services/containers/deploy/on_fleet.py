@@ -220,7 +220,10 @@ def _roll_out(
     units: Mapping[str, Unit],
     say: Progress,
 ) -> None:
-    """Apply the steps and save the record, by the rules at the top of this module."""
+    """Apply the steps and save the record, by the rules at the top of this module.
+
+    `units` are the cluster's units before the run, and `after` is the record once it has succeeded.
+    """
 
     def save(version: Record) -> None:
         name = fleet_unit.record_name(record.name)
@@ -229,29 +232,32 @@ def _roll_out(
         else:
             cluster.destroy([name], order.timeout)
 
-    needed = {port.external for instance in wanted.instances for port in instance.ports}
+    needed_ports = {port.external for instance in wanted.instances for port in instance.ports}
     deletions = [step for step in steps if step.action is Action.DELETE]
     # A unit that is on its way out goes first if it reserves a port that another needs.
-    early = [step for step in deletions if not needed.isdisjoint(units[step.unit].ports)]
+    early_deletions = [
+        step for step in deletions if not needed_ports.isdisjoint(units[step.unit].ports)
+    ]
     # So does one whose data a new unit may get.
     if any(
         step.action is Action.CREATE and fleet_unit.SINGLE_WRITER in step.text for step in steps
     ):
-        early += (
+        early_deletions += (
             step
             for step in deletions
-            if step not in early and fleet_unit.SINGLE_WRITER in units[step.unit].text
+            if step not in early_deletions and fleet_unit.SINGLE_WRITER in units[step.unit].text
         )
     changes = [step for step in steps if step.action not in (Action.KEEP, Action.DELETE)]
     claims = frozenset((FLEET, step.id) for step in steps)
     after = replace(record, claims=frozenset((FLEET, step.id) for step in deletions))
-    after = after if order.rollback else replace(after, origin=order.origin)
-    after = after.advanced(Revision(wanted)) if not order.remove else replace(after, current=None)
+    if not order.rollback:
+        after = replace(after, origin=order.origin)
+    after = replace(after, current=None) if order.remove else after.advanced(Revision(wanted))
     begun: list[_Step] = []
     try:
         if not claims <= record.containers:
             save(replace(record, claims=record.claims | claims))
-        for step in (*early, *changes):
+        for step in (*early_deletions, *changes):
             say(plan.describe(step.summary()))
             begun.append(step)
             _apply(cluster, step, order.timeout)
@@ -272,7 +278,7 @@ def _roll_out(
             explain_rollback(error, failures)
         raise
     for step in deletions:
-        if step not in early:
+        if step not in early_deletions:
             say(plan.describe(step.summary()))
             _apply(cluster, step, order.timeout)
     if deletions:
@@ -280,6 +286,7 @@ def _roll_out(
 
 
 def _apply(cluster: FleetCluster, step: _Step, timeout: float) -> None:
+    """Carry out one step, and add the unit's own error to a failure."""
     if step.action is Action.DELETE:
         cluster.destroy([step.unit], timeout)
         return
@@ -295,7 +302,7 @@ def _apply(cluster: FleetCluster, step: _Step, timeout: float) -> None:
         # The rollback removes the unit, and with it fleetctl's way to its journal.
         lines = cluster.journal(step.unit) if step.action is Action.CREATE else ()
         if causes := [line for line in lines if line.lower().startswith("error: ")]:
-            raise FleetError(f"{step.id} did not start: {causes[-1][7:]}") from error
+            raise FleetError(f"{step.id} did not start: {causes[-1][len('error: '):]}") from error
         if step.action is Action.CREATE:
             error.hint = f"see `journalctl -u {step.unit}` on that machine" if lines else ""
         raise

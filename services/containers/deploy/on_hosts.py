@@ -15,7 +15,13 @@ fails, and db-1 has not been touched. If the new web-1 exits, both get their old
 if the new db-1 can write data and is only late, it keeps running, and the error is `Slow`.
 
 In this module, `order` is the user's request, and a `key` is a machine ID. A machine's `level` is
-the version of its gear's API.
+the version of its gear's API. A *place* is a volume or a directory on a machine. The record says
+where the data is, so that no later run starts a container without it:
+
+- `current_hosts`: the places with the current data.
+- `copies`: the volumes that are outdated or incomplete, and may be overwritten.
+- `mounts`: the place that each instance has used for each of its paths.
+- `former_places`: the places that the data has moved away from.
 """
 
 from __future__ import annotations
@@ -86,6 +92,11 @@ def deploy(client: Client, order: DeployRequest, say: Progress) -> Report:
 
 
 class _Deployment:
+    """One run. The constructor is stage 1, and `run` does the others.
+
+    `inherited` are the mounts of a removed project whose place this one takes.
+    """
+
     def __init__(
         self,
         client: Client,
@@ -131,24 +142,29 @@ class _Deployment:
         for step in steps:
             if step.keeps_image:
                 self._say(f"{step.name} keeps its image; to try the newer one again, pass --pull")
-        doomed = []
+        volumes_to_remove = []
         if self._order.remove_volumes:
-            doomed = removal.choose_volumes(self._order, self._record, self._machines, self._say)
+            volumes_to_remove = removal.choose_volumes(
+                self._order, self._record, self._machines, self._say
+            )
         if self._order.dry_run:
             return self._report(steps, [*warnings, *self._unknown_images(supplies)])
+        # A host refuses the lease if its record has changed since it was read.
         serials = {
             machine.host: copy.serial if (copy := machine.record(self._record.name)) else 0
             for _, machine in sorted(self._machines.items())
         }
         with lease.held(self._client, self._record.name, serials):
             supplies |= self._build()
-            exact = self._order.rollback
-            delivered = images.deliver(self._client, list(supplies.values()), exact, self._say)
+            delivered = images.deliver(
+                self._client, list(supplies.values()), self._say, exact=self._order.rollback
+            )
+            # Only now are all image IDs known, and they decide which containers change.
             steps = self._steps(dict(zip(supplies, delivered, strict=True)))
             store = RecordStore(self._client, self._machines, self._scope.stored)
             warnings += self._roll_out(steps, store)
-            if doomed:
-                removal.remove_volumes(store, doomed, self._say)
+            if volumes_to_remove:
+                removal.remove_volumes(store, volumes_to_remove, self._say)
         return self._report(steps, warnings)
 
     def _warn_once(self, warnings: Iterable[str]) -> list[str]:
@@ -235,10 +251,8 @@ class _Deployment:
         was_on = {instance.id: instance.on for instance in self._record.deployed.instances}
         built: dict[tuple[str, str], tuple[SurveyedHost, str]] = {}
         for instance in self._wanted.instances:
-            component, target = (
-                self._wanted.components[instance.component],
-                self._machines[instance.on],
-            )
+            component = self._wanted.components[instance.component]
+            target = self._machines[instance.on]
             name = component.template.image
             if component.build and (name, target.architecture) not in built:
                 from services.containers.deploy import builds  # tarfile is slow to load.
@@ -259,6 +273,7 @@ class _Deployment:
         return found
 
     def _unknown_images(self, supplies: _Supplies) -> Iterator[str]:
+        """Yield a warning for each image whose result a dry run cannot know."""
         components = self._wanted.components.values()
         built = {
             component.template.image: component.build.context
@@ -277,10 +292,17 @@ class _Deployment:
 
     def _inspect(self) -> None:
         """Fetch the details for the plan, and decide at which address each machine is reached."""
-        old = self._record.contacts
-        stored = {key: old[key].address if key in old else "" for key in self._machines}
-        names = {*stored.values(), *(machine.host.name for machine in self._machines.values())}
-        names = {name for name in names if name and not is_ipv4(name) and len(stored) > 1}
+        old_contacts = self._record.contacts
+        old_addresses = {
+            key: old_contacts[key].address if key in old_contacts else "" for key in self._machines
+        }
+        host_names = {
+            *old_addresses.values(),
+            *(machine.host.name for machine in self._machines.values()),
+        }
+        host_names = {
+            name for name in host_names if name and not is_ipv4(name) and len(old_addresses) > 1
+        }
         containers = (name for _, name in self._record.containers)
         image_names = {
             component.template.image for component in self._scope.wanted.components.values()
@@ -292,9 +314,11 @@ class _Deployment:
             for component in self._scope.wanted.components.values()
             for mount in storage.directories(component.template)
         }
-        self._scope.survey.inspect(containers, sorted(image_names), sorted(names), sorted(paths))
+        self._scope.survey.inspect(
+            containers, sorted(image_names), sorted(host_names), sorted(paths)
+        )
         owned = self._record.containers
-        contacts = dict(old)
+        contacts = dict(old_contacts)
         user = max(machine.host.user for machine in self._machines.values())
         for key, machine in self._machines.items():
             # A container of another deployment may have the name of an instance on another host.
@@ -302,11 +326,11 @@ class _Deployment:
                 n: installed for n, installed in machine.containers.items() if (key, n) in owned
             }
             peers = [self._machines[other] for other in self._scope.sites if other != key]
-            address = link_address(machine, peers, stored[key])
+            address = link_address(machine, peers, old_addresses[key])
             locator = str(machine.host)
             if machine.host.is_local:  # On other machines, `localhost` means something else.
                 own = Host(address, user) if address else machine.host
-                locator = old[key].locator if key in old else str(own)
+                locator = old_contacts[key].locator if key in old_contacts else str(own)
             contacts[key] = Contact(locator, address)
         current_hosts = frozenset(
             pair for pair in self._record.current_hosts if pair[0] not in self._scope.lost
@@ -325,15 +349,22 @@ class _Deployment:
             for instance in self._wanted.instances
         }
         kept = self._kept_images(ids)
-        runs_jobs = not self._order.rollback
         steps = plan.steps(
-            self._wanted, self._record, self._machines, ids | kept, self._transfers, runs_jobs
+            self._wanted,
+            self._record,
+            self._machines,
+            ids | kept,
+            self._transfers,
+            runs_jobs=not self._order.rollback,
         )
         overrides = self._order.overrides
         return [replace(step, overrides=overrides, keeps_image=step.name in kept) for step in steps]
 
     def _kept_images(self, ids: dict[str, str]) -> dict[str, str]:
-        """Return the present image of each instance whose tag still names a rejected one."""
+        """Return the present image of each instance whose tag still names a rejected one.
+
+        An image is *rejected* once it was pulled, and then undone or rolled back.
+        """
         current = self._record.current
         if not current or self._order.pull or self._order.rollback:
             return {}
@@ -385,6 +416,7 @@ class _Deployment:
         )
 
     def _check(self, machine: SurveyedHost, steps: Sequence[Step]) -> None:
+        """Let a host refuse the containers that could not start there."""
         bodies = [
             replace(step, variables={}).body(exact=False)
             for step in steps
@@ -397,6 +429,11 @@ class _Deployment:
             )
 
     def _roll_out(self, steps: Sequence[Step], store: RecordStore) -> list[str]:
+        """Carry out the steps, or undo them, and keep the record true. Return warnings.
+
+        The record is saved before the first change, when the new version runs, and after the
+        deletions. So whenever the command is killed, the next one knows all containers and data.
+        """
         stored = self._scope.stored
         rollout = Rollout(
             self._client,
@@ -405,35 +442,24 @@ class _Deployment:
             self._wanted,
             steps,
             self._say,
-            self._order.rollback,
-            self._relocations(steps),
+            is_rollback=self._order.rollback,
+            relocations=self._relocations(steps),
             timeout=self._order.timeout,
         )
-        # If this command is killed, the next one must know its containers and volumes.
-        claims = {
-            (step.machine.id, step.name) for step in steps if not step.is_job
-        } - stored.containers
-        arriving = {
+        installed = {(step.machine.id, step.name) for step in steps if not step.is_job}
+        new_claims = installed - stored.containers
+        arriving_volumes = {
             (step.machine.id, transfer.volume)
             for step in steps
             for transfer in step.transfers
             if transfer.is_tracked
         }
-        settled = self._data.settled()
-        pending = replace(settled, claims=stored.claims | claims, copies=settled.copies | arriving)
-        description = self._order.description
-        own_volumes = (stored.own_volumes | description.own_volumes) - description.external_volumes
-        pending = replace(pending, own_volumes=own_volumes)
-        if description.components and not (self._order.rollback or self._order.remove):
-            pending = replace(pending, warned=frozenset(self._warned) or stored.warned)
-        if stored.origin and not self._order.overrides:
-            # The new places have the newest data if this run fails.
-            pending = replace(pending, mounts=pending.mounts | mounts_of(steps))
-        replaced = _places(pending.mounts | stored.mounts) - _places(mounts_of(steps))
-        pending = replace(pending, former_places=stored.former_places | replaced)
+        pending = self._pending(steps, new_claims, arriving_volumes)
+        left_places = _places(pending.mounts | stored.mounts) - _places(mounts_of(steps))
+        pending = replace(pending, former_places=stored.former_places | left_places)
         store.record = pending
         try:
-            if claims or arriving or pending.mounts != stored.mounts:
+            if new_claims or arriving_volumes or pending.mounts != stored.mounts:
                 store.save(pending)
             warnings = rollout.apply()
             after = self._finished(steps, self._with_new_volumes(store.record, steps))
@@ -456,7 +482,7 @@ class _Deployment:
                     previous=stored.previous,
                     claims=pending.claims,
                     mounts=pending.mounts,
-                    former_places=stored.former_places | (replaced - kept),
+                    former_places=stored.former_places | (left_places - kept),
                     origin=stored.origin,
                     due_jobs=stored.due_jobs,
                     rejected_images=self._rejected_images(steps, is_undone=True),
@@ -467,18 +493,44 @@ class _Deployment:
             if rollout.has_begun:
                 explain_rollback(error, failures)
             raise
-        left = rollout.delete_leftovers()
-        if left:
-            step, failure = left[0]
+        undeleted = rollout.delete_leftovers()
+        if undeleted:
+            step, failure = undeleted[0]
             message = (
                 f"{step.name} could not be deleted, but the rest is deployed: {failure.message}"
             )
             raise ApiError(message, "run the command again")
         # After a removal, each host remembers where the volumes are.
-        leaving = self._machines.keys() - self._scope.sites if after.current else set()
-        if after.claims or leaving:
-            store.save(replace(after, claims=frozenset()), leaving)
+        former_hosts = self._machines.keys() - self._scope.sites if after.current else set()
+        if after.claims or former_hosts:
+            store.save(replace(after, claims=frozenset()), former_hosts)
         return warnings
+
+    def _pending(
+        self,
+        steps: Sequence[Step],
+        new_claims: set[tuple[str, str]],
+        arriving_volumes: set[tuple[str, str]],
+    ) -> Record:
+        """Return the record for the time in which the steps run.
+
+        A volume that is about to arrive counts as an outdated copy until it is complete.
+        """
+        stored, order, settled = self._scope.stored, self._order, self._data.settled()
+        description = order.description
+        own_volumes = (stored.own_volumes | description.own_volumes) - description.external_volumes
+        pending = replace(
+            settled,
+            claims=stored.claims | new_claims,
+            copies=settled.copies | arriving_volumes,
+            own_volumes=own_volumes,
+        )
+        if description.components and not (order.rollback or order.remove):
+            pending = replace(pending, warned=frozenset(self._warned) or stored.warned)
+        if stored.origin and not order.overrides:
+            # The new places have the newest data if this run fails.
+            pending = replace(pending, mounts=pending.mounts | mounts_of(steps))
+        return pending
 
     def _with_new_volumes(self, record: Record, steps: Sequence[Step]) -> Record:
         """Return a record that also knows the volumes which the steps have created."""
@@ -522,10 +574,11 @@ class _Deployment:
             for mount in step.container.volumes
             if mount.is_host_path and not mount.read_only
         }
-        # Who moves a container has copied its directories, or has chosen to leave them.
+        # The user who moves a container has copied its directories, or has chosen to leave them.
         paths = {path for _, path in directories}
         current_hosts = frozenset(
-            directories | {pair for pair in record.current_hosts if pair[1] not in paths}
+            directories
+            | {(key, source) for key, source in record.current_hosts if source not in paths}
         )
         mounts = mounts_of(steps)
         replaced = {(mount.instance, mount.path) for mount in mounts}

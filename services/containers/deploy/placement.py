@@ -87,6 +87,7 @@ def choose_instances(
             for instance in known.values()
             if instance.component == name
         ]
+        # If there are too many, those that have a host stay, and of those the file's own.
         candidates.sort(
             key=lambda instance: (not instance.on, instance.id not in listed, _rank(instance))
         )
@@ -115,7 +116,7 @@ def assign_hosts(
     if unknown := moves.keys() - {instance.id for instance in wanted.instances}:
         names = ", ".join(instance.id for instance in wanted.instances)
         raise Invalid(f"the deployment has no instance {min(unknown)}", f"use one of {names}")
-    on = {instance.id: moves.get(instance.id, instance.on) for instance in wanted.instances}
+    host_of = {instance.id: moves.get(instance.id, instance.on) for instance in wanted.instances}
     was_on = {instance.id: instance.on for instance in deployed}
     tied = {
         name: group
@@ -125,19 +126,19 @@ def assign_hosts(
     }
     for group in groups:
         if group.is_split:
-            on |= {name: group.data_host for name in group.ids if not on[name]}
+            host_of |= {name: group.data_host for name in group.ids if not host_of[name]}
         else:
-            on |= dict.fromkeys(group.ids, _host_of(group, on, was_on, moves))
+            host_of |= dict.fromkeys(group.ids, _host_of(group, host_of, was_on, moves))
     for name, component in wanted.components.items():
         ids = [instance.id for instance in wanted.instances_of(name)]
         if component.affinity == DISTRIBUTE and tied.keys().isdisjoint(ids):
-            on |= dict.fromkeys(_surplus(ids, on, moves, len(sites)), "")
+            host_of |= dict.fromkeys(_surplus(ids, host_of, moves, len(sites)), "")
     for instance in wanted.instances:
-        if not on[instance.id]:
+        if not host_of[instance.id]:
             ids = list(tied[instance.id].ids) if instance.id in tied else [instance.id]
-            on |= dict.fromkeys(ids, _best_host(wanted, ids, on, sites))
+            host_of |= dict.fromkeys(ids, _best_host(wanted, ids, host_of, sites))
     _check_ports_of_groups(wanted, tied)
-    instances = (replace(instance, on=on[instance.id]) for instance in wanted.instances)
+    instances = (replace(instance, on=host_of[instance.id]) for instance in wanted.instances)
     return replace(wanted, instances=tuple(instances))
 
 
@@ -146,51 +147,55 @@ def assign_ports(
 ) -> Description:
     """Give every published port an external one. Raises Conflict if a fixed port is taken.
 
+    Three passes assign the ports that the file fixes, then those that instances have had, and then
+    the lowest free ones.
+
     A fixed port may be taken over from a container that is `leaving`, by machine and name.
     """
-    owners = {machine: dict(site.ports) for machine, site in sites.items()}
+    port_owners = {machine: dict(site.ports) for machine, site in sites.items()}
     chosen: dict[tuple[str, int], int] = {}
-    mine: set[tuple[str, int]] = set()
+    assigned_now: set[tuple[str, int]] = set()
 
     def take(instance: Instance, internal: int, external: int) -> None:
-        owners[instance.on][external] = instance.id
+        port_owners[instance.on][external] = instance.id
         chosen[instance.id, internal] = external
-        mine.add((instance.on, external))
+        assigned_now.add((instance.on, external))
 
     for instance in wanted.instances:
-        for internal, external, _, address, _ in wanted.components[instance.component].mapped_ports:
+        for port in wanted.components[instance.component].mapped_ports:
+            internal, external = port.internal, port.external
             if not external:
                 continue
-            owner = owners[instance.on].get(external, instance.id)
+            owner = port_owners[instance.on].get(external, instance.id)
             is_free = (
                 owner == instance.id
                 or (instance.on, owner) in leaving
                 or _gives_up(wanted, owner, external)
             )
             # Only the host can tell whether a port is free at one of its addresses.
-            if not (is_free or address or sites[instance.on].is_cluster):
+            if not (is_free or port.address or sites[instance.on].is_cluster):
                 user = f"the container {owner}" if owner else "another program"
                 message = f"port {external} on {sites[instance.on].label} is taken by {user}"
                 raise Conflict(message, _port_hint(wanted, instance.component, external))
             take(instance, internal, external)
-    open_ports = [
+    unfixed_ports = [
         (instance, port.internal)
         for instance in wanted.instances
         for port in wanted.components[instance.component].mapped_ports
         if not port.external
     ]
-    for instance, internal in open_ports:
+    for instance, internal in unfixed_ports:
         old = _mapping(instance, internal).external
-        is_own = owners[instance.on].get(old, instance.id) == instance.id
+        is_own = port_owners[instance.on].get(old, instance.id) == instance.id
         is_own |= sites[instance.on].is_cluster
         allowed = wanted.components[instance.component].port_ranges.get(internal, range(1, 65536))
-        if old in allowed and is_own and (instance.on, old) not in mine:
+        if old in allowed and is_own and (instance.on, old) not in assigned_now:
             take(instance, internal, old)
-    for instance, internal in open_ports:
+    for instance, internal in unfixed_ports:
         if (instance.id, internal) not in chosen:
             pool = _CLUSTER_PORTS if sites[instance.on].is_cluster else _EXTERNAL_PORTS
             pool = wanted.components[instance.component].port_ranges.get(internal, pool)
-            free = next((port for port in pool if port not in owners[instance.on]), 0)
+            free = next((port for port in pool if port not in port_owners[instance.on]), 0)
             if not free:
                 raise Conflict(
                     f"{sites[instance.on].label} has no free port from {pool[0]} to {pool[-1]}"
@@ -245,15 +250,20 @@ def _surplus(
     ids: Sequence[str], on: Mapping[str, str], moves: Mapping[str, str], hosts: int
 ) -> Iterator[str]:
     """Yield the instances that must move, so that no host has two more than another."""
-    share, extra = divmod(len(ids), hosts)
+    per_host, hosts_with_one_more = divmod(len(ids), hosts)
     load = Counter[str]()
     for identifier in sorted(
         (instance_id for instance_id in ids if on[instance_id]),
         key=lambda instance_id: instance_id not in moves,
     ):
         host = on[identifier]
-        if load[host] < share or (load[host] == share and extra > 0) or identifier in moves:
-            extra -= load[host] >= share
+        if (
+            load[host] < per_host
+            or (load[host] == per_host and hosts_with_one_more > 0)
+            or identifier in moves
+        ):
+            if load[host] >= per_host:
+                hosts_with_one_more -= 1
             load[host] += 1
         else:
             yield identifier
@@ -266,16 +276,18 @@ def _host_of(
     chosen = {moves[name]: name for name in group.ids if name in moves}
     placed = {on[name]: name for name in group.ids if on[name]}
     edited = {on[name]: name for name in group.ids if on[name] not in ("", was_on.get(name))}
+    # `--move` comes first, then a host that was edited in the file, and then the present one.
     hosts = chosen or edited or placed
     if len(hosts) > 1 and (chosen or edited):
         one, other, *_ = hosts.values()
         raise Conflict(f"{one} and {other} cannot be on different hosts: they share {group.reason}")
-    return (
-        group.data_host if not hosts or (len(hosts) > 1 and group.data_host) else next(iter(hosts))
-    )
+    if not hosts or (len(hosts) > 1 and group.data_host):
+        return group.data_host
+    return next(iter(hosts))
 
 
 def _check_ports_of_groups(wanted: Description, tied: Mapping[str, Group]) -> None:
+    """Raise Conflict if two instances that must share a host need the same port."""
     seen: list[tuple[Port, str]] = []
     for instance in (instance for instance in wanted.instances if instance.id in tied):
         group = tied[instance.id]
@@ -293,7 +305,8 @@ def _check_ports_of_groups(wanted: Description, tied: Mapping[str, Group]) -> No
                     f" host: they share {group.reason}",
                     "leave out the host's port so that gear chooses one, or run one instance",
                 )
-            seen += [(port, instance.id)] if port.external else []
+            if port.external:
+                seen.append((port, instance.id))
 
 
 def _best_host(

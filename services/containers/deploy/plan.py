@@ -9,6 +9,9 @@ the deployment, and which variables and links the user has added by hand, which 
 
 A machine's `level` is the version of its gear's API. A host below level 3 is not sent the fields
 that it would refuse.
+
+An instance's `on` is its machine ID, and its *holder* is the machine that has its container now. A
+*job* is a release step, such as a migration: it runs once, and is not installed.
 """
 
 from __future__ import annotations
@@ -159,10 +162,8 @@ def request(container: Container, variables: Variables, exact: bool) -> dict[str
 def ports_of(description: Description, instance: Instance) -> tuple[Port, ...]:
     """Return an instance's ports, with the external ones that were chosen for it."""
     component = description.components[instance.component]
-    chosen, mapped = (
-        {port.internal: port.external for port in instance.ports},
-        component.mapped_ports,
-    )
+    chosen = {port.internal: port.external for port in instance.ports}
+    mapped = component.mapped_ports
     return tuple(
         port._replace(external=chosen.get(port.internal, 0)) if port in mapped else port
         for port in component.template.ports
@@ -204,6 +205,7 @@ def steps(
     machines: Mapping[str, SurveyedHost],
     image_ids: Mapping[str, str],
     transfers: Mapping[str, Sequence[Transfer]],
+    *,
     runs_jobs: bool = True,
 ) -> list[Step]:
     """Return one step for each instance, in start order, and then the deletions.
@@ -223,10 +225,10 @@ def steps(
         if on in machines and name in machines[on].names
     )
     found: list[Step] = []
-    for component in wanted.start_order():
-        for instance in wanted.instances_of(component):
+    for component_name in wanted.start_order():
+        for instance in wanted.instances_of(component_name):
             machine = machines[instance.on]
-            own = wanted.components[component]
+            component = wanted.components[component_name]
             if instance.id in machine.names and (instance.on, instance.id) not in owned:
                 raise Conflict(
                     f"{machine.host} has a container {instance.id} that is not in the deployment",
@@ -234,27 +236,30 @@ def steps(
                 )
             container, variables = definition(wanted, instance, network.locate)
             container = replace(container, image_id=image_ids[instance.id])
-            if machine.level >= 3 and not own.is_job:
+            if machine.level >= 3 and not component.is_job:
                 container = replace(container, after=_started_before(wanted, instance))
-            targets = frozenset((*(rule.to for rule in own.links), *own.depends_on))
+            targets = frozenset((*(rule.to for rule in component.links), *component.depends_on))
             step = Step(
-                Action.KEEP if own.is_job else Action.CREATE,
+                Action.KEEP if component.is_job else Action.CREATE,
                 machine,
                 container,
                 variables,
-                component,
+                component_name,
                 targets,
                 transfers=transfers[instance.id],
-                is_job=own.is_job,
-                create_paths=own.create_paths,
+                is_job=component.is_job,
+                create_paths=component.create_paths,
             )
-            holders = [machines[on] for on, name in owned if name == instance.id and not own.is_job]
+            holders = [
+                machines[on] for on, name in owned if name == instance.id and not component.is_job
+            ]
             step = _compared(step, _holder(step, holders, record), network)
-            if component in wanted.inactive and step.before and not step.source:
+            if component_name in wanted.inactive and step.before and not step.source:
                 step = replace(
                     step, action=Action.KEEP, container=step.before.container, reasons=()
                 )
             found.append(_with_renamed_peers(step, found))
+    # Whether a job runs, or a container restarts, depends on the other steps.
     has_new_version = any(step.is_new_version for step in found)
     for index, step in enumerate(found):
         if step.is_job and runs_jobs and (has_new_version or not _has_run(step, record)):
@@ -301,6 +306,7 @@ def _started_before(wanted: Description, instance: Instance) -> tuple[str, ...]:
 
 
 def _must_restart(step: Step, restarts_with: Collection[str], earlier: Sequence[Step]) -> bool:
+    """Return whether an unchanged container restarts because a dependency is replaced or run."""
     if step.action is not Action.KEEP or not (step.before and step.before.running):
         return False
     return any(
@@ -397,9 +403,11 @@ def _compared(step: Step, holder: SurveyedHost | None, network: Network) -> Step
     """Return the step with the action that follows from the container that `holder` has."""
     if not holder:
         return step
-    old, old_variables, running, _, pending = holder.containers[step.name]
+    installed = holder.containers[step.name]
+    old, running = installed.container, installed.running
     step = _with_additions(step, holder, network)
     new = step.container
+    # The host chooses the backend ports of socket activation, so they are no difference.
     old = replace(old, ports=tuple(port._replace(backend=0) for port in old.ports))
     if old.has_finished:  # It does not start at boot, so a new order is no reason to run it.
         old = replace(old, after=new.after)
@@ -411,9 +419,9 @@ def _compared(step: Step, holder: SurveyedHost | None, network: Network) -> Step
     reasons += settings.differences(old.settings, new.settings)
     if holder.level >= 3 and old.settings.networks and not old.has_identity:
         reasons.append("stable address")
-    if old_variables != step.variables:
+    if installed.variables != step.variables:
         reasons.append("variables")
-    reasons += (reason for reason in pending if running and reason not in reasons)
+    reasons += (reason for reason in installed.pending if running and reason not in reasons)
     relinked = set(old.links) != set(new.links)
     if holder is not step.machine:
         return replace(step, action=Action.MOVE, source=holder, reasons=reasons)
@@ -427,17 +435,25 @@ def _compared(step: Step, holder: SurveyedHost | None, network: Network) -> Step
 
 
 def _with_additions(step: Step, holder: SurveyedHost, network: Network) -> Step:
-    """Keep the variables and links that were set with `gear set-env` and `gear link`."""
+    """Keep the variables and links that were set with `gear set-env` and `gear link`.
+
+    Those are what the installed container has beyond what the deployment gave it. A link is
+    identified by its first two fields, the local address and port.
+    """
     old, variables, *_ = holder.containers[step.name]
-    deployed, own_variables = _definition_of(network.record, step.name)
+    deployed, deployed_variables = _definition_of(network.record, step.name)
     own_addresses = {
         link[:2] for version in (step.container, deployed) if version for link in version.links
     }
     added = (link for link in old.links if link[:2] not in own_addresses)
-    followed = (network.followed(link, holder.id, step.machine.id) for link in added)
-    # A run that has ended at a slow container has not reached this one, perhaps.
-    earlier = _definition_of(replace(network.record, current=network.record.previous), step.name)[1]
-    added_variables = variables.items() - earlier.items()
-    kept = {name: value for name, value in sorted(added_variables) if name not in own_variables}
-    container = replace(step.container, links=(*step.container.links, *followed))
+    kept_links = (network.followed(link, holder.id, step.machine.id) for link in added)
+    # If the last run ended at a slow container, this one may still have the previous version.
+    previous_variables = _definition_of(
+        replace(network.record, current=network.record.previous), step.name
+    )[1]
+    added_variables = variables.items() - previous_variables.items()
+    kept = {
+        name: value for name, value in sorted(added_variables) if name not in deployed_variables
+    }
+    container = replace(step.container, links=(*step.container.links, *kept_links))
     return replace(step, container=container, variables={**kept, **step.variables})

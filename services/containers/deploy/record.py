@@ -126,14 +126,12 @@ class Record:
             return True
         if not (self.current and self.previous):
             return False
-        had = (
-            instance.id
+        previous_images = {
+            self.previous.image_ids.get(instance.id)
             for instance in self.previous.description.instances
             if instance.on == machine
-        )
-        return not {self.previous.image_ids.get(name) for name in had} <= {
-            *self.current.image_ids.values()
         }
+        return not previous_images <= set(self.current.image_ids.values())
 
     def advanced(self, revision: Revision) -> Record:
         """Return the record with a new current revision, unless that equals the old one."""
@@ -207,16 +205,16 @@ def from_json(document: Any) -> Record:
 def newest(copies: Mapping[str, Record]) -> Record:
     """Merge the copies of one deployment, by machine. A host that was away may have an old one."""
     # A host that a deployment has left may outlive it, and meet another of the same name.
-    live = {copy.id for machine, copy in copies.items() if copy.is_on(machine)}
-    relevant = (copy for copy in copies.values() if copy.id in live or not live)
-    first, *others = sorted(relevant, key=lambda record: -record.serial)
-    if not live:
-        others = [other for other in others if other.id == first.id]
-    if any(other.id != first.id for other in others):
-        message = f"these hosts have different deployments that are both called {first.name}"
+    live_ids = {copy.id for machine, copy in copies.items() if copy.is_on(machine)}
+    relevant = (copy for copy in copies.values() if copy.id in live_ids or not live_ids)
+    latest, *others = sorted(relevant, key=lambda record: -record.serial)
+    if not live_ids:
+        others = [other for other in others if other.id == latest.id]
+    if any(other.id != latest.id for other in others):
+        message = f"these hosts have different deployments that are both called {latest.name}"
         raise Conflict(message, "remove one of them with --remove, naming only its hosts")
-    contacts = {k: v for record in (*others, first) for k, v in record.contacts.items()}
-    return replace(first, contacts=contacts)
+    contacts = {k: v for record in (*others, latest) for k, v in record.contacts.items()}
+    return replace(latest, contacts=contacts)
 
 
 def find_name(
@@ -234,20 +232,22 @@ def find_name(
     """
     if wanted.name:
         return wanted.name
-    own = component_names(wanted)
+    components = component_names(wanted)
     newest_copies = {copy.name: copy for copy in sorted(stored, key=lambda record: record.serial)}
     related = {
         record.name: newest_copies[record.name]
         for record in stored
-        if own & _stored_components(record)
+        if components & _stored_components(record)
     }
-    same = [name for name in related if re.fullmatch(rf"{re.escape(file_name)}(\.\d+)?", name)]
+    # Of the deployments that share a component, one that is named after the file comes first.
+    named_alike = [
+        name for name in related if re.fullmatch(rf"{re.escape(file_name)}(\.\d+)?", name)
+    ]
     living = [name for name in related if name in alive]
-    if name := min(
-        same or living or [name for name in related if related[name].current_hosts], default=""
-    ):
+    with_data = [name for name in related if related[name].current_hosts]
+    if name := min(named_alike or living or with_data, default=""):
         if name in alive:
-            check_same(wanted, related[name], origin, is_only=bool(same) or len(living) == 1)
+            check_same(wanted, related[name], origin, is_only=bool(named_alike) or len(living) == 1)
         return name
     taken = {record.name for record in stored}
     numbered = (file_name if number == 1 else f"{file_name}.{number}" for number in count(1))
@@ -255,7 +255,12 @@ def find_name(
 
 
 def check_same(wanted: Description, record: Record, origin: str, *, is_only: bool = True) -> None:
-    """Raise Conflict unless a file that names no deployment is a version of this one."""
+    """Raise Conflict unless a file that names no deployment is a version of this one.
+
+    The file that was deployed last always is. Another one must have all of the deployment's
+    components and, if it is in another directory, the same images apart from their versions.
+    `is_only` says that the file could belong to no other deployment.
+    """
     if origin and origin == record.origin and is_only:
         return
     own, old = component_names(wanted), record.deployed

@@ -39,10 +39,11 @@ class RecordStore:
         each(self.client, self.machines.values(), save)
 
     def moved(self, volume: str, source: SurveyedHost, target: SurveyedHost) -> None:
-        """Record that a volume's data is on another host, before anything there writes to it."""
+        """Record that a volume's data is on another host, before anything there writes to it.
+
+        What stays on the source is listed among the record's outdated `copies`.
+        """
         old, new = (source.id, volume), (target.id, volume)
-        current_hosts, copies = (
-            self.record.current_hosts - {old} | {new},
-            self.record.copies - {new} | {old},
-        )
+        current_hosts = self.record.current_hosts - {old} | {new}
+        copies = self.record.copies - {new} | {old}
         self.save(replace(self.record, current_hosts=current_hosts, copies=copies))

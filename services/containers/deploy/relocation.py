@@ -8,7 +8,11 @@ For example, a file changes db's directory from /srv/a to /srv/b. The deployment
 says that db-1 has had its data in /srv/a, so both *places* are compared. If /srv/b is empty, the
 deployment is refused. If it has older or fewer files, there is a warning.
 
-In this module, `order` is the user's request, and a `step` is what happens to one container.
+In this module, `order` is the user's request, and a `step` is what happens to one container. Its
+`before` is the installed container, `upcoming` the new one, and `source` the machine that it leaves
+in a move. `placed_mounts` are mounts with their symbolic links resolved. The record lists the place
+that each instance has used in `mounts`, the places with current data in `current_hosts`, and those
+that the data has left in `former_places`.
 """
 
 from __future__ import annotations
@@ -59,8 +63,14 @@ def updated_mounts(
         for mount in installed.container.placed_mounts
         if not mount.read_only
     )
-    moved = {mount._replace(source=""): mount for mount in present if mount not in recorded}
-    return frozenset(moved.get(mount._replace(source=""), mount) for mount in recorded)
+    moved = {
+        (mount.instance, mount.path, mount.machine): mount
+        for mount in present
+        if mount not in recorded
+    }
+    return frozenset(
+        moved.get((mount.instance, mount.path, mount.machine), mount) for mount in recorded
+    )
 
 
 @dataclass
@@ -71,6 +81,7 @@ class Relocations:
     steps: Sequence[Step]
     order: DeployRequest
     ask: Callable[[SurveyedHost, str], Contents | None]
+    """Returns what a place on a machine has now, or None if its gear is too old to say."""
     inherited: Sequence[DataMount] = ()
     """Where the project has kept its data under a former name."""
 
@@ -100,6 +111,7 @@ class Relocations:
         return data_rules.enforce(self._compared(step, mount, original), self.order.overrides)
 
     def _facts(self, step: Step, mount: Volume) -> Iterator[Facts]:
+        """Yield the facts about one mount: its disk, its earlier places, and Docker's copy."""
         machine, place = step.machine, step.upcoming.place_of(mount.source)
         if place in machine.unmounted:
             yield Facts(container=step.name, place=place, contents=Contents(is_unmounted=True))
@@ -117,26 +129,35 @@ class Relocations:
             yield replace(self._compared(step, mount, original), is_left_behind=was_used)
 
     def _of_new_mount(self, step: Step, mount: Volume) -> Iterator[Facts]:
+        """Yield the facts about a mount that the container has not had before."""
         own = Facts(container=step.name, place=f"{mount.source} on {step.host}")
+        # A directory of the project has files here, but may be empty on the other host.
         is_filled = mount.source in self.data.wanted.components[step.component].filled_paths
         if is_filled and not step.host.is_local:
             found = self.ask(step.machine, mount.source)
             if found and not found.files:
                 yield replace(own, contents=found, earlier_place=f"{mount.source} on this machine")
         holder = step.source or step.machine
+        # A read-only directory may have been replaced by an empty one.
         if mount.read_only and mount.is_host_path and step.name in holder.containers:
-            for had in holder.containers[step.name].container.mounts:
-                if had.path == mount.path:
-                    facts = self._compared(step, mount, DataPlace(holder.id, had.source))
+            for old_mount in holder.containers[step.name].container.mounts:
+                if old_mount.path == mount.path:
+                    facts = self._compared(step, mount, DataPlace(holder.id, old_mount.source))
                     if facts.contents and not facts.contents.files:
                         yield facts
+        # A container outside the deployment may be a second server on the same data.
         for other in step.machine.mounts:
             is_foreign = (step.machine.id, other.container) not in self.data.record.containers
-            is_alike = not data_rules.servers_of(other.image, other.path).isdisjoint(
+            is_same_server = not data_rules.servers_of(other.image, other.path).isdisjoint(
                 data_rules.servers_of(step.container.image, mount.path)
             )
-            is_own_data = other.is_server_directory or self._is_copy_of(step, other.container)
-            if is_foreign and is_alike and is_own_data and mount.shares_writes(other.volume):
+            is_private_data = other.is_server_directory or self._is_copy_of(step, other.container)
+            if (
+                is_foreign
+                and is_same_server
+                and is_private_data
+                and mount.shares_writes(other.volume)
+            ):
                 name = f"{other.container} on {step.host} also writes"
                 remedy = "to replace its deployment, pass --name; or use another volume"
                 yield replace(own, place=mount.source, second_server=name, remedy=remedy)
@@ -169,9 +190,11 @@ class Relocations:
                 )
 
     def _compared(self, step: Step, mount: Volume, earlier: DataPlace) -> Facts:
+        """Ask the hosts what a mount's place and an earlier one have, and return those facts."""
         record, machine = self.data.record, self.data.machines.get(earlier.machine)
         host = machine.host if machine else record.contacts[earlier.machine].locator
         place = step.upcoming.place_of(mount.source)
+        # A volume that gear has yet to copy is examined where it is now.
         holders = (transfer.source for transfer in step.transfers if transfer.volume == place)
         holder = next(holders, step.machine)
         return Facts(
@@ -186,49 +209,44 @@ class Relocations:
     def _hidden_files(self, step: Step, mount: Volume) -> Iterator[str]:
         """Warn if a new mount covers files of a directory that the container has had."""
         old_mounts = step.before.container.mounts if step.before else ()
-        for had in old_mounts:
-            is_inside = had.is_host_path and mount.path.startswith(f"{had.path}/")
+        for old_mount in old_mounts:
+            is_inside = old_mount.is_host_path and mount.path.startswith(f"{old_mount.path}/")
             if is_inside and mount not in old_mounts:
-                covered = had.source + mount.path.removeprefix(had.path)
+                covered = old_mount.source + mount.path.removeprefix(old_mount.path)
                 found = self.ask(step.machine, covered)
                 if found and found.files and covered != mount.source:
                     yield f"{mount.source} hides the files of {covered} from {step.name}"
 
     def _earlier_places(self, step: Step, mount: Volume) -> list[DataPlace]:
-        """Return where the data of a mount has been, unless it is in place or gear brings it."""
-        holder = step.source or step.machine
+        """Return where the data of a mount has been, unless it is in place or gear brings it.
+
+        A running container is the best evidence. Without one, the record counts too.
+        """
+        record, holder = self.data.record, step.source or step.machine
         is_installed = step.name in holder.containers
-        if is_installed:
-            olds = [(holder, holder.containers[step.name].container)]
-        else:
-            olds = [
-                (step.machine, step.container)
-                for step in self.steps
-                if step.action is Action.DELETE
-            ]
-        places = {
-            self._place(machine.id, other_mount.source)
-            for machine, old in olds
-            for other_mount in old.placed_mounts
-            if other_mount.path == mount.path and not other_mount.read_only
-        }
         here = self._place(step.machine.id, mount.source)
+        places = self._mounted_places(step, mount)
         if here in places:
             places = {here}
-        if not (is_installed and places and holder.containers[step.name].running):
+        is_running_there = is_installed and places and holder.containers[step.name].running
+        if not is_running_there:
             places |= self._recorded_places(step, mount)
-        was_used = (step.machine.id, mount.source) in self.data.record.current_hosts
+        was_used = (step.machine.id, mount.source) in record.current_hosts
         if mount.is_host_path and not places and not was_used:
+            # The directory may have had its data on another host, or in another checkout.
             sources = (mount.source, self._in_last_checkout(mount.source))
             places = {
-                self._place(*pair) for pair in self.data.record.current_hosts if pair[1] in sources
+                self._place(machine_id, source)
+                for machine_id, source in record.current_hosts
+                if source in sources
             }
         places.discard(here)
         if not is_installed:  # Another instance may go on with that data.
-            places -= {DataPlace(mount.machine, mount.source) for mount in mounts_of(self.steps)}
+            places -= {DataPlace(other.machine, other.source) for other in mounts_of(self.steps)}
         if not mount.is_host_path:
-            # A running deployment from a JSON file may change its volumes, with a warning.
-            is_strict = self.data.wanted.one_host or not self.data.record.current
+            # gear itself copies a volume of the same name. And a running deployment from a JSON
+            # file may change to another volume, with a warning.
+            is_strict = self.data.wanted.one_host or not record.current
             places = {
                 place
                 for place in places
@@ -236,20 +254,40 @@ class Relocations:
             }
         return sorted(places)
 
+    def _mounted_places(self, step: Step, mount: Volume) -> set[DataPlace]:
+        """Return what the container's installed version writes to at a mount's path.
+
+        A new container may be a renamed one, so for that, all containers that go away count.
+        """
+        holder = step.source or step.machine
+        if step.name in holder.containers:
+            predecessors = [(holder, holder.containers[step.name].container)]
+        else:
+            deletions = (other for other in self.steps if other.action is Action.DELETE)
+            predecessors = [(other.machine, other.container) for other in deletions]
+        return {
+            self._place(machine.id, old_mount.source)
+            for machine, container in predecessors
+            for old_mount in container.placed_mounts
+            if old_mount.path == mount.path and not old_mount.read_only
+        }
+
     def _recorded_places(self, step: Step, mount: Volume) -> set[DataPlace]:
+        """Return where the record says that the container has kept the data of a mount's path."""
         recorded = self.data.record.mounts or self.inherited
-        at_path = [other_mount for other_mount in recorded if other_mount.path == mount.path]
-        own = [mount for mount in at_path if mount.instance == step.name]
+        at_path = [entry for entry in recorded if entry.path == mount.path]
+        own = [entry for entry in at_path if entry.instance == step.name]
         if not (own or self.data.record.current):  # It may have been renamed since its removal.
             names = {instance.id for instance in self.data.wanted.instances}
-            own = [mount for mount in at_path if mount.instance not in names]
-        return {self._place(mount.machine, mount.source) for mount in own}
+            own = [entry for entry in at_path if entry.instance not in names]
+        return {self._place(entry.machine, entry.source) for entry in own}
 
     def _place(self, machine_id: str, source: str) -> DataPlace:
         machine = self.data.machines.get(machine_id)
         return DataPlace(machine_id, machine.resolved_path(source) if machine else source)
 
     def _in_last_checkout(self, source: str) -> str:
+        """Return the path that has the same place relative to the file that was deployed last."""
         now, last = map(posixpath.dirname, (self.order.origin, self.data.record.origin))
         if not (now.startswith("/") and last.startswith("/")):
             return source

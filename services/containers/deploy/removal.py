@@ -32,14 +32,21 @@ def choose_volumes(
     ) - order.description.external_volumes
     chosen = []
     for key, machine in machines.items():
-        users = {mount.container for mount in machine.mounts} - machine.containers.keys()
+        # `containers` has only the deployment's own, while `mounts` covers the whole host.
+        foreign_containers = {
+            mount.container for mount in machine.mounts
+        } - machine.containers.keys()
         known = {volume for on, volume in record.current_hosts | record.copies if on == key}
-        known.update(mount.source for mount in machine.mounts if mount.container not in users)
+        known.update(
+            mount.source for mount in machine.mounts if mount.container not in foreign_containers
+        )
         for volume in sorted(machine.volumes & (known | declared)):
-            others = {mount.container for mount in machine.mounts if mount.source == volume} & users
+            foreign_users = {
+                mount.container for mount in machine.mounts if mount.source == volume
+            } & foreign_containers
             label = f"the volume {volume} on {machine.host}"
-            if others:
-                say(f"keep {label}, which {min(others)} uses")
+            if foreign_users:
+                say(f"keep {label}, which {min(foreign_users)} uses")
             elif volume in declared or volume_owner(volume):
                 say(f"{'would' if order.dry_run else 'will'} remove {label}")
                 chosen.append((machine, volume))

@@ -72,6 +72,7 @@ class DeployRequest:
             or (not component.states_isolation and name in old and old[name].template.isolate)
         )
         wanted = self.description.isolated(isolated)
+        # The services of inactive profiles keep the definition with which they were deployed.
         kept = wanted.inactive & {
             instance.component for instance in record.deployed.instances if instance.id in installed
         }
@@ -87,8 +88,10 @@ class DeployRequest:
 
     def ignored_images(self, record: Record) -> Iterator[str]:
         """Yield a warning for each instance whose `Image` seems to have been edited."""
+        if self.rollback or self.remove:
+            return
         old = record.deployed.components
-        for instance in () if self.rollback or self.remove else self.description.instances:
+        for instance in self.description.instances:
             name = instance.component
             known = [
                 version[name].template.image

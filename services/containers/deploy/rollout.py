@@ -18,6 +18,10 @@ host2, copies the volume back with all new writes, and restores db-1 and then we
 
 A *release step* is a command that runs once before a new version starts, such as a migration. It
 cannot be undone. The code calls one that is a component of its own a job.
+
+A step's `before` is the installed container, `upcoming` the new one, `links_to` the components that
+it needs, and `transfers` the volumes to copy first. `one_host` marks a Compose project, and a
+machine's `level` is the version of its gear's API. An *endpoint* is a port, an address or a name.
 """
 
 from __future__ import annotations
@@ -150,6 +154,7 @@ class Rollout:
             raise
 
     def _apply(self) -> list[str]:
+        """Change one component after another, and then check the containers that stay."""
         changes = [
             step
             for step in self.steps
@@ -163,24 +168,28 @@ class Rollout:
         while pending:
             name = self._next(pending, needs)
             steps = pending.pop(name)
-            warnings += self._attend(needs[name])
+            warnings += self._check_unattended(needs[name])
             self._await_unchanged(steps[0].links_to)
+            # Without `depends_on`, a service may still need one that starts beside or after it.
             may_need_others = bool(self._unattended) or any(
                 name not in needs[other_name] for other_name in pending
             )
             self._unattended += (
-                step for step in steps if self._is_checked_later(step, may_need_others)
+                step
+                for step in steps
+                if self._is_checked_later(step, may_need_others=may_need_others)
             )
             self._change_component(steps)
-        warnings += self._attend(needs)
+        warnings += self._check_unattended(needs)
+        return warnings + self._verify_rest(changes)
+
+    def _verify_rest(self, changes: Sequence[Step]) -> list[str]:
+        """Wait for the containers that the changes affect, and check the others once."""
         changed = {step.component for step in changes if step.action is not Action.RELINK}
         affected, others = list[Step](), list[Step]()
         for step in self.steps:
-            if (
-                step.is_job
-                or step.action is Action.DELETE
-                or step.component in self.wanted.inactive
-            ):
+            is_inactive = step.component in self.wanted.inactive
+            if step.is_job or step.action is Action.DELETE or is_inactive:
                 continue
             is_affected = step.action is Action.KEEP and changed & step.links_to
             # As `docker compose up --wait` does, a run without changes waits for health too.
@@ -189,7 +198,7 @@ class Rollout:
                 affected.append(step)
             elif step.container.links or step.name not in self._healthy:
                 others.append(step)
-        return warnings + self._verify(Affected=affected, Others=others)
+        return self._verify(Affected=affected, Others=others)
 
     def delete_leftovers(self) -> list[tuple[Step, StrakeError]]:
         """Delete the containers that are no longer wanted, and return those that failed."""
@@ -224,15 +233,16 @@ class Rollout:
                 return False
             return True
 
-        in_the_way = [
+        still_running = [
             step
             for step in reversed(self._changed)
-            if (clear := self._clearing(step)) and not attempt(clear, step)
+            if (clear := self._undo_action(step)) and not attempt(clear, step)
         ]
-        away = {
+        stranded_volumes = {
             (transfer.source, volume)
             for (target, volume), transfer in self._arrived.items()
-            if transfer.is_tracked and not attempt(self._bring_back, transfer, target, in_the_way)
+            if transfer.is_tracked
+            and not attempt(self._bring_back, transfer, target, still_running)
         }
         ids = (
             instance.id
@@ -244,14 +254,16 @@ class Rollout:
             self._touched, key=lambda place: order.get(place[1], len(order))
         ):
             old = machine.containers[name].container
-            is_blocked = any((machine, volume) in away for volume in old.named_volumes) or any(
+            is_blocked = any(
+                (machine, volume) in stranded_volumes for volume in old.named_volumes
+            ) or any(
                 _shares_data(step, machine, old) and (step.machine, step.name) != (machine, name)
-                for step in in_the_way
+                for step in still_running
             )
             if not is_blocked:
                 attempt(self._restore, machine, name)
         for step in self._changed:
-            self._name_copies_in_use(step)
+            self._warn_of_writes_to_copies(step)
         if self._released:
             self.say("undo: what a release step has done to the data stays")
         return errors
@@ -270,12 +282,13 @@ class Rollout:
         is_held = any(step.action is Action.DELETE for step in self.steps) and any(
             steps[0].is_job for steps in pending.values()
         )
-        for name, steps in pending.items() if self.wanted.one_host and not is_held else ():
-            if busy.isdisjoint(needs[name]) and all(map(_is_first_start, steps)):
-                return name
+        if self.wanted.one_host and not is_held:
+            for name, steps in pending.items():
+                if busy.isdisjoint(needs[name]) and all(map(_is_first_start, steps)):
+                    return name
         return next(iter(pending))
 
-    def _is_checked_later(self, step: Step, may_need_others: bool) -> bool:
+    def _is_checked_later(self, step: Step, *, may_need_others: bool) -> bool:
         """Return whether a service may exit: until a peer is up, or because its work is done."""
         if not self.wanted.one_host or step.machine.level < 3:
             return False
@@ -283,7 +296,7 @@ class Rollout:
             return may_need_others or step.container.may_finish
         return step.action is Action.UPDATE and step.container.may_finish
 
-    def _attend(self, components: Collection[str]) -> list[str]:
+    def _check_unattended(self, components: Collection[str]) -> list[str]:
         """Check the unattended containers of these components, and return warnings."""
         due = [step for step in self._unattended if step.component in components]
         self._unattended = [step for step in self._unattended if step.component not in components]
@@ -313,6 +326,7 @@ class Rollout:
         created = [step for step in steps if step.action is Action.CREATE]
         for step in created:
             self._make_way(step)
+        # The first instance runs the release step, which must end before the others start.
         first = [step for step in created[:1] if step.container.settings.release]
         for batch in (first, created[len(first) :]):
             each(self.client, batch, self._create)
@@ -324,7 +338,7 @@ class Rollout:
                 if not (step.action is Action.RELINK or step.is_job or step in self._unattended):
                     self._verify_started([step])
 
-    def _name_copies_in_use(self, step: Step) -> None:
+    def _warn_of_writes_to_copies(self, step: Step) -> None:
         """Say where an undone container may have written to a copy that the user has made."""
         holder = step.source or step.machine
         old = holder.containers.get(step.name)
@@ -341,6 +355,7 @@ class Rollout:
                 )
 
     def _create(self, step: Step) -> None:
+        """Create a container, unless that has failed for another one in the meantime."""
         with self._creating.setdefault(step.machine, threading.Lock()):
             try:
                 if not self._has_failed:
@@ -355,18 +370,19 @@ class Rollout:
         for other in self.steps:
             if not other.before or (other.machine, other.name) == (step.machine, step.name):
                 continue
-            old, is_leaving = other.before.container, other.action is Action.DELETE
+            old = other.before.container
+            is_leaving = other.action is Action.DELETE
             is_outdated = other.action is Action.UPDATE and other not in self._changed
             if (is_leaving or is_outdated) and _takes_endpoint(step, other.machine, old):
                 self._touched[other.machine, other.name] = None
                 self._out_of_use.add((other.machine, other.name))
                 self._call(other.machine, "DELETE", other.name)
-            elif _shares_data(step, other.machine, old) and (
-                is_leaving
-                or (is_outdated and step.action is Action.RUN)
-                or not _shares_data(step, other.machine, other.upcoming)
-            ):
-                self._stop(other.machine, other.name)
+            elif _shares_data(step, other.machine, old):
+                # An old version must not write while a release step changes its data.
+                is_migrated = is_outdated and step.action is Action.RUN
+                keeps_sharing = _shares_data(step, other.machine, other.upcoming)
+                if is_leaving or is_migrated or not keeps_sharing:
+                    self._stop(other.machine, other.name)
         self._check_copies(step)
         for transfer in step.transfers:
             if (step.machine, transfer.volume) not in self._arrived:
@@ -393,10 +409,11 @@ class Rollout:
     def _bring(self, transfer: Transfer, target: SurveyedHost) -> None:
         """Stop the users of a volume, copy it to `target`, and record where it is now."""
         volume, source, is_tracked = transfer
-        for machine in (source, target) if is_tracked else ():
-            for name, installed in reversed(machine.containers.items()):
-                if volume in installed.container.named_volumes:
-                    self._stop(machine, name)
+        if is_tracked:  # Otherwise the deployment only reads the volume, and need not stop.
+            for machine in (source, target):
+                for name, installed in reversed(machine.containers.items()):
+                    if volume in installed.container.named_volumes:
+                        self._stop(machine, name)
         self.say(f"copy the volume {volume} from {source.host} to {target.host}")
         try:
             copy_volume(
@@ -409,10 +426,11 @@ class Rollout:
             self.store.moved(volume, source, target)
 
     def _change(self, step: Step) -> None:
+        """Send a step's request to its host, after noting what an undo would have to reverse."""
         if step.action is Action.KEEP:
             return
         self.say(plan.describe(step.summary()))
-        body = step.body(self.is_rollback)
+        body = step.body(exact=self.is_rollback)
         if step.is_job:
             self._released.add(step.component)
             self._call(step.machine, "POST", f"{step.name}/run", body)
@@ -440,13 +458,15 @@ class Rollout:
                 self.is_rollback or step.component in self._released
             )
             body["SkipRelease"] = not is_due
-            self._released.update([step.component] if is_due else [])
+            if is_due:
+                self._released.add(step.component)
         self._call(step.machine, "PUT", step.name, body)
         is_awaited = step.is_new_version and step not in self._unattended
         if is_awaited and step.container.has_health_check and self.wanted.one_host:
             self._healthy.add(step.name)
 
     def _stop(self, machine: SurveyedHost, name: str) -> None:
+        """Stop an existing container once, and note it for the undo."""
         if (machine, name) not in self._out_of_use:
             # Its clients need it for their last writes, if they are about to go as well.
             for step in self.steps:
@@ -468,6 +488,7 @@ class Rollout:
         return name not in listed
 
     def _verify_started(self, steps: Sequence[Step], **more_roles: Sequence[Step]) -> list[str]:
+        """Wait until the containers of these steps are healthy, and return warnings."""
         still_starting = [step for step in self._starting if step not in steps]
         steps = [step for step in steps if step.name not in self._healthy]
         needed = {name for step in self.steps for name in step.links_to}
@@ -508,7 +529,7 @@ class Rollout:
     def _query(self) -> dict[str, str]:
         return {"timeout": str(self.timeout)} if self.timeout else {}
 
-    def _clearing(self, step: Step) -> Callable[[Step], None] | None:
+    def _undo_action(self, step: Step) -> Callable[[Step], None] | None:
         """Return the function that deletes or stops a new container for the undo, if any must."""
         if step in self._created or any(
             _takes_endpoint(step, machine, machine.containers[name].container)
@@ -516,7 +537,7 @@ class Rollout:
             if name != step.name
         ):
             return self._remove
-        return self._withdraw if self._has_taken_data(step) else None
+        return self._stop_new if self._has_taken_data(step) else None
 
     def _has_taken_data(self, step: Step) -> bool:
         """Return whether a changed container uses data that must go back to another one."""
@@ -537,7 +558,7 @@ class Rollout:
         self.say(f"undo: delete {step.name} on {step.host}")
         self._call(step.machine, "DELETE", step.name)
 
-    def _withdraw(self, step: Step) -> None:
+    def _stop_new(self, step: Step) -> None:
         self._call(step.machine, "PUT", f"{step.name}/stopped")
 
     def _bring_back(

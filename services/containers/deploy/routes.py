@@ -61,9 +61,8 @@ def survey(request: Request) -> Response:
     # Resolvers have port 53 only at addresses of their own, so `check` decides about it.
     ports = {port: "" for port in network.host_ports() if port != DNS_PORT}
     for container, *_ in store.records():
-        numbers = (
-            number for port in container.ports if not port.suffix for number in port[1:3] if number
-        )
+        tcp_ports = (port for port in container.ports if port.protocol == "tcp")
+        numbers = (n for port in tcp_ports for n in (port.external, port.backend) if n)
         ports |= dict.fromkeys(numbers, container.name)
     stored = sorted(paths.real(paths.DEPLOYMENTS).glob("[!.]*.json"))
     return Response(
@@ -80,7 +79,11 @@ def survey(request: Request) -> Response:
 
 
 def inspect(request: Request) -> Response:
-    """Describe containers and images, and resolve host names. This changes nothing."""
+    """Describe containers and images, and resolve host names. This changes nothing.
+
+    `Contents` counts the files of volumes and directories. `Places` says where paths lead through
+    symbolic links, and `Losses` which of those are on a disk that is not mounted.
+    """
     fields = _lists(request, "Containers", "Images", "Names", "Contents", "Places")
     found_records = {name: store.get(name) for name in fields["Containers"]}
     containers = [record.container for record in found_records.values()]
@@ -123,11 +126,12 @@ def inspect(request: Request) -> Response:
                 for container, *_ in store.records()
                 for joined in container.settings.networks
             ],
-            # Without a time here, an earlier release does not compare the sizes, which are 0.
+            # The zeros and the empty list fill fields that only an earlier release reads.
             "Contents": {
                 source: [found.files, 0, found.identity, 0, [], storage.loss(source)]
                 for source, found in contents.items()
             },
+            # The times are separate, so that such a release does not compare those zeros.
             "LastWrites": {source: found.modified for source, found in contents.items()},
             "Places": places,
             "Losses": {place: storage.loss(place) for place in {*places, *places.values()}},
@@ -156,6 +160,7 @@ def check(request: Request) -> Response:
         known.add(podman_name(wanted.container.name))
         if wanted.container.links:
             links.check_host()
+        # An older command does not say whose ports and data may be taken over.
         if "Peers" in fields:
             _check_start(wanted, peers)
     addressing.check_capacity(containers, [record.container for record in store.records()])
@@ -174,6 +179,7 @@ def _check_network_owner(container: Container, known: Collection[str]) -> None:
 
 
 def _check_start(wanted: documents.InstallRequest, peers: Collection[str]) -> None:
+    """Raise Conflict if a second server has the container's data, or one of its ports is taken."""
     new = wanted.container
     if new.named_volumes or storage.data_directories(new):
         image = local_images.find_image(new.image)

@@ -7,6 +7,10 @@ does not respond, the command fails. With `--abandon host2`, it goes on, and war
 and data that stay there.
 
 In this module, `order` is the user's request, and a `key` is a machine ID.
+
+An instance's `on` is its host. A result file *lists* instances with their hosts, and the deployment
+then takes those containers over. The record's `current_hosts` are the (machine ID, volume or
+directory) with its data, and its `contacts` say how each machine is reached.
 """
 
 from __future__ import annotations
@@ -70,16 +74,19 @@ def find_scope(client: Client, order: DeployRequest) -> Scope:
     wanted = order.target(
         stored, {name for machine in survey.machines.values() for name in machine.names}
     )
-    on = {} if order.rollback else _listed_machines(survey, listed, stored, order)
+    listed_machines = {} if order.rollback else _listed_machines(survey, listed, stored, order)
     if not order.rollback:
-        instances = (replace(instance, on=on.get(instance.id, "")) for instance in wanted.instances)
+        instances = (
+            replace(instance, on=listed_machines.get(instance.id, ""))
+            for instance in wanted.instances
+        )
         wanted = replace(wanted, instances=tuple(instances))
     moves = {name: survey.reach([host])[0].id for name, host in order.moves.items()}
     if order.hosts and (outside := [key for key in moves.values() if key not in sites]):
         raise Invalid(
             f"{survey.machines[outside[0]].host} is not among the hosts", "add it to them"
         )
-    record = replace(stored, claims=stored.claims | _taken_over(survey, name, on))
+    record = replace(stored, claims=stored.claims | _taken_over(survey, name, listed_machines))
     warnings = _abandoned(stored, lost)
     sites = list(dict.fromkeys([*sites, *moves.values()]))
     return Scope(survey, stored, record, wanted, sites, moves, warnings, lost)
@@ -145,7 +152,11 @@ def readable_records(machine: SurveyedHost) -> Iterator[Record]:
 
 
 def _follow_record(survey: Survey, name: str, order: DeployRequest) -> tuple[Record, set[str]]:
-    """Reach the machines that the record names. Return it, and the abandoned machines."""
+    """Reach the machines that the record names. Return it, and the abandoned machines.
+
+    Each machine may have a newer copy of the record, which names further machines. So this repeats
+    until all that have containers, or volumes that the request needs, are reached or abandoned.
+    """
     while True:
         copies = {
             key: copy for key, machine in survey.machines.items() if (copy := machine.record(name))
@@ -166,8 +177,8 @@ def _follow_record(survey: Survey, name: str, order: DeployRequest) -> tuple[Rec
             if is_needed and not volume.startswith("/"):
                 needed.add(machine)
         needed -= survey.machines.keys()
-        away = needed | {key for key, _ in record.current_hosts if key not in survey.machines}
-        lost = {key for key in away if _is_among(record.contacts[key], order.abandoned)}
+        unreached = needed | {key for key, _ in record.current_hosts if key not in survey.machines}
+        lost = {key for key in unreached if _is_among(record.contacts[key], order.abandoned)}
         if needed <= lost:
             return record, lost
         key = min(needed - lost)
@@ -208,13 +219,16 @@ def _listed_machines(
 
 
 def _taken_over(survey: Survey, name: str, listed: Mapping[str, str]) -> set[tuple[str, str]]:
-    """Return the containers that the file lists, or that a host's outdated record has."""
+    """Return the containers that the file lists, or that a host's outdated record has.
+
+    Each is a `place`: a machine ID and a container's name.
+    """
     copies = (machine.record(name) for machine in survey.machines.values())
-    owned = {
+    recorded = {
         place for copy in copies if copy for place in copy.containers if place[0] in survey.machines
     }
     # A host that a deployment has left keeps its record, while the names may go to another one.
-    owned -= {
+    recorded -= {
         place
         for key, machine in survey.machines.items()
         for other in readable_records(machine)
@@ -224,8 +238,8 @@ def _taken_over(survey: Survey, name: str, listed: Mapping[str, str]) -> set[tup
     }
     adopted = {
         (on, name) for name, on in listed.items() if name in survey.machines[on].names
-    } - owned
+    } - recorded
     for other in _all_records(survey)[0]:
         if shared := adopted & other.containers:
             raise Conflict(f"{min(shared)[1]} belongs to the deployment {other.name}")
-    return owned | adopted
+    return recorded | adopted

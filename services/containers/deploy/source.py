@@ -60,8 +60,9 @@ def read(
         if env_files:
             raise Invalid("--env-file is only for Compose files", "list it in EnvironmentFiles")
         wanted = _from_json(text, where, files)
-        for component in () if host_access else wanted.components.values():
-            if fields := ", ".join(component.template.settings.host_access):
+        for component in wanted.components.values():
+            fields = ", ".join(component.template.settings.host_access)
+            if fields and not host_access:
                 message = f"{where}: container {component.name}: {fields} gives access to the host"
                 raise Invalid(message, file_format.HOST_ACCESS_HINT)
         return Source(replace(wanted, name=name or wanted.name), origin, files.warnings)
@@ -69,10 +70,15 @@ def read(
 
     # A file from elsewhere must not read the secrets in the user's environment.
     found = project.read(
-        text, where, files, os.environ if path else {}, env_files, name, host_access
+        text, where, files, os.environ if path else {}, env_files, name, host_access=host_access
     )
     return Source(
-        found.description, origin, found.warnings, True, found.has_derived_name, found.written_name
+        found.description,
+        origin,
+        found.warnings,
+        is_compose=True,
+        has_derived_name=found.has_derived_name,
+        written_name=found.written_name,
     )
 
 

@@ -195,11 +195,11 @@ def contents_of(client: Client, machine: SurveyedHost, source: str) -> Contents 
     if machine.level < 3:
         return None
     found = client.request(machine.host, "POST", "/deployments/inspect", {"Contents": [source]})
+    # The list has two unused fields after the identity, and then perhaps the host's complaint.
     files, modified, identity, *rest = found.data["Contents"][source]
     modified = found.data.get("LastWrites", {}).get(source, modified)
-    return Contents(
-        files, modified, identity, any(_is_unmounted(str(field)) for field in rest[2:3])
-    )
+    complaint = str(rest[2]) if len(rest) > 2 else ""
+    return Contents(files, modified, identity, is_unmounted=_is_unmounted(complaint))
 
 
 def _is_unmounted(loss: str) -> bool:

@@ -49,6 +49,7 @@ EVENTS = frozenset(
 )
 """What a search must have done or checked at least once."""
 _DATABASE = "shop-db-1"
+# Each is a host, a checkout, and the source of the database's mount.
 _PLACES = list(
     itertools.product(("one", "two"), ("/checkout/a", "/checkout/b"), ("./data", "rows"))
 )
@@ -90,9 +91,11 @@ class _History:
         self.hosts = SerialHosts()
         self.place = self.random.choice(_PLACES)
         self.confirmed = ""
+        """The database's content so far. Each row makes this text longer."""
         self.copies: set[tuple[str, str]] = set()
         """The hosts and places that the owner has filled, and that nothing has used since."""
         self.is_ordinary = True
+        """Whether the owner has done nothing since the last deployment that justifies a refusal."""
         self.longest = 0
         self.last_place = ("", "")
         self.log = [f"seed {seed}"]
@@ -110,6 +113,7 @@ class _History:
         )
 
     def run(self, operation: str, place: tuple[str, str, str], fault: str) -> None:
+        """Run one operation, first as a dry run, and then with a fault if one is given."""
         host, checkout, data = place
         image = "bad:1" if fault == "unhealthy" else f"web:{self.random.randint(1, 2)}"
         options: dict[str, Any] = {"moves": {"shop": Host(host)}}
@@ -149,6 +153,7 @@ class _History:
         self._write()
 
     def _inject(self, fault: str) -> None:
+        """Let the database write before each request, and let a random request meet the fault."""
         requests = itertools.count(1)
         at = self.random.randint(1, 10)
 
@@ -176,6 +181,7 @@ class _History:
         self.log.append(kind)
 
     def _write(self) -> None:
+        """Check that each running database has all confirmed rows, and let it add one."""
         for host in (self.hosts.one, self.hosts.two):
             if (database := host.containers.get(_DATABASE)) and database.running:
                 source = database.container.mounts[0].source

@@ -86,6 +86,7 @@ def verify(request: Request) -> Response:
 
 
 def _require_stoppable(name: str, progress: Progress) -> None:
+    """Raise Slow if a container, or the temporary copy of its new version, may be migrating."""
     with store.locked(progress):  # An interrupted client's change goes on, on a server.
         record = store.find(name)
     if record:
@@ -104,6 +105,7 @@ def _may_be_migrating(container: Container) -> bool:
 
 
 def _problems(container: Container, role: str, *, is_unattended: bool) -> list[str]:
+    """Return the warnings about a container that has passed the wait for its role."""
     is_job = is_unattended and container.may_finish and container.settings.restart == "no"
     if is_job and not health.listens(container):
         return ["it still runs, so its result is unknown, and it starts at every boot"]

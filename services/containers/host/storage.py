@@ -109,7 +109,7 @@ def has_broken_link(source: str) -> bool:
 
 
 def loss(place: str) -> str:
-    """Say that the disk of a path is not mounted, or return an empty string."""
+    """Return the sentence that the disk of a path is not mounted, or "" if it is."""
     return f"the disk of {place} is not mounted" if disks.is_unmounted(place) else ""
 
 

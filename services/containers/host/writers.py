@@ -69,8 +69,9 @@ def overlapping(directories: Collection[str], source: str, writer: Writer) -> It
 
 
 def _running(directories: Collection[str]) -> Iterator[Writer]:
+    """Yield the processes that have a directory's files open, and the containers that mount it."""
     proc = paths.real(_PROC)
-    views = set()
+    seen_namespaces = set()
     own_mounts = cache(lambda: of_process(proc / "self"))
     for process in proc.glob("[0-9]*"):
         with suppress(OSError):  # A process may end at any moment.
@@ -79,9 +80,9 @@ def _running(directories: Collection[str]) -> Iterator[Writer]:
                 continue
             # After chroot(2), a process sees only some mounts of its namespace.
             view = (os.readlink(process / "ns/mnt"), (process / "root").stat().st_ino)
-            if view not in views:
+            if view not in seen_namespaces:
                 yield from _with_mounts(process, directories, own_mounts())
-                views.add(view)
+                seen_namespaces.add(view)
 
 
 def _with_open_files(process: Path, directories: Collection[str]) -> Iterator[Writer]:
@@ -98,19 +99,27 @@ def _with_open_files(process: Path, directories: Collection[str]) -> Iterator[Wr
 def _with_mounts(
     process: Path, directories: Collection[str], own_mounts: list[KernelMount]
 ) -> Iterator[Writer]:
+    """Yield a container's process once for each writable mount that overlaps a directory.
+
+    Both are compared as a device and a path in its file system, whatever they are mounted as.
+    """
     mounts = of_process(process)
     for directory in directories:
         path = PurePosixPath(directory)
         above = [mount for mount in reversed(own_mounts) if path.is_relative_to(mount.point)]
-        holder = max(above, key=lambda mount: len(mount.point.parts))
-        place = holder.root / path.relative_to(holder.point)
+        host_mount = max(above, key=lambda mount: len(mount.point.parts))
+        path_on_device = host_mount.root / path.relative_to(host_mount.point)
         for mount in mounts:
-            if mount.is_writable and mount.device == holder.device and _overlap(mount.root, place):
+            if (
+                mount.is_writable
+                and mount.device == host_mount.device
+                and _overlap(mount.root, path_on_device)
+            ):
                 yield Writer(
                     directory,
                     *_identity(process, mounts),
-                    is_exact=mount.root == place,
-                    is_above=mount.root in place.parents,
+                    is_exact=mount.root == path_on_device,
+                    is_above=mount.root in path_on_device.parents,
                     path=str(mount.point),
                     program=_program(process),
                 )

@@ -30,17 +30,17 @@ def attached(wanted: Container, old: Container | None, others: Sequence[Containe
         found = host_network.podman_networks().get(network.name) or _create(network)
         if not (found and found.bridge and found.subnets):
             continue  # Another driver or a DHCP server owns the addresses.
-        before = old.attachment(network.name) if old else None
+        old_attachment = old.attachment(network.name) if old else None
         # Nothing can have taken the addresses of a running container.
         is_kept = bool(
             old
-            and before
+            and old_attachment
             and network in old.settings.networks
             and host_network.process_of(old.name)
         )
         owners = {} if is_kept else _owners(network.name, wanted, others)
         _require_free(network, owners)
-        preferred = (*network.addresses, *(before.addresses if before else ()))
+        preferred = (*network.addresses, *(old_attachment.addresses if old_attachment else ()))
         ranges = {subnet.prefix: subnet.dynamic_range for subnet in network.subnets}
         subnets = tuple(
             subnet._replace(dynamic_range=ranges.get(subnet.prefix, "")) for subnet in found.subnets
@@ -57,6 +57,7 @@ def choose(name: str, subnet: Subnet, preferred: Sequence[str], taken: Collectio
     """Return a free address. It follows from the name, so a deleted container gets it back."""
     prefix = ip_network(subnet.prefix)
     pool = ip_network(subnet.dynamic_range or subnet.prefix)
+    # The search starts in the upper half, goes up to the last host address, and then down.
     last = pool.num_addresses - 2
     middle = pool.num_addresses // 2
     first = middle + zlib.crc32(name.encode()) % max(last - middle + 1, 1)
@@ -95,7 +96,12 @@ def check(
     others: Sequence[Container],
     peers: Collection[str] = (),
 ) -> None:
-    """Refuse the subnets, addresses and IPv6 ports that cannot work on this host."""
+    """Refuse the subnets, addresses and IPv6 ports that cannot work on this host.
+
+    Args:
+        installed: the container's present version, whose ports are not checked again.
+        peers: the containers whose addresses it may take over.
+    """
     known = installed.ports if installed else ()
     ipv6_ports = [port for port in container.ports if ":" in port.address and port not in known]
     wanted = container.settings.networks
@@ -116,7 +122,9 @@ def check(
         network.ipv6 or (network.name in existing and existing[network.name].has_ipv6)
         for network in wanted or [Network("podman")]
     )
-    for port in () if container.socket_activated else ipv6_ports:
+    if container.socket_activated:  # systemd listens on its ports, and not podman.
+        return
+    for port in ipv6_ports:
         if port.address == "::1":
             raise Invalid(f"podman cannot publish {port.host_side}", "use 127.0.0.1")
         if not has_ipv6:

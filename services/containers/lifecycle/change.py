@@ -78,10 +78,12 @@ class Change:
 
     _files: Transaction = field(default_factory=Transaction, init=False)
     _was_up: Collection[str] = field(default=(), init=False)
+    """The old version's service and sockets, as far as they were running."""
     _old_ports: Collection[int] = field(default=(), init=False)
     """The published ports on which the old version listened."""
     _reloaded: bool = field(default=False, init=False)
     _launched: bool = field(default=False, init=False)
+    """Whether the service was started or stopped, so that an undo must run the old one again."""
     _wait_ended_by: health.TimedOut | KeyboardInterrupt | None = field(default=None, init=False)
     """Set if the new version is not healthy yet, and has been left running."""
 
@@ -106,7 +108,7 @@ class Change:
         try:
             with ExitStack() as diversion:
                 try:
-                    started = self._switch(replaces, diversion)
+                    started = self._switch(diversion, replaces=replaces)
                     with uninterrupted():
                         self._save()
                 except BaseException:
@@ -139,7 +141,7 @@ class Change:
             or (self.check_health and has_newer_variables(old.name))
         )
 
-    def _switch(self, replaces: bool, diversion: ExitStack) -> bool:
+    def _switch(self, diversion: ExitStack, *, replaces: bool) -> bool:
         """Write the units and start what has to run. Return whether anything was started.
 
         Args:
@@ -147,8 +149,8 @@ class Change:
             diversion: keeps connections away from the container until the caller closes it.
         """
         old, new = self.old, self.new
-        ports = self._required_ports() if replaces else set()
-        settle = health.SETTLE_S if replaces or self.watch else 0
+        required_ports = self._required_ports() if replaces else set()
+        settle_s = health.SETTLE_S if replaces or self.watch else 0
         if new.links:
             links.prepare()
         if new.attachments:
@@ -156,14 +158,14 @@ class Change:
         if self.release:
             replaces = self._release() or replaces
         if old and replaces and self._keeps_sockets(old):
-            self._hand_over(old, ports, diversion)
+            self._hand_over(old, required_ports, diversion)
             # Connections are waiting, or the canary has shown that this version keeps running.
-            settle = 0 if ports else settle
+            settle_s = 0 if required_ports else settle_s
         else:
             self._write_units()
         # Without a check to run, a socket-activated container waits for its first connection.
-        gated = self.check_health and (new.has_health_check or self.watch)
-        starts = new.started and not self._was_up and (gated or not new.socket_activated)
+        must_be_checked = self.check_health and (new.has_health_check or self.watch)
+        starts = new.started and not self._was_up and (must_be_checked or not new.socket_activated)
         if starts and self.in_background:
             self._launched = True
             systemd.begin_restart(new.service)
@@ -171,9 +173,9 @@ class Change:
             self._launched = True
             with guards.stopping(old or new, self.progress):
                 health.launch(new, may_exit=self.no_wait)
-            if self.check_health and (replaces or gated) and not self.no_wait:
+            if self.check_health and (replaces or must_be_checked) and not self.no_wait:
                 self.progress(f"Waiting for {new.name} to become healthy")
-                self._await_health(ports, settle)
+                self._await_health(required_ports, settle_s)
         elif old and old.links != new.links:
             links.attach(new.podman_name, new.links)
         listeners = sockets.socket_names(new) if new.started else []
@@ -225,6 +227,7 @@ class Change:
         return published.intersection(self._old_ports)
 
     def _keeps_sockets(self, old: Container) -> bool:
+        """Return whether a socket unit runs and stays the same, so that clients can wait in it."""
         new_units = sockets.texts(self.new)
         return any(
             unit in self._was_up and new_units.get(unit) == text
@@ -232,6 +235,7 @@ class Change:
         )
 
     def _write_units(self) -> None:
+        """Write the container's files. If units change, stop outdated ones and reload systemd."""
         new = self.new
         present = inventory.files_by_owner().get(new.name, [])
         files = units.derive(new, self.variables)
@@ -247,9 +251,8 @@ class Change:
         new = self.new
         stored = store.find_variables(new.environment_id)
         # A container's own environment needs no file while it is empty.
-        if self.variables != stored and (
-            self.variables or stored or new.environment_id != new.name
-        ):
+        needs_file = self.variables or stored or new.environment_id != new.name
+        if needs_file and self.variables != stored:
             save_variables(self._files, new.environment_id, self.variables, besides=new.name)
         self._files.write(store.record_path(new.name), store.record_text(self.record))
         self._files.keep()
@@ -260,7 +263,8 @@ class Change:
         try:
             if self._reloaded or self._launched:
                 kept = sockets.texts(old).items() if old and self._was_up else ()
-                added = [item[0] for item in sockets.texts(new).items() if item not in kept]
+                new_units = sockets.texts(new).items()
+                added = [unit for unit, text in new_units if (unit, text) not in kept]
                 systemd.stop(added if self._was_up else [*added, new.service])
         finally:
             self._files.undo()
@@ -303,9 +307,11 @@ def save_variables(
             files[quadlet.path(container.name)] = quadlet.text(container, variables)
             if is_unfinished(container, stored):
                 del files[quadlet.path(container.name)]
-            changed += (own := transaction.replace(before, files))
-            if own and (for_podman := quadlet.variable_paths(container.name)[0]) not in own:
-                paths.real(for_podman).touch()  # A removed file has no time to tell of the change.
+            own_changes = transaction.replace(before, files)
+            changed += own_changes
+            env_file, _ = quadlet.variable_paths(container.name)
+            if own_changes and env_file not in own_changes:
+                paths.real(env_file).touch()  # A removed file has no time to tell of the change.
     if any(paths.STATE not in path.parents for path in changed):
         systemd.reload()
 

@@ -12,6 +12,9 @@ A *place* is the directory to which a mounted path leads through symbolic links.
 container mounts the place that gear has last checked. For example, the user changes the link
 /srv/db from /mnt/a to /mnt/b. A reboot still mounts /mnt/a. `gear restart` compares both places,
 and moves to /mnt/b unless that would lose the data.
+
+A container's `shared_sources` are the writers that the user has allowed. A *server directory* is a
+mount that its image declares as a volume, or a database's usual data directory.
 """
 
 from __future__ import annotations
@@ -57,17 +60,17 @@ def admit(new: Container, flags: Collection[str], peers: Collection[str] = ()) -
     installed = {container.podman_name: container for container, *_ in store.records()}
     old = next((other for other in installed.values() if other.name == new.name), None)
     new = replace(new, shared_sources=old.shared_sources if old else ())
-    in_use = old.mounts if old and old.started else ()
+    mounts_in_use = old.mounts if old and old.started else ()
     related = {new.name, *peers, *deployments.peers_of(new.name)}
     allowed = set(new.shared_sources)
-    own = {name for name, other in installed.items() if other.name in related}
+    related_podman_names = {name for name, other in installed.items() if other.name in related}
     for mount, writer in _second_servers(new, with_stopped=True):
-        if writer.name in own:
+        if writer.name in related_podman_names:
             continue
         if other := installed.get(writer.name):
             # Among gear's containers, replicas may share anything but a server's own directory.
             is_accepted = f"{mount.source}:{new.podman_name}" in other.shared_sources
-            if is_accepted or mount in in_use or not new.is_server_directory(mount):
+            if is_accepted or mount in mounts_in_use or not new.is_server_directory(mount):
                 continue
         name = other.name if other else writer.name
         data_rules.enforce(_writer_facts(new, mount, writer, name), flags)
@@ -211,15 +214,14 @@ def _second_servers(container: Container, *, with_stopped: bool) -> Iterator[tup
         is_allowed |= any(
             f"{mount.source}:image {name}" in container.shared_sources for name in theirs
         )
-        if (
-            ours & theirs
-            and is_same_data
-            and not (is_allowed or writer.name.startswith(_TEMPORARY))
-        ):
+        is_same_server = bool(ours & theirs)
+        is_one_off = writer.name.startswith(_TEMPORARY)
+        if is_same_server and is_same_data and not (is_allowed or is_one_off):
             yield mount, writer
 
 
 def _places(container: Container, mounts: Collection[Volume]) -> Mapping[str, Volume]:
+    """Return mounts by the directory of the host that has their files, if there is one."""
     return {
         str(path): mount
         for mount in mounts

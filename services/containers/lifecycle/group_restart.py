@@ -43,6 +43,7 @@ def _only_needs_restart(container: Container) -> bool:
     is_running = container.started and network.process_of(container.name)
     variables = store.find_variables(container.environment_id) or {}
     is_outdated = storage.relinked(container) or is_unfinished(container, variables)
+    # One that an older gear has installed lacks a stable host name and address.
     is_plain = container.has_identity and not container.socket_activated
     return bool(
         is_running and is_plain and not (is_outdated or storage.missing_directories(container))

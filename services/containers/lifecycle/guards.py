@@ -1,4 +1,8 @@
-"""Refuse settings that this host cannot obey, and warn of changes that may surprise."""
+"""Refuse settings that this host cannot obey, and warn of changes that may surprise.
+
+A container's `Record` has its current and its previous settings. `existing` names the volumes that
+the host has, and a function that yields sentences yields warnings.
+"""
 
 from __future__ import annotations
 
@@ -26,16 +30,18 @@ def removed_volumes(record: Record, new: Container, existing: Collection[str]) -
 def check_given_name(
     container: Container, others: Sequence[Container], peers: Collection[str]
 ) -> None:
-    """Raise Conflict if another container has the name, which podman would then replace."""
+    """Raise Conflict if another container has the name, which podman would then replace.
+
+    The *given name* is Compose's `container_name`. It may be taken over from one of the `peers`.
+    """
     if not (name := container.given_name):
         return
     owner = next((other.name for other in others if other.podman_name == name), "")
     if owner and owner not in peers:
         raise Conflict(f"the container_name {name} is taken by {owner}", "choose another")
     template = '--format={{.Name}} {{index .Config.Labels "PODMAN_SYSTEMD_UNIT"}}'
-    found, _, unit = podman.run("container", "inspect", template, name, check=False).text.partition(
-        " "
-    )
+    shown = podman.run("container", "inspect", template, name, check=False).text
+    found, _, unit = shown.partition(" ")
     if found == name and not owner and unit.strip() != container.service:
         hint = "remove it; if it is Compose's, end the project with `docker compose down`"
         raise Conflict(f"podman has another container with the container_name {name}", hint)
@@ -85,7 +91,7 @@ def dropped_volumes(old: Container, new: Container, existing: Collection[str]) -
                 f"{new.name} no longer mounts {mount.source}, which keeps the data of {mount.path};"
                 f" to use it again, add the volume {mount.source}:{mount.path}"
             )
-        elif not any(other_mount[:2] == mount[:2] for other_mount in new.mounts):
+        elif (mount.path, mount.source) not in {(kept.path, kept.source) for kept in new.mounts}:
             yield f"{new.name} now has {mount.source} at {paths[mount.source]}, not {mount.path}"
 
 
@@ -104,17 +110,19 @@ def surprises(before: Record | None, new: Container, image: local_images.Image) 
                 f"the image exposes port {port.external}, but not {port.internal}; ports are"
                 f" written INTERNAL:EXTERNAL, so you may mean {port.external}:{port.internal}"
             )
-    closed = [
+    internal_networks = [
         joined_network
         for joined_network in new.settings.networks
         if network.is_internal(joined_network.name) or joined_network.internal
     ]
-    for name in (joined_network.name for joined_network in closed if not joined_network.internal):
+    for name in (
+        joined_network.name for joined_network in internal_networks if not joined_network.internal
+    ):
         yield (
             f"the network {name} was created as internal, so it leads nowhere else; to change that,"
             f" stop its containers and run `sudo podman network rm {name}`"
         )
-    if new.ports and closed and len(closed) == len(new.settings.networks):
+    if new.ports and internal_networks and len(internal_networks) == len(new.settings.networks):
         yield f"{new.name} has only internal networks, so its published ports do not work"
     is_new_image = before and before.container.image_id != new.image_id
     if is_new_image and read(paths.rejected_image(new.name)) == new.image_id:

@@ -26,7 +26,10 @@ POD = "gear-holds"
 
 @contextmanager
 def maintained(progress: Progress, *, creates_volumes: bool = False) -> Iterator[None]:
-    """Bring the pins and holds up to date after a block that changes records."""
+    """Bring the pins and holds up to date after a block that changes records.
+
+    `creates_volumes` says that podman may create a volume in the block, which then needs its hold.
+    """
     images, before = needed_images(), _wanted()
     try:
         yield
@@ -60,6 +63,7 @@ def _update(without: Collection[str]) -> None:
     # podman would create a missing volume, and so hide that its data is gone.
     existing = set(inventory.all_volumes()).difference(without)
     holds = {(image, tuple(sorted(volumes & existing))) for image, volumes in _wanted().items()}
+    # A hold is named after its image and volumes, so the name shows whether it is current.
     wanted = {
         f"{POD}-{sha256(repr(hold).encode()).hexdigest()[:12]}": hold for hold in sorted(holds)
     }

@@ -86,7 +86,7 @@ def prepared(
     """
     name = name or f"gear-run-{container.name}-{os.urandom(4).hex()}"
     copy = container.anonymous()
-    hidden = secrets.of(replace(copy, name=name), variables)
+    podman_secrets = secrets.of(replace(copy, name=name), variables)
     if provide("slices"):
         systemd.reload()
     if copy.attachments and network_support.provide():
@@ -99,11 +99,11 @@ def prepared(
     paths.make_directory(paths.LOCK.parent)
     with ExitStack() as stack:
         stack.enter_context(locks.held(file := _variable_file(name), create=0o600))
-        stack.callback(_remove, name, [secret.name for secret in hidden])
+        stack.callback(_remove, name, [secret.name for secret in podman_secrets])
         file.write_bytes(syntax.podman_variables(variables).encode())
-        if hidden:
-            podman.run("secret", "rm", *(secret.name for secret in hidden), check=False)
-        for secret in hidden:
+        if podman_secrets:
+            podman.run("secret", "rm", *(secret.name for secret in podman_secrets), check=False)
+        for secret in podman_secrets:
             argv = ["podman", "secret", "create", secret.name, "-"]
             proc.run(argv, base=podman.system_environment(), stdin=secret.data)
         yield [
@@ -114,7 +114,7 @@ def prepared(
             *options.storage(copy),
             *podman_arguments(copy.links),
             *options.process(copy),
-            *(secret.option for secret in hidden),
+            *(secret.option for secret in podman_secrets),
             f"sha256:{copy.image_id}",
             *command,
         ]

@@ -140,22 +140,22 @@ def update(name: str, progress: Progress, *, scheduled: bool = False) -> Result:
     if re.search(r"@|^localhost/|^(sha256:)?[0-9a-f]{12,64}$", container.image):
         raise Invalid(f"{name} runs {container.image}, which is not a tag in a registry")
     if scheduled and not container.started:
-        return Result(container, False, False)
+        return Result(container, changed=False, started=False)
     if local_images.is_built(container.image):
         raise Invalid(f"{name} runs {container.image}, which was built here", "install it again")
     image = local_images.obtain_image(container.image, progress, pull=True)
     with _changing(progress):
-        before, rejected = store.get(name), paths.rejected_image(name)
+        before, rejected_file = store.get(name), paths.rejected_image(name)
         if before.container.image != container.image:
             raise Conflict(f"another command has just changed {name}", "run this one again")
-        avoided = (read(rejected), before.previous and before.previous.image_id)
-        if image.id == before.container.image_id or (scheduled and image.id in avoided):
-            return Result(before.container, False, False)
+        failed_or_left = (read(rejected_file), before.previous and before.previous.image_id)
+        if image.id == before.container.image_id or (scheduled and image.id in failed_or_left):
+            return Result(before.container, changed=False, started=False)
         wanted = data.follow_links(before.container, before.container, progress)
         try:
             return _install(before, InstallRequest(wanted), image, None, progress)
         except (health.Unhealthy, one_off.Failed):
-            paths.real(rejected).write_text(image.id)
+            paths.real(rejected_file).write_text(image.id)
             raise
 
 
@@ -172,7 +172,9 @@ def replace_image(name: str, image: str, progress: Progress, *, watch: bool = Fa
 def roll_back(name: str, progress: Progress) -> Result:
     """Exchange a container with its previous version. Its links stay."""
     with _changing(progress):
-        current, previous, variables, _ = before = store.get(name)
+        before = store.get(name)
+        # The variables are those of the previous version, or None if they have not changed.
+        current, previous, variables, _ = before
         if not previous:
             raise Conflict(f"{name} has no previous version")
         if not (image := local_images.find_image(previous.image_id)):
@@ -186,6 +188,7 @@ def roll_back(name: str, progress: Progress) -> Result:
             for container, *_ in store.records()
             if container.environment_id == identifier
         }
+        # Others share the environment, so the variables that were added since then stay.
         if variables is not None and users - {name}:
             variables = {**(store.find_variables(identifier) or {}), **variables}
         request = InstallRequest(wanted, skip_release=True)
@@ -228,14 +231,16 @@ def start(
         variables = store.find_variables(new.environment_id) or {}
         # Containers may be started before those that they need, so their health is not awaited.
         # Only connections that were diverted must wait for it.
-        check = restart and new.socket_activated
+        check_health = restart and new.socket_activated
         record = _with_volumes(before._replace(container=new), before.used_volumes)
         # A unit that waits for its next try counts as up, so only a restart starts it now.
         is_down = not (is_running or new.socket_activated)
         restart = data.prepare(new) or restart or is_down
-        change = Change(old, record, variables, progress, restart=restart, check_health=check)
+        change = Change(
+            old, record, variables, progress, restart=restart, check_health=check_health
+        )
         started = change.apply()
-        return Result(new, started or old != new, started)
+        return Result(new, changed=started or old != new, started=started)
 
 
 def stop(name: str, progress: Progress, *, wait: bool = True) -> Container:
@@ -374,10 +379,13 @@ def _install(
     for warning in warnings:
         progress(f"warning: {warning}")
     # New addresses alone are no new version.
-    same = old and definition(replace(old, attachments=new.attachments)) == definition(new)
-    differs = not same or variables != stored
+    is_same_definition = old and definition(
+        replace(old, attachments=new.attachments)
+    ) == definition(new)
+    is_new_version = not is_same_definition or variables != stored
+    # A new version makes the old one the record's previous version, with its variables.
     record = before._replace(container=new) if before else Record(new)
-    if old and differs:
+    if old and is_new_version:
         overwrites = old.environment_id == new.environment_id and variables != stored
         record = Record(new, old, stored if overwrites else None)
     if request.history is not None:
@@ -392,7 +400,7 @@ def _install(
             progress,
             restart=data.prepare(new),
             watch=watch,
-            release=differs and bool(new.settings.release) and not request.skip_release,
+            release=is_new_version and bool(new.settings.release) and not request.skip_release,
             no_wait=request.no_wait,
             # podman creates a volume at the start, and only then can it get its hold.
             in_background=request.no_wait and new.named_volumes.issubset(existing),
@@ -401,7 +409,7 @@ def _install(
     inventory.remove_leftovers([canary_name(name)])
     if request.history and record.previous and local_images.find_image(record.previous.image_id):
         local_images.pin(record.previous.image_id)
-    return Result(new, started or record != before, started)
+    return Result(new, changed=started or record != before, started=started)
 
 
 def _admitted(
@@ -412,13 +420,14 @@ def _admitted(
 ) -> Container:
     """Return the complete container. Raises Conflict if it may not start on its data."""
     new = _completed(request.container, image, before.container if before else None, others)
-    is_undone = before and request.history is not None
-    if before and is_undone and before.container.settings.networks != new.settings.networks:
+    # A request has a `history` only when a failed deployment restores this container.
+    is_undo = before and request.history is not None
+    if before and is_undo and before.container.settings.networks != new.settings.networks:
         # Peers that the failed deployment has not reached still use the earlier addresses.
         new = addressing.attached(new, before.previous or before.container, others)
     data.require_disks(new, request.overrides)
-    releases = bool(new.settings.release) and not request.skip_release
-    if new.started or releases or request.overrides:
+    runs_release_step = bool(new.settings.release) and not request.skip_release
+    if new.started or runs_release_step or request.overrides:
         return data.admit(new, request.overrides)
     return new
 
@@ -462,6 +471,7 @@ def _others(name: str) -> list[Container]:
 def _with_volumes(record: Record, used: Collection[str]) -> Record:
     """Return a record that remembers which volumes of its two versions have been used."""
     mounted = record.container.named_volumes | (record.previous or record.container).named_volumes
+    # The record stores only those that do not follow from its other fields.
     implied = record._replace(volumes=frozenset()).used_volumes
     return record._replace(volumes=frozenset(mounted.intersection(used) - implied))
 

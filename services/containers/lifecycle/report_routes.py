@@ -48,6 +48,7 @@ def log(request: Request) -> Response:
     for name in request.params["id"].split(","):
         found = [] if store.find(name) else deployments.containers_named(name)
         members += found or [store.get(name).container.name]
+    # journalctl reads `+` as "or". Each container adds its release step and its own output.
     matches = []
     for member in members:
         matches += ["+", f"CONTAINER_NAME={release_name(member)}"]

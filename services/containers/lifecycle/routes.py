@@ -55,7 +55,10 @@ def restart_together(request: Request) -> Response:
     """Restart running containers at once, and return the result of each that runs again."""
     names = known_fields(request.json(), "the request", Containers=list).get("Containers", ())
     restarted = group_restart.restart(list(map(str, names)), request.progress) if names else []
-    results = (_changed(Result(container, True, True), "is restarted") for container in restarted)
+    results = (
+        _changed(Result(container, changed=True, started=True), "is restarted")
+        for container in restarted
+    )
     return Response({result.data["Id"]: [result.data, result.text] for result in results})
 
 
@@ -135,4 +138,6 @@ def _changed(result: Result, state: str) -> Response:
         "Changed": result.changed,
     }
     text = f"Container {container.name} {state}{f', with ports {ports}' if ports else ''}\n"
-    return Response(document, text, True, {"X-Portmapping": ports} if ports else {})
+    return Response(
+        document, text, prefer_text=True, headers={"X-Portmapping": ports} if ports else {}
+    )

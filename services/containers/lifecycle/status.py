@@ -30,11 +30,13 @@ from services.containers.units import quadlet, sockets
 from services.lib.machine import podman
 from services.lib.text.controls import drop_unprintable
 
+# Files whose loss at a restart is not worth a warning.
 _DISPOSABLE = re.compile(
     r"^/(dev|proc|run|sys|tmp|var/(cache|log|run|tmp)|etc(/(hostname|hosts|mtab|resolv.conf))?$)(/|$)"
     r"|/(__pycache__|\.cache)(/|$)|\.(pid|sock)$"
 )
 _MAX_NAMED = 5
+"""The most unsaved files that the text names."""
 
 
 def summaries(*, include_inactive: bool) -> list[dict[str, Any]]:
@@ -79,7 +81,7 @@ def describe(record: Record) -> dict[str, Any]:
 def report(name: str, *, probe: bool) -> tuple[dict[str, Any], str]:
     """Return a container's status as JSON and as text. `probe` also tests its health and links."""
     record = store.get(name)
-    warnings = [*admission.warnings(), *_warnings(record.container, probe)]
+    warnings = [*admission.warnings(), *_warnings(record.container, probe=probe)]
     container = as_it_runs(record.container)
     record = record._replace(container=container)
     states = systemd.states([container.service, *sockets.socket_names(container)])
@@ -100,7 +102,7 @@ def report(name: str, *, probe: bool) -> tuple[dict[str, Any], str]:
     return document, _text(record, document, link_lines)
 
 
-def _warnings(container: Container, probe: bool) -> Iterator[str]:
+def _warnings(container: Container, *, probe: bool) -> Iterator[str]:
     name = container.name
     try:
         if is_unfinished(container, store.find_variables(container.environment_id) or {}):

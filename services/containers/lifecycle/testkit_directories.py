@@ -44,9 +44,11 @@ class DirectoryHistory(HostHistory):
     def __init__(self, host: Any, seed: int, counts: Counter[str]) -> None:
         super().__init__(host, seed, counts)
         self.texts = {"db": "row", "web": "page"}
+        """What each service's file must contain when it starts."""
         self.places: dict[str, Path] = {}
         """The directory with which each service has last started."""
         self.is_intact = True
+        """Whether both links lead to the current data, and both disks are mounted."""
         self.copies: set[Path] = set()
         """The owner's copies, which may be older than their originals."""
         for service, text in self.texts.items():
@@ -65,6 +67,7 @@ class DirectoryHistory(HostHistory):
             self._reboot()
         elif operation == "repair":
             self._repair()
+        # A disk that is not mounted is a directory that has been renamed to NAME.disk.
         elif place.with_suffix(".disk").exists():
             return
         elif operation == "replace":
@@ -128,6 +131,7 @@ class DirectoryHistory(HostHistory):
             self._check("back", was_running <= self.host.running.keys(), "a service is not back")
 
     def _before_start(self, unit: str) -> None:
+        """Check that a service starts with its data, and let the database add a row."""
         self._run_check(unit)
         service = unit.split("-")[2]
         (source,) = re.findall("PodmanArgs=--volume=/(.*):/data", self.host.loaded[unit])

@@ -92,6 +92,7 @@ class HostHistory:
         self.contested: set[str] = set()
         """The projects to whose data the other tool's container writes."""
         self.allowed: set[str] = set()
+        """Those of them for which the owner has passed `--allow-shared`."""
         self.has_file_server = self.has_crashed = False
         self.foreign_address = ""
         for project in _FIXED:
@@ -209,6 +210,7 @@ class HostHistory:
         self._check("back", expected <= self.host.running.keys(), "a service is not back")
 
     def _run_check(self, unit: str) -> None:
+        """Run a unit's `gear check-data`, and fail as systemd would if that refuses the start."""
         for line in re.findall("(?m)^ExecStartPre=.* (check-data .*)", self.host.loaded[unit]):
             if self._gear(*shlex.split(line)) == 3:
                 self.counts["held back"] += 1
@@ -222,6 +224,7 @@ class HostHistory:
             self._check("one writer", is_alone, f"{unit} starts beside another writer")
 
     def _identities(self) -> dict[str, tuple[str, str]]:
+        """Return the host name and the address of each unit."""
         return {
             unit: (re.findall("--hostname=(.*)", text)[0], re.findall(r"ip=([\d.]+)", text)[0])
             for unit, text in self.host.loaded.items()

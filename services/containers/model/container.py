@@ -49,7 +49,8 @@ class Port(NamedTuple):
 
     def collides(self, other: Port) -> bool:
         """Return whether two ports need the same socket of a host."""
-        if not self.external == other.external != 0 or self.protocol != other.protocol:
+        is_same_number = self.external != 0 and self.external == other.external
+        if not is_same_number or self.protocol != other.protocol:
             return False
         addresses = {self.address, other.address}
         is_wildcard = "" in addresses or (
@@ -75,8 +76,8 @@ class Volume(NamedTuple):
 
     def shares_writes(self, other: Volume) -> bool:
         """Return whether two mounts on one host can write to the same files."""
-        one, two = sorted((f"{self.source}/", f"{other.source}/"), key=len)
-        return not (self.read_only or other.read_only) and two.startswith(one)
+        shorter, longer = sorted((f"{self.source}/", f"{other.source}/"), key=len)
+        return not (self.read_only or other.read_only) and longer.startswith(shorter)
 
 
 class Health(NamedTuple):

@@ -91,15 +91,16 @@ class Facts:
 
 def judge(facts: Facts) -> tuple[Verdict, str]:
     """Return the verdict, and the sentence that explains it."""
-    name, place, new, old = facts.container, facts.place, facts.contents, facts.earlier_contents
+    name, place = facts.container, facts.place
+    new, old = facts.contents, facts.earlier_contents
     if new and new.is_unmounted:
         reason = f"{name} would start without its data: the disk of {place} is not mounted"
         return Verdict.UNMOUNTED, reason
     if facts.second_server:
         return Verdict.SECOND_SERVER, f"cannot start {name}: {facts.second_server} to {place}"
-    if not facts.earlier_place or (old and not old.files and not old.is_unmounted):
-        return Verdict.FINE, ""
-    if old and new and old.identity == new.identity != "":
+    is_old_empty = old and not old.files and not old.is_unmounted
+    is_same_storage = old and new and old.identity and old.identity == new.identity
+    if not facts.earlier_place or is_old_empty or is_same_storage:
         return Verdict.FINE, ""
     has_data = f"{name} has its data in {facts.earlier_place}"
     if old and old.is_unmounted:

@@ -153,6 +153,8 @@ def load(
         wanted = [entry for entry in wanted if entry.path not in data.shared]
         if not wanted or (data.shared and not data.entries):
             raise _all_shared(target)
+        # In each pair, `old` is the entry in the backup, and `new` the target's that gets its
+        # files.
         pairs = _matched(wanted, data.entries, target, say)
         _require_outside(file, target.host, [new for _, new in pairs])
         say(f"Checking {file}")
@@ -190,6 +192,7 @@ def load(
                         say(f"warning: {', '.join(sent)} may already have the backup's files")
                     if sent and not is_atomic:
                         say("warning: nothing is started; restore again, and then use `gear start`")
+                        # `_stopped` starts only the containers that are still in this list.
                         names.clear()
                     raise
     return Outcome([new for _, new in pairs], names)
@@ -207,6 +210,7 @@ def _data(
         return found["Mounts"]
 
     try:
+        # In a project, each path gets its container as a prefix, as in `db-1:/data`.
         by_prefix = {"": mounts_of(target.name)}
     except (NotFound, Invalid):
         names = sorted(member.name for member in projects.members(client, target))
@@ -388,6 +392,7 @@ def _users(
                 for entry in entries
             ):
                 dependencies[row["Id"]] = len(found.get("After", ()))
+    # `After` includes indirect dependencies, so a client has more of them than its server.
     return sorted(dependencies, key=lambda name: -dependencies[name])
 
 

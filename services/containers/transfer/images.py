@@ -93,6 +93,7 @@ def send(request: Request) -> Response:
 
 
 def receive(request: Request) -> Response:
+    """Load an uploaded image, if it has the announced ID and the signature policy allows it."""
     image_id, name = request.query.get("id", ""), request.query.get("name", "")
     if not _ID.fullmatch(image_id):
         raise Invalid("the query parameter id must be the image's full ID")

@@ -73,7 +73,7 @@ def receive(request: Request) -> Response:
         for key, value in request.query.items()
         if key.startswith("label.")
     ]
-    _replaceable(name, replace)
+    _replaceable(name, replace=replace)
     with _staging_directory() as staging:
         # SELinux gives a directory of this name the label of a volume.
         incoming = staging / "_data"
@@ -84,7 +84,7 @@ def receive(request: Request) -> Response:
         # container on the old directory, as a client does that was interrupted.
         paths.make_directory(paths.LOCK.parent)
         with locks.held(paths.real(paths.LOCK), create=0o600):
-            directory = _replaceable(name, replace)
+            directory = _replaceable(name, replace=replace)
             if directory is None:
                 podman.run("volume", "create", *labels, name)
                 directory = _directory(inspect("volume", name))
@@ -190,7 +190,7 @@ def _require_unused(name: str, hint: str) -> None:
         raise Conflict(f"the volume {name} is in use by {', '.join(users.split())}", hint)
 
 
-def _replaceable(name: str, replace: bool) -> Path | None:
+def _replaceable(name: str, *, replace: bool) -> Path | None:
     """Return the directory of the volume if it exists. Raises Conflict if it must be kept."""
     try:
         directory = _directory(inspect("volume", name))

@@ -2,6 +2,9 @@
 
 podman's option `isolate` is not used. It admits containers of the default network and hosts that
 route to the subnet, and it blocks published ports between two networks that have it.
+
+An `Attachment` is a container's stable place in a network: the bridge, subnets and addresses. A
+container that an older gear has installed has none.
 """
 
 from __future__ import annotations

@@ -51,12 +51,12 @@ def image_in(unit: str) -> tuple[str, str]:
 
 def text(container: Container, variables: Variables | None = None, *more_options: str) -> str:
     """Return the file. Of `variables`, it has only the names of those with line breaks."""
-    process, hidden = container.settings, secrets.of(container, variables or {})
-    arguments = (*_options(container), *(secret.option for secret in hidden), *more_options)
+    process, podman_secrets = container.settings, secrets.of(container, variables or {})
+    arguments = (*_options(container), *(secret.option for secret in podman_secrets), *more_options)
     has_own_timeout = process.stop_timeout != DEFAULT_STOP_TIMEOUT_S
     host_paths = [mount.source for mount in container.placed_mounts if mount.is_host_path]
     at_boot = container.started and not container.socket_activated
-    starters = ["multi-user.target", *_network_owners(container)]
+    wanted_by = ["multi-user.target", *_network_owners(container)]
     sections = {
         "Unit": [
             f"Description=Container {container.name}",
@@ -114,9 +114,9 @@ def text(container: Container, variables: Variables | None = None, *more_options
             *_dns_port_settings(container),
             *_hairpin_settings(container),
             *_udp_settings(container),
-            *secrets.unit_settings(hidden),
+            *secrets.unit_settings(podman_secrets),
         ],
-        "Install": [f"WantedBy={unit}" for unit in starters] if at_boot else [],
+        "Install": [f"WantedBy={unit}" for unit in wanted_by] if at_boot else [],
     }
     return syntax.unit(container.name, sections)
 
@@ -175,6 +175,7 @@ def _data_check(container: Container) -> Iterator[str]:
     """
     if mounts := _guarded_mounts(container):
         words = (
+            # Only a refusal stops the start. A gear that fails or lacks the command does not.
             *("sh", "-c", f'"$@"; [ $? != {REFUSED_STATUS} ]', "sh"),
             *(*gear_command(), "check-data", container.name, container.image),
             *(

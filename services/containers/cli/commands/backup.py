@@ -101,6 +101,7 @@ def _report(
         found = client.request(
             target.host, "POST", "/deployments/verify", {"Affected": done.stopped}
         )
+        # The host has waited for them to become healthy, and returns what is left to warn of.
         for name, problems in found.data.items():
             for problem in problems:
                 _say(f"warning: {name}: {problem}")

@@ -1,4 +1,8 @@
-"""`gear check-data`, which the unit of a container with data runs before each start."""
+"""`gear check-data`, which the unit of a container with data runs before each start.
+
+The unit passes the container's mounts as arguments, because its settings are saved only after its
+first start. A *second server* is another copy of the same program that writes to the same data.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The commands for installed containers and for environments."""
+"""The commands for installed containers and for environments.
+
+A `Locator` is a name on a host, written `[HOST/]NAME`. A command goes on after one host's error:
+each `Outcome` has a response or an error, and the errors are printed at the end. An *environment*
+is a named set of variables that containers can share.
+"""
 
 from __future__ import annotations
 
@@ -259,10 +264,8 @@ def set_env(args: Namespace, client: Client) -> int:
     names, variables = read_variables(args, args.words)
     if not names or not (variables or args.reset or args.env_file):
         raise UsageError("an environment and a variable are required", "write ID NAME=VALUE")
-    method, body = (
-        "PUT" if args.reset else "PATCH",
-        {"Variables": documents.variables_to_json(variables)},
-    )
+    method = "PUT" if args.reset else "PATCH"
+    body = {"Variables": documents.variables_to_json(variables)}
     return report_errors(_on_environments(names, client, method, body))
 
 
@@ -350,6 +353,12 @@ def _each(
     query: Mapping[str, str] | None = None,
     targets: Sequence[Locator] | None = None,
 ) -> list[Outcome[Locator, Response]]:
+    """Send a request to `/container/NAME` + `suffix` for each target, by default those in `args`.
+
+    If a host has no container of a name, that may be a Compose project or a service. Its containers
+    then get the request instead.
+    """
+
     def send(target: Locator) -> Response:
         path = f"/container/{target.name}{suffix}"
         return client.request(target.host, method, path, body, query=query)
@@ -362,10 +371,16 @@ def _each(
     for outcome in client.each(targets, send):
         is_unknown = isinstance(outcome.error, NotFound)
         members = _project_members(client, outcome.item, suffix) if is_unknown else []
-        is_plain_restart = suffix == "/restart" and "1" not in (query or {}).values()
-        done = _restart_together(client, members) if is_plain_restart and len(members) > 1 else []
-        rest = [member for member in members if member not in (result.item for result in done)]
-        outcomes += [*done, *client.each(rest, send)] if members else [outcome]
+        if not members:
+            outcomes.append(outcome)
+            continue
+        has_overrides = "1" in (query or {}).values()
+        if suffix == "/restart" and not has_overrides and len(members) > 1:
+            restarted = _restart_together(client, members)
+            outcomes += restarted
+            done = {result.item for result in restarted}
+            members = [member for member in members if member not in done]
+        outcomes += client.each(members, send)
     return outcomes
 
 
@@ -421,6 +436,7 @@ def _on_hosts(
 
 
 def _gathered(outcomes: Sequence[Outcome[Host, Response]], key: str) -> list[dict[str, Any]]:
+    """Return the rows that all hosts have sent under a key, each with the name of its host."""
     return [
         _with_server(row, outcome.item)
         for outcome in outcomes

@@ -1,4 +1,8 @@
-"""`gear deploy`."""
+"""`gear deploy`.
+
+The flags and the file become a `DeployRequest`, which `on_hosts` or `on_fleet` carries out. Each
+host stores a *record* of the deployment, so a rollback and a removal need only its name.
+"""
 
 from __future__ import annotations
 
@@ -97,8 +101,8 @@ def deploy(args: Namespace, client: Client) -> int:
     """
     if args.source is None:
         args.source = _default_file()
-    order, file = _order(args, client)
-    _run(args, client, order, is_compose=file.is_compose)
+    request, file = _request(args, client)
+    _run(args, client, request, is_compose=file.is_compose)
     return 0
 
 
@@ -119,8 +123,16 @@ def change_project(
     description = (
         Description(name=stored.name) if remove else replace(stored.deployed, instances=())
     )
-    words = ["gear", "deploy", "--rollback", "--name", stored.name, stored.origin, *map(str, hosts)]
-    order = DeployRequest(
+    rollback_words = [
+        "gear",
+        "deploy",
+        "--rollback",
+        "--name",
+        stored.name,
+        stored.origin,
+        *map(str, hosts),
+    ]
+    request = DeployRequest(
         description,
         stored.name,
         hosts,
@@ -128,14 +140,15 @@ def change_project(
         remove_volumes=remove and args.volumes,
         pull=not remove,
         origin=stored.origin,
-        rollback_command=shlex.join(words),
+        rollback_command=shlex.join(rollback_words),
     )
     options = Namespace(json=False, fleet=False, source=stored.origin)
     with redirect_stdout(sys.stderr if getattr(args, "json", False) else sys.stdout):
-        _run(options, client, order, is_compose=True)
+        _run(options, client, request, is_compose=True)
 
 
-def _run(args: Namespace, client: Client, order: DeployRequest, *, is_compose: bool) -> None:
+def _run(args: Namespace, client: Client, request: DeployRequest, *, is_compose: bool) -> None:
+    """Carry out a request, write its result file, and print what has happened."""
     said = set()
 
     def say(line: str) -> None:
@@ -152,10 +165,10 @@ def _run(args: Namespace, client: Client, order: DeployRequest, *, is_compose: b
         # Imported lazily, because fleet's client is large.
         from services.containers.deploy import on_fleet
 
-        report = on_fleet.deploy(order, say)
+        report = on_fleet.deploy(request, say)
     else:
         with queries.remembering():
-            report = on_hosts.deploy(client, order, say)
+            report = on_hosts.deploy(client, request, say)
         for name, component in report.deployed.components.items():
             if component.fleet_options:
                 _warn(f"the field Fleet of {name} has no effect without --fleet")
@@ -163,11 +176,11 @@ def _run(args: Namespace, client: Client, order: DeployRequest, *, is_compose: b
         if f"warning: {warning}" not in said:
             _warn(warning)
     path = ""
-    if not order.dry_run:
+    if not request.dry_run:
         try:
             if is_compose:
                 path = project_results.update(report, args.source)
-            elif not order.remove:
+            elif not request.remove:
                 path = str(result.write(report.deployed, args.source))
         except OSError as error:
             _warn(f"cannot write the result file {error.filename}: {error.strerror}")
@@ -175,11 +188,12 @@ def _run(args: Namespace, client: Client, order: DeployRequest, *, is_compose: b
         document = file_format.to_json(report.deployed)
         output.print_json({**document, "Steps": report.steps, "ResultFile": path or None})
     else:
-        _print(order, report, "" if is_compose else path)
+        _print(request, report, "" if is_compose else path)
 
 
-def _order(args: Namespace, client: Client) -> tuple[DeployRequest, source.Source]:
-    if args.rollback + args.remove + bool(args.move or args.isolate) > 1:
+def _request(args: Namespace, client: Client) -> tuple[DeployRequest, source.Source]:
+    """Check the flags, and return the request with the file that it was read from."""
+    if sum((args.rollback, args.remove, bool(args.move or args.isolate))) > 1:
         raise UsageError("--rollback and --remove go neither together nor with --move or --isolate")
     if args.pull and (args.rollback or args.remove or args.fleet):
         raise UsageError("--pull goes with none of --rollback, --remove and --fleet")
@@ -188,8 +202,10 @@ def _order(args: Namespace, client: Client) -> tuple[DeployRequest, source.Sourc
         raise UsageError("with --fleet, fleet chooses the machines", hint)
     if args.volumes and (args.fleet or not args.remove):
         raise UsageError("--volumes goes only with --remove, and not with --fleet")
-    if (args.timeout is not None and args.timeout < 1) or "" in args.hosts:
-        raise UsageError("a host is empty" if "" in args.hosts else "--timeout must be at least 1")
+    if "" in args.hosts:
+        raise UsageError("a host is empty")
+    if args.timeout is not None and args.timeout < 1:
+        raise UsageError("--timeout must be at least 1")
     moves = _moves(args.move or ())
     hosts = list(map(parse_host, args.hosts))
     name = args.name and check_name(args.name, "deployment name")
@@ -197,12 +213,12 @@ def _order(args: Namespace, client: Client) -> tuple[DeployRequest, source.Sourc
     if file.written_name and _is_deployed(client, hosts, file.written_name):
         # An earlier release did not normalize the name, so the project's volumes have this one.
         file = _read(args, file.written_name)
-    words = ["gear", "deploy", "--rollback", shown_location(args.source), *args.hosts]
+    rollback_words = ["gear", "deploy", "--rollback", shown_location(args.source), *args.hosts]
     if args.fleet:
-        words.append("--fleet")
+        rollback_words.append("--fleet")
     if file.description.name:
-        words += ["--name", file.description.name]
-    order = DeployRequest(
+        rollback_words += ["--name", file.description.name]
+    request = DeployRequest(
         file.description,
         source.default_name(args.source),
         hosts,
@@ -224,9 +240,9 @@ def _order(args: Namespace, client: Client) -> tuple[DeployRequest, source.Sourc
             use_outdated=args.use_outdated,
         ),
         warnings=file.warnings,
-        rollback_command=shlex.join(words),
+        rollback_command=shlex.join(rollback_words),
     )
-    return order, file
+    return request, file
 
 
 def _is_deployed(client: Client, hosts: Sequence[Host], name: str) -> bool:
@@ -252,7 +268,7 @@ def _read(args: Namespace, name: str) -> source.Source:
             raise Invalid(error.message, "to go on without the file, pass --name") from None
         warnings = [f"going on without the file: {error.message}"]
         return source.Source(
-            Description(name=name), "", warnings, source.has_compose_name(args.source)
+            Description(name=name), "", warnings, is_compose=source.has_compose_name(args.source)
         )
     return file._replace(warnings=()) if uses_record else file
 
@@ -273,11 +289,11 @@ def _warn(text: str) -> None:
     print(f"warning: {text}", file=sys.stderr)
 
 
-def _print(order: DeployRequest, report: Report, path: str) -> None:
+def _print(request: DeployRequest, report: Report, path: str) -> None:
     changes = [step for step in report.steps if step["Action"] != plan.Action.KEEP.value]
-    for step in changes if order.dry_run else ():
+    for step in changes if request.dry_run else ():
         print(f"==> would {plan.describe(step)}")
-    if not (changes or order.remove_volumes):
+    if not (changes or request.remove_volumes):
         print("==> Nothing to change")
     rows = [
         (
@@ -294,6 +310,6 @@ def _print(order: DeployRequest, report: Report, path: str) -> None:
     ]
     if rows:
         print(format_table([("INSTANCE", "HOST", "PORTS", "LINKED AS"), *rows]))
-    if not order.dry_run:
+    if not request.dry_run:
         name = report.deployed.name
-        print(f"==> Removed {name}" if order.remove else f"==> Deployed as {path or name}")
+        print(f"==> Removed {name}" if request.remove else f"==> Deployed as {path or name}")

@@ -128,7 +128,10 @@ def _streams(args: Namespace) -> list[str]:
 
 
 def _elsewhere(verb: str, args: Namespace, target: Locator, command: Sequence[str]) -> list[str]:
-    """Return the command that repeats this one as root on the host, unless this is that one."""
+    """Return the command line that runs this command as root on the container's host.
+
+    It is empty if this process is root on that host already.
+    """
     host = target.host
     words = [
         verb,
@@ -150,6 +153,7 @@ def _elsewhere(verb: str, args: Namespace, target: Locator, command: Sequence[st
 
 
 def _wait(argv: Sequence[str], environment: Mapping[str, str] | None = None) -> int:
+    """Run a program on this terminal, and return its exit status as a shell would."""
     try:
         process = subprocess.Popen(argv, env=environment)
     except FileNotFoundError:

@@ -44,15 +44,15 @@ _FLAGS = dict.fromkeys(("true", "yes", "y", "on"), True) | dict.fromkeys(
 )
 
 
-class Misplaced(Invalid):
+class LocatedError(Invalid):
     """An error whose message has its line already."""
 
 
-class TooLarge(Misplaced):
+class TooLarge(LocatedError):
     """A limit is reached, so the rest of the file is not read."""
 
 
-class Obstacles(Misplaced):
+class ProjectErrors(LocatedError):
     """All errors of a project's files."""
 
     def __init__(self, errors: Sequence[Invalid]) -> None:
@@ -97,7 +97,7 @@ class Document:
     def check(self) -> None:
         """Raise the errors that have been noted."""
         if self.errors:
-            raise Obstacles(list(self.errors.values()))
+            raise ProjectErrors(list(self.errors.values()))
 
     def parse(self, text: str, file: ComposeFile) -> list[Value]:
         """Return a file's YAML documents, which Compose merges. An empty file has a null value."""
@@ -149,6 +149,7 @@ def _odd_space(text: str) -> str:
 
 
 def _without_service(message: str) -> str:
+    """Return a message without its service's name, so that a shared line is reported once."""
     return re.sub(r"(:[0-9]+: )services\.[^.: ]+\.", r"\1", message, count=1)
 
 
@@ -184,11 +185,11 @@ class Value:
     def is_list(self) -> bool:
         return isinstance(self.node, yaml.SequenceNode)
 
-    def error(self, problem: str, hint: str = "") -> Misplaced:
+    def error(self, problem: str, hint: str = "") -> LocatedError:
         text = self.node.value if self.is_plain else ""
         if odd := _odd_space(self.path + text):
-            return Misplaced(self._placed(f"{problem}, and it has {odd}"), _SPACE_HINT)
-        return Misplaced(self._placed(problem), hint)
+            return LocatedError(self._placed(f"{problem}, and it has {odd}"), _SPACE_HINT)
+        return LocatedError(self._placed(problem), hint)
 
     def warn(self, problem: str) -> None:
         self.document.warn(self._placed(problem))
@@ -198,7 +199,7 @@ class Value:
         """Give the block's errors this value's place."""
         try:
             yield
-        except Misplaced:
+        except LocatedError:
             raise
         except Invalid as error:
             raise self.error(error.message, error.advice) from None
@@ -224,6 +225,7 @@ class Value:
         return [name for text in texts for name in names_in(text) if self.file.variables.get(name)]
 
     def text(self) -> str:
+        """Return a single value, with its variables replaced."""
         if not isinstance(self.node, yaml.ScalarNode):
             raise self.error("it must be a single value")
 
@@ -286,6 +288,7 @@ class Value:
             return {}
         if not self.is_mapping or depth > _MAX_MERGES:
             raise self.error("it must be a mapping of keys to values")
+        # A mapping's own keys win over merged ones, and an earlier merge over a later one.
         own: dict[str, Value] = {}
         merged: dict[str, Value] = {}
         for key, node in self.node.value:

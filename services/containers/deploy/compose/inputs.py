@@ -40,6 +40,7 @@ def load(
 def _variable_files(
     main: str, files: LocalFiles, environment: Mapping[str, str], named: Sequence[str]
 ) -> list[Path]:
+    """Return the files with the project's variables: the named ones, or else its `.env`."""
     if names := named or list(filter(None, environment.get("COMPOSE_ENV_FILES", "").split(","))):
         return list(map(Path, names))
     if environment.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in ("1", "true"):
@@ -53,7 +54,7 @@ def _variable_files(
 
 
 def _is_selected_here(main: Path, environment: Mapping[str, str]) -> bool:
-    """Return whether the working directory has a `.env`, with which Compose would read a file."""
+    """Return whether the working directory's `.env` makes `main` the first of `COMPOSE_FILE`."""
     with suppress(Invalid, OSError):  # It may belong to something else.
         if Path(".env").is_file():
             found = ProjectLoader(Document({})).read_variables([Path(".env")], environment)
@@ -62,6 +63,7 @@ def _is_selected_here(main: Path, environment: Mapping[str, str]) -> bool:
 
 
 def _listed(variables: Mapping[str, str]) -> list[str]:
+    """Return the files in `COMPOSE_FILE`."""
     separator = variables.get("COMPOSE_PATH_SEPARATOR") or ":"
     return list(filter(None, variables.get("COMPOSE_FILE", "").split(separator)))
 

@@ -92,11 +92,12 @@ def _normalized(name: str) -> str:
 
 
 def _description(
-    place: Value,
+    section: Value,
     services: Mapping[str, Value],
     active: Mapping[str, Mapping[str, Value]],
     project: service.Project,
 ) -> Description:
+    """Return the deployment, after the checks that concern several services. Raises Invalid."""
     components = _components(services, active, project)
     description = Description(
         {
@@ -115,19 +116,16 @@ def _description(
         inactive=frozenset(services.keys() - active.keys()),
     )
     first_builds: dict[str, object] = {}
-    owners: dict[str, str] = {}
+    service_by_container_name: dict[str, str] = {}
     for name, component in components.items():
         given = component.template.given_name
-        if given and owners.setdefault(given, name) != name:
-            active[name]["container_name"].refuse(f"{owners[given]} has this name too")
-        if (
-            component.build
-            and first_builds.setdefault(component.template.image, component.build)
-            != component.build
-        ):
-            active[name]["build"].refuse(
-                f"another service builds {component.template.image} differently"
+        if given and service_by_container_name.setdefault(given, name) != name:
+            active[name]["container_name"].refuse(
+                f"{service_by_container_name[given]} has this name too"
             )
+        image, build = component.template.image, component.build
+        if build and first_builds.setdefault(image, build) != build:
+            active[name]["build"].refuse(f"another service builds {image} differently")
         if len(description.instance_id(name, component.count)) > MAX_LENGTH:
             services[name].refuse(
                 "the project's name is too long for this service", "pass a shorter one with --name"
@@ -136,9 +134,9 @@ def _description(
         if owner and (owner.is_job or not owner.count):
             active[name]["network_mode"].refuse(f"{owner.name} has no container that keeps running")
     if len(components) == len(active):
-        with place.collected():
+        with section.collected():
             file_format.checked(description)
-    place.document.check()
+    section.document.check()
     return description
 
 
@@ -164,17 +162,21 @@ def _components(
     active: Mapping[str, Mapping[str, Value]],
     project: service.Project,
 ) -> dict[str, Component]:
-    """Return the components of the services that can be read."""
+    """Return the components of the services that can be read.
+
+    The first pass collects what depends on other services: dependencies, images and joined
+    networks. A service whose completion another one waits for is a *job*, which runs only once.
+    """
     needs: dict[str, list[service.Dependency]] = {name: [] for name in active}
     images = dict.fromkeys(active, "unreadable")
-    derived: dict[str, dict[str, str]] = {name: {} for name in active}
+    derived_fields: dict[str, dict[str, str]] = {name: {} for name in active}
     built = {}  # A service without a build may name the image that another one builds.
     for name, fields in active.items():
         with services[name].collected():
             listed = list(service.dependencies(fields))
             if owner := service.network_owner(fields, active, project):
                 listed.append(service.Dependency(owner, fields["network_mode"]))
-                derived[name]["NetworkMode"] = service.network_mode_for(owner, project)
+                derived_fields[name]["NetworkMode"] = service.network_mode_for(owner, project)
             for need in listed:
                 if need.service in active:
                     needs[name].append(need)
@@ -197,7 +199,7 @@ def _components(
     for name, fields in active.items():
         with services[name].collected():
             if name not in jobs and service.may_be_job(fields, is_needed=name in needed):
-                derived[name]["Restart"] = "on-failure"
+                derived_fields[name]["Restart"] = "on-failure"
             component = service.component(
                 name,
                 services[name],
@@ -206,7 +208,7 @@ def _components(
                 Image=built.get(images[name], images[name]),
                 DependsOn=list(dict.fromkeys(need.service for need in needs[name])),
                 Once=name in jobs,
-                **derived[name],
+                **derived_fields[name],
             )
             restarts_with = tuple(need.service for need in needs[name] if need.restarts)
             components[name] = replace(component, restarts_with=restarts_with)
@@ -246,9 +248,8 @@ def _volume(project: str, key: str, value: Value) -> DeclaredVolume:
         raise value.error(f"{name!r} is not a valid name for a volume")
     given = fields["driver_opts"].fields(("type", "device", "o")) if "driver_opts" in fields else {}
     options = {option: value.text() for option, value in given.items()}
-    if set(options.get("o", "").split(",")) - {"rw"} == {"bind"} and (
-        path := options.get("device")
-    ):
+    is_bind_mount = set(options.get("o", "").split(",")) - {"rw"} == {"bind"}
+    if is_bind_mount and (path := options.get("device")):
         value.warn("gear mounts the directory itself, and does not fill it from the image")
         files = given["device"].file.neighbours
         return DeclaredVolume(path if path.startswith("/") else str(files.path(path)))
@@ -263,12 +264,12 @@ def _network(project: str, key: str, value: Value) -> dict[str, Any]:
     _check_driver(fields, "bridge")
     name, is_external = _name(project, key, fields)
     internal = "internal" in fields and fields["internal"].flag()
-    # A network cannot become internal, so that takes another one.
-    is_own = internal and not is_external and "name" not in fields
+    # podman cannot make an existing network internal, so an internal one has another name.
+    gets_suffix = internal and not is_external and "name" not in fields
     network = {
-        "Name": f"{name}_internal" if is_own else name,
+        "Name": f"{name}_internal" if gets_suffix else name,
         "Internal": internal,
         **networking.addressing(fields),
     }
-    settings.from_json({"Networks": [network]})
+    settings.from_json({"Networks": [network]})  # This validates it.
     return network

@@ -3,6 +3,9 @@
 `include` adds the services, volumes, networks, secrets and configs of another file. The included
 file has its own `.env`, and its paths are relative to its own directory. `extends` merges a service
 into another one, which the code calls its *base*. In both cases, the referring file's own keys win.
+
+A `Value` is a part of the YAML with its file and line. An error in a `collected` block is noted,
+and reading goes on.
 """
 
 from __future__ import annotations
@@ -73,6 +76,7 @@ class ProjectLoader:
         return merge.with_entries(root, top)
 
     def _included(self, item: Value, includers: Sequence[str]) -> Value:
+        """Read one entry of `include`. `includers` are the files that have led to it."""
         keys = ("path", "project_directory", "env_file")
         fields = item.fields(keys) if item.is_mapping else {"path": item}
         paths = {key: list(map(_local_path, value.items())) for key, value in fields.items()}
@@ -82,10 +86,12 @@ class ProjectLoader:
             raise item.error("the files include each other, or are nested too deeply")
         directory, *_ = paths.get("project_directory") or [paths["path"][0].parent]
         env_files = paths.get("env_file") or filter(Path.is_file, [directory / ".env"])
-        own = self.read_variables(env_files, item.file.variables) | dict(item.file.variables)
+        included_variables = self.read_variables(env_files, item.file.variables) | dict(
+            item.file.variables
+        )
         files = LocalFiles(directory)
         # The project's name is added to the document's variables later.
-        like = ComposeFile("", ChainMap(self.document.variables, own), files, files)
+        like = ComposeFile("", ChainMap(self.document.variables, included_variables), files, files)
         return self.joined(self.read(paths["path"], like), includers)
 
     def _with_bases(self, root: Value) -> Value:
@@ -100,6 +106,7 @@ class ProjectLoader:
         return merge.with_entries(root, top)
 
     def _with_base(self, service: Value, services: Mapping[str, Value], depth: int = 0) -> Value:
+        """Return a service merged over the one that it extends, by default one of `services`."""
         own = service.entries_and_resets()
         if not (extends := own.pop("extends", None)):
             return service

@@ -90,6 +90,7 @@ def _assignments(value: Value) -> list[str]:
 
 
 def _hosts(value: Value) -> list[str]:
+    """Return `extra_hosts` as `NAME:ADDRESS`. Compose also accepts `=`, and brackets for IPv6."""
     texts = _assignments(value) if value.is_mapping else value.texts()
     return list(dict.fromkeys(re.sub(r"[=:]\[?(.*?)\]?$", r":\1", text, count=1) for text in texts))
 
@@ -118,6 +119,7 @@ def _security(value: Value) -> dict[str, Any]:
 
 
 def _devices(value: Value) -> list[str]:
+    """Return the devices. Of several with one path in the container, the last one counts."""
     return list({text.split(":")[:2][-1]: text for text in value.texts()}.values())
 
 
@@ -236,58 +238,61 @@ def image_of(name: str, value: Value, fields: _Fields, project: Project) -> str:
 
 
 def component(
-    name: str, value: Value, fields: _Fields, project: Project, **given: object
+    name: str, value: Value, fields: _Fields, project: Project, **derived_fields: object
 ) -> Component:
-    """Return a service's component. `given` has the fields that depend on other services."""
-    found: dict[str, Any] = {"SystemdSlice": UNLIMITED_SLICE, **given}
+    """Return a service's component. `derived_fields` are those that depend on other services."""
+    translated: dict[str, Any] = {"SystemdSlice": UNLIMITED_SLICE, **derived_fields}
 
     def put(new: Mapping[str, object], place: Value) -> None:
+        """Add fields that come from one place in the file, if they are valid and allowed."""
         with place.collected():
             if settings.from_json(new).host_access and not project.allows_host_access:
                 is_joining = new.get("NetworkMode", "host") != "host"
                 what = "another container's network" if is_joining else "the host"
                 raise place.error(f"this gives access to {what}", file_format.HOST_ACCESS_HINT)
-            found.update({**new, **given})
+            translated.update({**new, **derived_fields})
 
     # `deploy` comes last, because it overrides other keys.
     for key, entry in sorted(fields.items(), key=lambda pair: pair[0] == "deploy"):
         with entry.collected():
-            for new, place in _translated(key, entry):
+            for new, place in _fields_of_key(key, entry):
                 put(new, place)
-    sysctls = found.get("Sysctls", [])
-    if not (found.get("NetworkMode") or any(text.startswith(_LOWEST_PORT) for text in sysctls)):
-        found["Sysctls"] = [*sysctls, f"{_LOWEST_PORT}=0"]
+    sysctls = translated.get("Sysctls", [])
+    if not (
+        translated.get("NetworkMode") or any(text.startswith(_LOWEST_PORT) for text in sysctls)
+    ):
+        translated["Sysctls"] = [*sysctls, f"{_LOWEST_PORT}=0"]
     if (given_name := fields.get("container_name")) and given_name.text():
         with given_name.collected():
             label = NAME_LABEL + check_name(given_name.text())
-            if found.get("Count", 1) > 1:
+            if translated.get("Count", 1) > 1:
                 given_name.warn(
                     "several containers cannot have this name, except in their networks"
                 )
-            elif not given["Once"]:
-                found["Labels"] = [*found.get("Labels", ()), label]
-    ports = _ports(fields, found.get("NetworkMode", ""))
+            elif not derived_fields["Once"]:
+                translated["Labels"] = [*translated.get("Labels", ()), label]
+    ports = _ports(fields, translated.get("NetworkMode", ""))
     with fields.get("ports", value).collected():
-        found["PublicPorts"] = documents.ports_to_json(ports.distinct())
+        translated["PublicPorts"] = documents.ports_to_json(ports.distinct())
     with value.collected():
         put({"Networks": _networks(value, fields, project, ports)}, fields.get("networks", value))
     storage = _storage(fields, project)
     mounts = {
         "Volumes": storage.volumes,
         "Secrets": storage.secrets,
-        "Tmpfs": [*found.get("Tmpfs", ()), *storage.tmpfs],
+        "Tmpfs": [*translated.get("Tmpfs", ()), *storage.tmpfs],
         "MountOptions": storage.mount_options,
         "VolumeOptions": storage.volume_options,
     }
     put(mounts, fields.get("volumes", value))
     with value.collected():
         # They may come from files or from the shell, and so stay out of what gear prints.
-        found["FileVariables"] = documents.variables_to_json(_environment(fields))
+        translated["FileVariables"] = documents.variables_to_json(_environment(fields))
     build = None
     with value.collected():
         build = _build(fields["build"]) if "build" in fields else None
     return replace(
-        file_format.component_from_json({"Name": check_name(name, "service name"), **found}),
+        file_format.component_from_json({"Name": check_name(name, "service name"), **translated}),
         build=build,
         create_paths=tuple(storage.create_paths),
         mounted_files=tuple(storage.mounted_files),
@@ -296,7 +301,7 @@ def component(
     )
 
 
-def _translated(key: str, value: Value) -> Iterator[tuple[dict[str, Any], Value]]:
+def _fields_of_key(key: str, value: Value) -> Iterator[tuple[dict[str, Any], Value]]:
     """Yield the fields that follow from one key alone, with their places."""
     if key in ("command", "entrypoint", "labels"):
         _warn_of_secrets(value)
@@ -328,6 +333,8 @@ def _translated(key: str, value: Value) -> Iterator[tuple[dict[str, Any], Value]
 
 
 def _warn_of_secrets(value: Value) -> None:
+    """Warn if a variable that looks like a secret gets into a value that is not kept private."""
+
     def is_secret(name: str) -> bool:
         return bool(
             _SECRET_NAME.search(name) or re.search("://[^/]*:[^/]*@", value.file.variables[name])
@@ -343,6 +350,7 @@ def _warn_of_secrets(value: Value) -> None:
 
 
 def _deploy(value: Value) -> Iterator[tuple[str, object, Value]]:
+    """Yield the fields that follow from the key `deploy`, each with its value and its place."""
     harmless = ("labels", "mode", "placement", "rollback_config", "update_config")
     fields = value.fields(("replicas", "resources", "restart_policy"), harmless)
     if replicas := fields.get("replicas"):
@@ -451,6 +459,7 @@ def _with_known_values(value: Value) -> dict[str, str]:
 
 
 def _environment(fields: _Fields) -> dict[str, str]:
+    """Return a service's variables: those of its `env_file`s, overridden by `environment`."""
     own = fields.get("environment")
     given = _with_known_values(own) if own else {}
     files = {}

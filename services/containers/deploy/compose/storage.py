@@ -89,14 +89,18 @@ class Storage:
                 if not source:
                     raise value.error("the volume has no source before its ':'")
             is_bind = source.startswith((".", "/", "~"))
-            self._add_options(value, target, set(options) - {"ro"}, is_bind)
+            self._add_options(value, target, set(options) - {"ro"}, is_bind=is_bind)
             if is_bind:
                 self._bind(value.file.neighbours, source, target, "ro" in options, create=True)
             else:
                 self._add(self._named(value, source), target, "ro" in options)
 
     def add_file(self, value: Value, kind: str, declared: Mapping[str, Value]) -> None:
-        """Add an element of `secrets` or of `configs`."""
+        """Add an element of `secrets` or of `configs`.
+
+        A file is bind-mounted, as in Compose. Other content, and a file that needs another owner or
+        mode, becomes a podman secret.
+        """
         keys = ("source", "target", "uid", "gid", "mode")
         fields = value.fields(keys) if value.is_mapping else {"source": value}
         if (name := fields["source"].text() if "source" in fields else "") not in declared:
@@ -133,7 +137,7 @@ class Storage:
         self.mounted_files = [file for file in self.mounted_files if file.path != path]
 
     def _add_options(
-        self, value: Value, target: str, options: Collection[str], is_bind: bool
+        self, value: Value, target: str, options: Collection[str], *, is_bind: bool
     ) -> None:
         for option in sorted(set(options).difference(_WITHOUT_EFFECT)):
             if option not in ("z", "Z", "nocopy", *_PROPAGATION):
@@ -185,7 +189,7 @@ class Storage:
         words = [options[key].text() for key in ("propagation", "selinux") if key in options]
         if "nocopy" in options and options["nocopy"].flag():
             words.append("nocopy")
-        self._add_options(value, target, words, kind == "bind")
+        self._add_options(value, target, words, is_bind=kind == "bind")
         if kind == "tmpfs":
             size = (
                 [f"size={settings.parse_size(options['size'].text())}"] if "size" in options else []
@@ -209,21 +213,21 @@ class Storage:
     def _bind(
         self, files: LocalFiles, source: str, target: str, read_only: bool, *, create: bool
     ) -> None:
-        is_own = not source.startswith("/")
-        path = str(files.path(source)) if is_own else source
-        is_small = (
-            is_own and os.path.isfile(path) and 0 < os.path.getsize(path) <= _MAX_CARRIED_BYTES
-        )
+        """Add a bind mount. With `create`, the host makes the directory if it is missing."""
+        is_in_project = not source.startswith("/")
+        path = str(files.path(source)) if is_in_project else source
+        is_project_file = is_in_project and os.path.isfile(path)
+        is_small = is_project_file and 0 < os.path.getsize(path) <= _MAX_CARRIED_BYTES
         if read_only and is_small and re.fullmatch(r"/[\w./@+-]+", target):
             self.mounted_files.append(MountedFile(path, normal_path(target)))
         # An empty directory on another host must not take the place of the project's files.
-        if create and not (is_own and os.path.exists(path)) and not path.endswith(".sock"):
+        exists_in_project = is_in_project and os.path.exists(path)
+        if create and not exists_in_project and not path.endswith(".sock"):
             self.create_paths.append(os.path.normpath(path))
-        with suppress(OSError):
-            if is_own and any(
-                entry.is_file(follow_symlinks=False) for entry in list(os.scandir(path))
-            ):
-                self.filled_paths.append(path)
+        if is_in_project:
+            with suppress(OSError):
+                if any(entry.is_file(follow_symlinks=False) for entry in list(os.scandir(path))):
+                    self.filled_paths.append(path)
         self._add(path, target, read_only)
 
     def _add(self, source: str, target: str, read_only: bool) -> None:
