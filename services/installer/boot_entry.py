@@ -43,15 +43,19 @@ def put_first(firmware: Firmware, option: bytes) -> bool:
     stored = firmware.read("BootOrder", GLOBAL)
     order = list(struct.unpack_from(f"<{len(stored) // 2}H", stored))
     values = {number: firmware.read(_name(number), GLOBAL) for number in (*order, *range(0x100))}
-    equal = [number for number, value in values.items() if value == option]
-    if equal and order[:1] == equal[:1]:
+    existing_numbers = [number for number, value in values.items() if value == option]
+    if existing_numbers and order[:1] == existing_numbers[:1]:
         return False
     unused = (number for number in range(0x10000) if not firmware.read(_name(number), GLOBAL))
-    own = equal[0] if equal else next(number for number in unused if number not in order)
-    if not equal:
-        firmware.write(_name(own), GLOBAL, option)
-    firmware.write("BootNext", GLOBAL, struct.pack("<H", own))
-    order = [own, *(number for number in order if number != own)]
+    own_number = (
+        existing_numbers[0]
+        if existing_numbers
+        else next(number for number in unused if number not in order)
+    )
+    if not existing_numbers:
+        firmware.write(_name(own_number), GLOBAL, option)
+    firmware.write("BootNext", GLOBAL, struct.pack("<H", own_number))
+    order = [own_number, *(number for number in order if number != own_number)]
     firmware.write("BootOrder", GLOBAL, struct.pack(f"<{len(order)}H", *order))
     return True
 

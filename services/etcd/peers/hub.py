@@ -136,7 +136,8 @@ class Hub:
 
     def send(self, messages: Iterable[Message]) -> None:
         """Send raft messages. A snapshot message starts a file transfer."""
-        blocks: dict[tuple[int, int, int], bytes] = {}
+        # A leader sends the same entries to each follower, so they are encoded only once.
+        encoded_entries: dict[tuple[int, int, int], bytes] = {}
         for message in messages:
             sender = self._senders.get(message.to)
             if sender is None:
@@ -148,17 +149,19 @@ class Hub:
             if entries := message.entries:
                 last = entries[-1]
                 key = (entries[0].index, last.index, last.term)
-                block = blocks.get(key)
+                block = encoded_entries.get(key)
                 if block is None:
                     block = encode_entries(entries)
                     if message.type is MessageType.APP:
-                        blocks[key] = block
+                        encoded_entries[key] = block
             body = encode_message(message, block)
             sent = sender.send(FrameKind.MESSAGE, body)
             if message.type is MessageType.APP:
                 self.appends_sent.record(1, len(body))
-                sender.stats.appends += sent
-                sender.stats.append_failures += not sent
+                if sent:
+                    sender.stats.appends += 1
+                else:
+                    sender.stats.append_failures += 1
 
     async def call(self, member: int, request: dict[str, Any]) -> dict[str, Any]:
         """Send an RPC request to a member. Raises PeerError, OSError, TimeoutError."""
@@ -259,6 +262,7 @@ class Hub:
 
     def check_hello(self, hello: Hello) -> None:
         """Validate a handshake. Raises PeerError, or RemovedError if the sender was removed."""
+        # A member that is joining does not know the cluster's ID yet, and may only send RPCs.
         if hello.cluster not in (0, self._cluster):
             raise PeerError(
                 f"cluster ID mismatch: this is {self._cluster:x}, not {hello.cluster:x}"

@@ -113,7 +113,7 @@ class Receiver(asyncio.Protocol):
         self.sender = 0
         """The ID of the remote member, or 0 before the handshake."""
         self._inbox = inbox
-        self._spoke = False
+        self._has_sent_data = False
         self._frames = FrameReader()
         self._transport: asyncio.Transport | None = None
         self._handle_frames: Callable[[list[tuple[FrameKind, bytes]]], None] = self._handle_hello
@@ -128,9 +128,9 @@ class Receiver(asyncio.Protocol):
         if not self.sender and data.startswith(b"GET /members "):
             self._spawn(self._list_members())
             return
-        if not self._spoke and self._refused_http(data):
+        if not self._has_sent_data and self._refused_http(data):
             return
-        self._spoke = True
+        self._has_sent_data = True
         try:
             frames = list(self._frames.feed(data))
             if frames:

@@ -271,6 +271,8 @@ def marshal(state: State, platform: str, *, host_network: bool = False) -> Marsh
     digests: dict[_Node, str] = {}
     result = state._node or state.mkdir("/")._node
     assert result
+    # LLB ends with an empty operation that names the result. Each operation refers to its inputs by
+    # digest, so those are serialised first.
     todo = [_Node(pb.Op(), "", (result,))]
     while todo:
         node = todo[-1]

@@ -124,15 +124,20 @@ class Client:
             HttpError: there is no response.
         """
         method = method or ("GET" if body is None else "POST")
-        first, login = _parse(url)
+        first_url, login = _parse(url)
         public = _checked(url, headers or {})
         secret = _authorization(login or self.login) | _checked(url, secret_headers or {})
         if "Authorization" in public:
             secret["Authorization"] = public.pop("Authorization")
-        place, login = first, None
+        # From here on, `login` is one that a redirect's URL has given, for that server only.
+        current_url, login = first_url, None
         for _ in range(_MAX_REDIRECTS + 1):
-            fields = public | _authorization(login) | (secret if _is_same(first, place) else {})
-            with self._exchange(method, place, fields, body, progress) as response:
+            fields = (
+                public
+                | _authorization(login)
+                | (secret if _is_same(first_url, current_url) else {})
+            )
+            with self._exchange(method, current_url, fields, body, progress) as response:
                 location = response.getheader("Location")
                 if not (self._redirects and response.status in _REDIRECTS and location):
                     if not (any_status or 200 <= response.status < 300):
@@ -146,10 +151,11 @@ class Client:
             if response.status == HTTPStatus.SEE_OTHER and method != "HEAD":
                 method, body = "GET", None
             allow_downgrade = self._allow_downgrade and body is None
-            previous, (place, given) = place, _redirected(place, location, allow_downgrade)
-            login = given or (login if _is_same(previous, place) else None)
+            previous = current_url
+            current_url, given = _redirected(previous, location, allow_downgrade=allow_downgrade)
+            login = given or (login if _is_same(previous, current_url) else None)
         raise HttpError(
-            place.geturl(),
+            current_url.geturl(),
             f"more than {_MAX_REDIRECTS} redirects",
             "the server redirects in a circle; it may expect a login in a browser",
         )
@@ -223,7 +229,7 @@ def is_same_server(first: str, second: str) -> bool:
 def _is_same(first: SplitResult, place: SplitResult) -> bool:
     """Return whether `place` is the server of `first`, or its HTTPS side on the standard ports."""
     before, after = ((url.scheme, url.port or PORTS[url.scheme]) for url in (first, place))
-    upgraded = (before, after) == tuple(PORTS.items())
+    upgraded = (before, after) == (("http", PORTS["http"]), ("https", PORTS["https"]))
     return first.hostname == place.hostname and (before == after or upgraded)
 
 
@@ -269,7 +275,7 @@ def _parse(url: str) -> tuple[SplitResult, tuple[str, str] | None]:
 
 
 def _redirected(
-    place: SplitResult, location: str, allow_downgrade: bool
+    place: SplitResult, location: str, *, allow_downgrade: bool
 ) -> tuple[SplitResult, tuple[str, str] | None]:
     with translated(place.geturl(), None):
         # http.client has decoded the header's bytes as Latin-1.

@@ -49,10 +49,12 @@ def endpoints(wanted: Reference, places: Places, *, push: bool = False) -> list[
     Raises:
         OciError: registries.conf is malformed, or blocks the registry.
     """
-    tables = [each for each in _tables(places).items() if _matched(each[0], wanted)]
-    if not tables:
+    tables = _tables(places)
+    prefixes = [prefix for prefix in tables if _matched(prefix, wanted)]
+    if not prefixes:
         return [Endpoint(wanted)]
-    prefix, (path, table) = max(tables, key=lambda each: len(each[0]))
+    prefix = max(prefixes, key=len)
+    path, table = tables[prefix]
     if table.get("blocked"):
         raise OciError(
             f"{wanted} is blocked in {path}", "remove `blocked`, or use another registry"
@@ -116,6 +118,7 @@ def settings(places: Places) -> Iterator[tuple[Path, dict[str, Any]]]:
 
 
 def _tables(places: Places) -> dict[str, tuple[Path, dict[str, Any]]]:
+    """Return each `[[registry]]` table with its file, by prefix. A later file replaces one."""
     tables = {}
     for path, document in settings(places):
         try:
@@ -134,6 +137,7 @@ def _matched(prefix: str, wanted: Reference) -> str:
 
 
 def _moved(wanted: Reference, location: str | None, rest: str) -> Reference:
+    """Return a reference with `location` in place of its prefix. `rest` is what follows that."""
     if not location:
         return wanted
     moved = references.parse(f"oci://{location.rstrip('/')}{rest}")

@@ -2,6 +2,9 @@
 
 TUF and OCI both name a file by its SHA-256, so nearly every file is fetched without a lookup. The
 catalog is read only for the few files whose digest TUF does not give, such as a new root.
+
+The *catalog* is a blob that maps paths to digests. The *head* is what the tag's annotations say:
+the TUF timestamp, the newest root's version, and the catalog's digest.
 """
 
 from __future__ import annotations
