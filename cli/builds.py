@@ -6,6 +6,7 @@ import os
 import re
 import time
 from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -142,7 +143,8 @@ def _needs_kernel(target: str) -> bool:
 def artifacts(built: pants.BuildResult) -> tuple[Artifact, ...]:
     """Return every file of a build with its size and digest, sorted by path."""
     files = (file for path in built.artifacts for file in _files(path))
-    return tuple(_artifact(file) for file in sorted(set(files)))
+    with ThreadPoolExecutor() as pool:
+        return tuple(pool.map(_artifact, sorted(set(files))))
 
 
 def _files(path: Path) -> list[Path]:

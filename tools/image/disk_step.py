@@ -178,10 +178,12 @@ def describe(
     slot: dict[str, object],
 ) -> dict[str, object]:
     """Return the content of image.json: the release, the partitions and the digests of outputs."""
-    files = {
-        path.name: {"bytes": path.stat().st_size, "sha256": sha256(path)}
-        for path in sorted(out.iterdir())
-    }
+    paths = sorted(out.iterdir())
+    with ThreadPoolExecutor() as pool:
+        files = {
+            path.name: {"bytes": path.stat().st_size, "sha256": digest}
+            for path, digest in zip(paths, pool.map(sha256, paths), strict=True)
+        }
     return {
         "version": 1,
         "release": uki["release"],

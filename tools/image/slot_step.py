@@ -87,15 +87,21 @@ def build(step: guest.Step, *, salt: bytes = b"") -> None:
 def with_labels(tree: Mapping[str, Node]) -> dict[str, Node]:
     """Label a root tree by the table that it contains. Raises StrakeError if that is invalid."""
     rules = labels.parse(content(tree, labels.TABLE).decode())
+    # Nearly all files are in /usr, and nearly all rules are for other directories.
+    by_top = {top: labels.rules_below(rules, top) for top in {_top(path) for path in tree}}
 
     def labelled(node: Node) -> Node:
         # A hard link shares the attributes of the node that holds its content.
         if node.kind is Kind.HARDLINK:
             return node
-        label = archive.xattr(labels.type_of(rules, node.path or "."))
+        label = archive.xattr(labels.type_of(by_top[_top(node.path)], node.path or "."))
         return replace(node, xattrs=(*node.xattrs, label))
 
     return {path: labelled(node) for path, node in tree.items()}
+
+
+def _top(path: str) -> str:
+    return path.partition("/")[0]
 
 
 def make_erofs(tar: Path, image: Path, seed: str, epoch: int, jobs: int) -> None:

@@ -25,6 +25,7 @@ import hashlib
 import json
 import struct
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from services.lib.disk import pcr_policy, pe
@@ -68,20 +69,22 @@ def build(step: guest.Step, more_arguments: tuple[str, ...] = ()) -> None:
     files = loaders.collect(step.debs, architecture, brand, signing)
     stub = step.build / "plain.stub"
     stub.write_bytes(loaders.stub(step.debs, architecture))
-    if is_x86:
-        stub = _stub_with_bios_section(stub, step.build)
+    with ThreadPoolExecutor() as pool:
+        compressed = pool.submit(files.pack)
+        if is_x86:
+            stub = _stub_with_bios_section(stub, step.build)
     os_release = loader_release(brand, version)
-    boot_section = {boot_files.SECTION: files.pack()}
+    boot_section = {boot_files.SECTION: compressed.result()}
 
     def build_uki(sections: Mapping[str, bytes]) -> None:
         ukify(stub, kernel, line, os_release, release, unsigned, {**boot_section, **sections})
-        if is_x86:
-            unsigned.write_bytes(bios.with_map(unsigned.read_bytes(), line))
 
     key, missing = authenticode.public_key(signing.certificate), signing.missing
     if (policy := add_policy(build_uki, unsigned, key, signing.signer)) is not None:
         missing[POLICY] = policy.hex()
     uki = unsigned.read_bytes()
+    if is_x86:  # The TPM policy does not cover the map's section.
+        uki = bios.with_map(uki, line)
     if not missing:  # The other signatures are a part of the UKI, which can be signed only then.
         uki = signing.program("strake.efi", uki)
     signed = {"strake.efi": uki, "systemd-boot.efi": files.loader}

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Iterator, Sequence
+from fnmatch import fnmatchcase
 
 from services.lib.errors import StrakeError
-from services.lib.machine.label_table import TABLE, Rule, context, parse
+from services.lib.machine.label_table import TABLE, Rule, context, parse, parts
 
 __all__ = [
     "TABLE",
@@ -14,6 +15,7 @@ __all__ = [
     "context",
     "file_contexts",
     "parse",
+    "rules_below",
     "tmpfiles",
     "transitions",
     "type_of",
@@ -28,6 +30,11 @@ def type_of(rules: Sequence[Rule], path: str) -> str:
         if rule.covers(path):
             return rule.type
     raise StrakeError(f"/{TABLE} has no type for {path}", "add a line for / with the scope tree")
+
+
+def rules_below(rules: Sequence[Rule], name: str) -> list[Rule]:
+    """Return the rules that can cover the entry `name` of the root directory, or a path in it."""
+    return [rule for rule in rules if all(map(fnmatchcase, [name], parts(rule.path)))]
 
 
 def transitions(rules: Sequence[Rule]) -> str:

@@ -26,6 +26,12 @@ RULES = labels.parse(Path("os/rootfs/overlay", labels.TABLE).read_text())
 )
 def test_types_in_the_image(path, expected):
     assert labels.type_of(RULES, path) == expected
+    assert labels.type_of(labels.rules_below(RULES, path.partition("/")[0]), path) == expected
+
+
+def test_the_rules_below_a_directory_include_those_with_wildcards():
+    rules = labels.parse("a tree /\nb tree /u*/lib\nc tree /var\nd top /usr")
+    assert [rule.type for rule in labels.rules_below(rules, "usr")] == ["a", "b", "d"]
 
 
 def test_new_files_are_data_unless_the_table_names_them():

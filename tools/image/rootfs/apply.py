@@ -85,7 +85,8 @@ def overlay(tree: dict[str, Node], nodes: Iterable[Node]) -> None:
             if node.kind is Kind.DIRECTORY:
                 continue
             _remove_empty_directories(tree, node)
-        _detach_hard_links(tree, node.path)
+        if existing is not None:  # The search reads the whole tree, and a new path has no links.
+            _detach_hard_links(tree, node.path)
         add_node(tree, node)
 
 
