@@ -1,5 +1,5 @@
 python_sources(
-    sources=["*.py", "!*_test.py", "!testkit.py"],
+    sources=["*.py", "!*_test.py", "!testkit.py", "!conftest.py"],
     # app.py imports the commands by name, which Pants cannot infer.
     overrides={
         "app.py": {
@@ -14,11 +14,11 @@ python_sources(
     },
 )
 
-python_test_utils(name="kit", sources=["testkit.py"])
+python_test_utils(name="kit", sources=["testkit.py", "conftest.py"])
 
 python_tests(
     name="tests",
-    dependencies=["services:programs"],
+    dependencies=["cli/reference", "services:programs"],
     overrides={
         **costly_tests("hints_test.py"),
         # These tests read the docs and cut releases of a small tree.
@@ -26,6 +26,7 @@ python_tests(
             "dependencies": [
                 "//:build-tool",
                 "//:docs",
+                "cli/reference",
                 "os/brands/strake:brand",
                 "os/image:cmdline.toml",
                 "os/image/formats:formats.toml",

@@ -151,6 +151,7 @@ def _outdated(root: Path) -> dict[str, str | None]:
     from cli.caches.protos import activate
 
     activate(root, cache_dir())
-    from cli.reference.generate import outdated
+    # It imports gear, so every test of a command would run again after a change to that.
+    from cli.reference.generate import outdated  # pants: no-infer-dep
 
     return outdated(root, strake)

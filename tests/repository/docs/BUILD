@@ -18,6 +18,7 @@ python_tests(
     dependencies=[
         "//:build-tool",
         "//:licence",
+        "cli/reference",
         "os/brands/strake:brand",
         "os/image:cmdline.toml",
         "os/inventory",
