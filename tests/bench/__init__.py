@@ -12,6 +12,7 @@ The parts, from top to bottom:
     fleet, cluster                 fleet on simulated machines and on real ones
     selinux                        what SELinux costs
     results                        stores the figures that the manual quotes
+    edit_loop                      a rebuild, a push and `presubmit` after one changed line
     first_boot, mkosi, mkosi_launcher
                                    a first boot and a rebuild; the same with mkosi; its sandbox
     builds, boot                   build times, and the boot time, memory and size of the image

@@ -14,7 +14,7 @@ import re
 import shutil
 import statistics
 import time
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -170,8 +170,22 @@ def _measure(
             with file.open("a") as stream:
                 stream.write(f"# changed at {time.time_ns()}\n")
         times.append(_timed_build(tree, image, dict(os.environ), log))
-    note = f"median of {rounds}, {min(times):.1f} to {max(times):.1f}"
+    return median_row(name, times, target)
+
+
+def median_row(name: str, times: Sequence[float], target: float | None = None) -> Row:
+    """Return the median of some times in seconds, with their range as the note."""
+    note = f"median of {len(times)}, {min(times):.1f} to {max(times):.1f}"
     return Row(name, statistics.median(times), "s", note=note, target=target)
+
+
+def time_after_change(file: Path, action: Callable[[], None]) -> float:
+    """Append a comment that no cache has seen to a file. Return the seconds that `action` takes."""
+    with file.open("a") as stream:
+        stream.write(f"# changed at {time.time_ns()}\n")
+    started = time.monotonic()
+    action()
+    return time.monotonic() - started
 
 
 def _timed_build(tree: Path, target: str, env: dict[str, str], log: Callable[[str], None]) -> float:

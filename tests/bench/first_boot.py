@@ -53,8 +53,8 @@ def rows(ours: BuildTimes, peer: BuildTimes) -> list[Row]:
     return [
         Row("first boot", ours.first_boot / 60, "min", target=FIRST_BOOT_TARGET_MIN),
         Row("first boot, mkosi", peer.first_boot / 60, "min"),
-        Row("rebuild", rebuild, "s", note=_spread(ours), target=REBUILD_TARGET_S),
-        Row("rebuild, mkosi", peer_rebuild, "s", note=_spread(peer)),
+        builds.median_row("rebuild", ours.rebuilds, REBUILD_TARGET_S),
+        builds.median_row("rebuild, mkosi", peer.rebuilds),
         Row(
             "rebuild, beside mkosi",
             rebuild / peer_rebuild,
@@ -64,11 +64,6 @@ def rows(ours: BuildTimes, peer: BuildTimes) -> list[Row]:
             display=AS_LONG,
         ),
     ]
-
-
-def _spread(times: BuildTimes) -> str:
-    rebuilds = times.rebuilds
-    return f"median of {len(rebuilds)}, {min(rebuilds):.1f} to {max(rebuilds):.1f}"
 
 
 def _ours(root: Path, work: Path, rounds: int, log: Log) -> BuildTimes:
@@ -106,11 +101,4 @@ def _mkosi(root: Path, work: Path, programs: Programs, rounds: int, log: Log) ->
 
 
 def _rebuilds(unit: Path, build: Callable[[], None], rounds: int) -> tuple[float, ...]:
-    times = []
-    for _ in range(rounds):
-        with unit.open("a") as stream:
-            stream.write(f"# changed at {time.time_ns()}\n")
-        started = time.monotonic()
-        build()
-        times.append(time.monotonic() - started)
-    return tuple(times)
+    return tuple(builds.time_after_change(unit, build) for _ in range(rounds))

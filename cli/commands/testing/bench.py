@@ -37,6 +37,13 @@ _record_option = click.option(
     callback=_note_record,
     help="Store the results, with the command and the host, in tests/bench/results.json.",
 )
+_earlier_clone_option = click.option(
+    "--beside",
+    "earlier",
+    metavar="DIR",
+    type=CallerPath(exists=True, file_okay=False),
+    help="Also measure this earlier clone, with caches of its own.",
+)
 
 
 def _flavor_option(help_text: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
@@ -134,6 +141,55 @@ def first_boot(rounds: int, as_json: bool) -> None:
 
     work = cache_dir() / "bench" / "first-boot"
     _finish(measure(repo_root(), work, vm_programs(), rounds, log), as_json)
+
+
+@bench.command()
+@click.option(
+    "--rounds", default=3, show_default=True, type=click.IntRange(1), help="Number of rebuilds."
+)
+@_earlier_clone_option
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@_record_option
+def rebuild(rounds: int, earlier: Path | None, as_json: bool) -> None:
+    """Compare the metal image's rebuild after a changed unit file with Debian 13's mkosi.
+
+    This is the second half of `first-boot`, with your caches. mkosi needs a Debian mirror.
+    """
+    from tests.bench import edit_loop
+
+    work = cache_dir() / "bench" / "rebuild"
+    _finish(edit_loop.rebuild(repo_root(), earlier, work, rounds, log), as_json)
+
+
+@bench.command()
+@click.option(
+    "--rounds", default=3, show_default=True, type=click.IntRange(1), help="Saves of each file."
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@_record_option
+def push(rounds: int, as_json: bool) -> None:
+    """Measure `push --watch`, from a saved unit or Python file to the restarted service.
+
+    The machine has the metal flavor, and runs under emulation. The service is gear's API.
+    """
+    from tests.bench import edit_loop
+
+    _finish(edit_loop.push(repo_root(), cache_dir() / "bench" / "push", rounds, log), as_json)
+
+
+@bench.command()
+@_earlier_clone_option
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@_record_option
+def presubmit(earlier: Path | None, as_json: bool) -> None:
+    """Measure one run of `./strake presubmit` for a changed line in gear.
+
+    The labs' root file system is built before the change, as it would be after your first tests.
+    """
+    from tests.bench import edit_loop
+
+    work = cache_dir() / "bench" / "presubmit"
+    _finish(edit_loop.presubmit(repo_root(), earlier, work, log), as_json)
 
 
 @bench.command()

@@ -1,0 +1,59 @@
+import pytest
+
+from services.lib.proc import run
+from tests.bench import mkosi
+from tests.bench.edit_loop import MODULE, UNIT, presubmit, rebuild, rebuild_rows
+
+
+def test_each_clone_is_compared_with_mkosi_by_its_median():
+    rows = rebuild_rows((30.0, 90.0, 25.0), (100.0, 50.0, 170.0), (80.0,))
+    found = {row.name: row for row in rows}
+    assert found["metal rebuild"].note == "median of 3, 25.0 to 90.0"
+    assert found["metal rebuild, beside mkosi"].measured == "0.30 times as long"
+    assert found["metal rebuild, beside mkosi"].target_met
+    assert found["earlier metal rebuild, beside mkosi"].measured == "0.80 times as long"
+
+
+def test_without_an_earlier_clone_it_has_no_rows():
+    assert not [row for row in rebuild_rows((1.0,), (2.0,), ()) if "earlier" in row.name]
+
+
+FAKE_STRAKE = """#!/bin/sh
+echo "$1 in $XDG_CACHE_HOME: $(git status --porcelain 2>/dev/null)"
+[ "$1" != presubmit ] || echo "1 unit test file; labs: none"
+"""
+
+
+@pytest.fixture
+def clone(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    root = tmp_path / "clone"
+    for name in ("strake", UNIT, MODULE):
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(FAKE_STRAKE)
+        (root / name).chmod(0o755)
+    run(["git", "init", "-q"], cwd=root)
+    return root
+
+
+def test_presubmit_sees_one_change_and_an_earlier_clone_has_its_own_caches(clone, tmp_path):
+    lines = []
+    rows = presubmit(clone, clone, tmp_path / "work", lines.append)
+    assert [line for line in lines if line.startswith("presubmit")] == [
+        f"presubmit in {tmp_path}/cache:  M {MODULE}",
+        f"presubmit in {tmp_path}/cache/strake/bench/earlier:  M {MODULE}",
+    ]
+    assert [row.name for row in rows][::2] == ["presubmit", "earlier presubmit"]
+    assert (clone / MODULE).read_text() == FAKE_STRAKE
+
+
+def test_the_builders_take_turns_after_a_first_build(clone, tmp_path, monkeypatch):
+    def create(project):
+        (project.directory / mkosi.UNIT).parent.mkdir(parents=True)
+
+    monkeypatch.setattr(mkosi.MkosiProject, "create", create)
+    monkeypatch.setattr(mkosi.MkosiProject, "build", lambda _, log: log("mkosi"))
+    lines = []
+    rows = rebuild(clone, None, tmp_path / "work", 2, lines.append)
+    assert [line.split()[0] for line in lines] == ["mkosi", "build"] * 3
+    assert rows[0].note.startswith("median of 2")
