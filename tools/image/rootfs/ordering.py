@@ -77,8 +77,13 @@ def predecessors(units: Mapping[str, Settings]) -> dict[str, set[str]]:
             order[then].add(first)
     for name, unit in units.items():
         if name.endswith(".target") and _has_default_dependencies(unit):
-            wanted = {*unit["Wants"], *unit["Requires"]}
-            order[name].update(dependency for dependency in wanted if name not in order[dependency])
+            # Both sides must have default dependencies. So basic.target does not wait for timers.
+            wanted = {*unit["Wants"], *unit["Requires"]} & units.keys()
+            order[name].update(
+                dependency
+                for dependency in wanted
+                if _has_default_dependencies(units[dependency]) and name not in order[dependency]
+            )
     return {name: order[name] & units.keys() for name in units}
 
 

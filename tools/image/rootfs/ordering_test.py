@@ -9,7 +9,7 @@ UNITS = "usr/lib/systemd/system"
 BASE = {
     "sysinit.target": "",
     "basic.target": "[Unit]\nRequires=sysinit.target\nWants=timers.target\nAfter=sysinit.target",
-    "timers.target": "",
+    "timers.target": "[Unit]\nDefaultDependencies=no",
     "multi-user.target": "[Unit]\nRequires=basic.target\nAfter=basic.target",
     "web.service": "[Unit]\nAfter=db.service",
     "db.service": "[Unit]\nAfter=network.target",
@@ -34,6 +34,14 @@ def tree(units: dict[str, str], *more: Node) -> dict[str, Node]:
         pytest.param(
             {"web.service": "[Unit]\n# After=web.service\nAfter=gone.service"},
             id="comment, missing unit",
+        ),
+        pytest.param(
+            {
+                "time-sync.target": "",
+                "daily.timer": "[Timer]\nOnCalendar=daily",
+                "chrony-wait.service": "[Unit]\nBefore=time-sync.target",
+            },
+            id="a calendar timer that waits for an ordinary service",
         ),
     ],
 )
