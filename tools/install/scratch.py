@@ -176,6 +176,7 @@ class ScratchRoot:
                 "PYTHONDONTWRITEBYTECODE": "1",
                 "PYTHONHASHSEED": "0",
                 "SOURCE_DATE_EPOCH": str(self._epoch),
+                "SYSTEMD_OFFLINE": "1",
             },
         }
         if emulator:

@@ -38,7 +38,9 @@ _POSTINST = """\
 set -e
 adduser --system --group --home /var/lib/acme acme
 acme-agent make-key
-deb-systemd-helper enable acme-agent.service
+/bin/systemctl daemon-reload
+systemctl enable --now acme-agent.service
+service acme-agent restart
 """
 _SETTINGS = f"""\
 kernel_arguments = ["{KERNEL_ARGUMENT}"]
