@@ -49,7 +49,7 @@ def image_target(
     """Return the target of a brand's disk image, by default that of its first flavor.
 
     Raises:
-        BrandError: the brand has no such image.
+        BrandError: the brand has no such image, or lists a package that is not locked.
     """
     variant = variants.of(architecture, flavor or main_flavor(brand))
     if brand == "strake":
@@ -57,9 +57,15 @@ def image_target(
     # Imported lazily: booting the default brand does not need the release code.
     from cli.options.release_options import brand_dir
     from release.branding.brand import find_inconsistencies
-    from release.branding.brand.packages import lock_path, uses_dpkg
+    from release.branding.brand.packages import lock_path, unlocked, uses_dpkg
 
     selected = load_brand(brand_dir(brand))
+    if missing := unlocked(repo_root(), selected):
+        raise BrandError(
+            f"the image would lack what brand.toml lists but is not locked: {', '.join(missing)}",
+            "lock the brand's packages",
+            command=f"./strake brand lock {brand} --keep-versions",
+        )
     for line in find_inconsistencies(repo_root(), selected):
         click.echo(f"warning: {line}", err=True)
     if selected.packages and lock_path(selected).exists() and not uses_dpkg(selected):

@@ -130,3 +130,11 @@ def test_a_brand_chooses_its_formats(new_brand):
     targets = artifact_set(tree.root, tree.brand, FIRST).targets
     assert "os/brands/acme:qcow2" not in targets
     assert "os/brands/acme:image" in targets
+
+
+def test_an_image_is_not_built_without_a_listed_package(new_brand):
+    tree = new_brand("--metal-only")
+    edit(tree, "\npackages = []", '\npackages = ["nginx"]')
+    with pytest.raises(BrandError, match="is not locked: nginx") as caught:
+        image_target("acme")
+    assert caught.value.command == "./strake brand lock acme --keep-versions"

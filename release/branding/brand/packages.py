@@ -27,7 +27,7 @@ from tools.debian import commands, fetch
 from tools.debian import lock as locks
 from tools.debian.errors import LockError
 from tools.debian.lock import NATIVE, Lock
-from tools.install.step import BRAND, TOOLS
+from tools.install.step import BRAND, IMAGE, TOOLS
 
 FILE = "packages.lock"
 CONTAINERFILE = "Containerfile"
@@ -158,3 +158,19 @@ def lock_is_stale(root: Path, brand: Brand) -> bool:
     if not has_own_packages and not brand.removed.packages:
         current.append({BRAND: wanted[BRAND]})  # The lock of an earlier base.
     return any(locks.load(path).wanted not in current for path in paths)
+
+
+def unlocked(root: Path, brand: Brand) -> list[str]:
+    """Return the packages and files that brand.toml lists, but that a build would leave out.
+
+    Raises:
+        LockError: a lock or packages.toml cannot be read.
+    """
+    if not brand.packages or not lock_is_stale(root, brand):
+        return []
+    present = {package.name for package in locks.load(commands.lock_path(root)).subset(IMAGE)}
+    for architecture in debian_architectures(brand):
+        for package in load_brand_lock(brand, architecture).packages:
+            if BRAND in package.sets:
+                present.add(package.local_path or package.name)
+    return [name for name in brand.packages if name not in present]
