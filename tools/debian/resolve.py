@@ -331,4 +331,4 @@ def _apt_error(stdout: str, stderr: bytes) -> str:
     text = stderr.decode("utf-8", "replace")
     unmet = [line.strip() for line in stdout.splitlines() if _UNMET.search(line)]
     errors = [line[3:].strip() for line in text.splitlines() if line.startswith("E: ")]
-    return "; ".join((*unmet, *errors)) or "apt gives no reason"
+    return "; ".join(unmet or errors) or "apt gives no reason"

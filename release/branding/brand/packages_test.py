@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 import pytest
 
 from release.branding.brand import create, find_inconsistencies, lock_packages
+from release.branding.brand.packages import unlocked
 from release.branding.brand.resolution import BrandPackagesError, resolve_packages
 from tests.harness.programs import programs
 from tools.debian import commands, fetch, local_files, testkit
@@ -107,7 +108,7 @@ def test_a_rival_replaces_an_optional_package(vendor):
     ("package", "problem"),
     [
         ("other-init", "conflict with systemd, which the system needs"),
-        ("modern", r"modern : Depends: systemd \(>= 2\)"),
+        ("modern", r"modern : Depends: systemd \(>= 2\)[^;]*$"),
         ("htpo", "there is no package htpo"),
     ],
 )
@@ -156,3 +157,12 @@ def test_an_archive_with_another_key_is_refused(vendor, tmp_path):
         archives = vendor.archive(other)
     with pytest.raises(BrandPackagesError, match=r"the apt archive acme: .* not by a key"):
         vendor.resolve("agent", archives=archives)
+
+
+def test_what_was_listed_after_the_last_lock_is_named(vendor):
+    brand = replace(vendor.brand, packages=("htop", "git", vendor.deb()))
+    assert unlocked(vendor.root, brand) == ["htop", "packages/agent.deb"]
+    lock_packages(vendor.root, vendor.store, brand, print)
+    assert unlocked(vendor.root, brand) == []
+    more = replace(brand, packages=(*brand.packages, "perl-base", "postgresql"))
+    assert unlocked(vendor.root, more) == ["postgresql"]
