@@ -16,6 +16,7 @@ from typing import TypeVar, cast
 
 import click
 
+from cli.paths import with_product_paths
 from services.lib.errors import StrakeError
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
@@ -102,6 +103,10 @@ def _quote(value: object) -> str:
 
 
 def shell_path(path: Path) -> str:
-    """Quote a path for the shell, relative to the caller's directory if it is below it."""
+    """Quote a path for the shell, relative to the caller's directory if it is below it.
+
+    A product's file is named, and not its copy in the cache.
+    """
+    path = Path(with_product_paths(str(path)))
     here = Path(os.environ.get("STRAKE_CALLER_DIR", ".")).absolute()
     return shlex.quote(str(path.relative_to(here) if path.is_relative_to(here) else path))

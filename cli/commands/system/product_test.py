@@ -9,6 +9,7 @@ import pytest
 
 from cli.builds import product_target
 from cli.commands.system import product
+from cli.hints import shell_path
 from cli.paths import ASSEMBLED_FOR_ENV, with_product_paths
 from cli.testkit import call, small_tree, stub_slow_operations
 from release.source_tree.git import WorkTree
@@ -136,6 +137,7 @@ def test_messages_refer_to_the_product_instead_of_the_cache(
     assert "packages of Acme are locked" in call("lock").stdout
     assert "git add /srv/acme &&" in call("brand", "secure-boot").stdout
     assert with_product_paths(f"{assembled.brand.logo}: bad") == "/srv/acme/logo.svg: bad"
+    assert shell_path(assembled.brand.directory / "audit.toml") == "/srv/acme/audit.toml"
 
 
 def test_diff_shows_unreleased_changes(assembled: FakeTree) -> None:
