@@ -95,7 +95,7 @@ def build(step: guest.Step) -> None:
     removals.remove(tree, removed_packages(brand), brand.removed.parts)
     packages = _add_packages(tree, step, brand)
     apply.overlay(tree, module_bundle.shipped(step.inputs))
-    _add_brand(tree, step, brand)
+    _add_brand(tree, step, brand, packages)
     if "payload" in step.inputs:
         apply.overlay(tree, payload_step.nodes(step.inputs["payload"]))
     _add_compiled(tree, step)
@@ -118,7 +118,8 @@ def build(step: guest.Step) -> None:
         rules = replace(rules, modes={path: m for path, m in rules.modes.items() if path in tree})
     _add_accounts(tree, rules, step.epoch)
     apply.overlay(tree, list(certificates.nodes(tree)))
-    cache = linker_cache.nodes(tree, step.build / "libraries", flavor.architecture(step))
+    on_machine = tree | packages.state if packages else tree
+    cache = linker_cache.nodes(on_machine, step.build / "libraries", flavor.architecture(step))
     apply.overlay(tree, list(cache))
     if layer:
         layer.finish(tree)
@@ -192,10 +193,13 @@ def _add_packages(
     return packages
 
 
-def _add_brand(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
-    apply.overlay(
-        tree, overlays.read(brand.directory, brand.overlay, flavor.architecture(step), "brand")
-    )
+def _add_brand(
+    tree: dict[str, Node], step: guest.Step, brand: Brand, packages: installed.Installed | None
+) -> None:
+    own = overlays.read(brand.directory, brand.overlay, flavor.architecture(step), "brand")
+    if packages:
+        own = [installed.with_access(node, packages) for node in own]
+    apply.overlay(tree, own)
     brand, version = load_for_image(brand.directory, step.inputs["version"])
     files = render_files(brand, version, flavor.of(step))
     apply.overlay(tree, [file(path, data, "brand") for path, data in sorted(files.items())])

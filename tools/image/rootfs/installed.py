@@ -93,6 +93,12 @@ class Installed:
         return replace(self, nodes=nodes)
 
     @property
+    def state(self) -> dict[str, Node]:
+        """The files that a machine gets on STATE, by their real paths, such as var/opt/x."""
+        places = ((state_files.on_state(path), node) for path, node in self.nodes.items())
+        return {place: node for place, node in places if place}
+
+    @property
     def privileged(self) -> list[str]:
         """The absolute paths of the files that are setuid or setgid, or have capabilities."""
         return sorted(f"/{path}" for path, node in self.nodes.items() if _is_privileged(node))
@@ -145,8 +151,22 @@ def add_files(tree: dict[str, Node], layer: Installed, listed: Collection[str]) 
 
 def add_state(tree: dict[str, Node], layer: Installed) -> None:
     """Add what creates the layer's files on STATE, unless the complete tree already does that."""
-    state = [node for path, node in layer.nodes.items() if state_files.on_state(path)]
-    apply.overlay(tree, list(state_files.nodes(state, tree, layer.report.packages)))
+    apply.overlay(tree, list(state_files.nodes(layer.state.values(), tree, layer.report.packages)))
+
+
+def with_access(node: Node, layer: Installed) -> Node:
+    """Return a file of the brand's overlay with the owner and mode of the one that it replaces.
+
+    git stores neither, and a package's config often has a password, or is written by its service.
+    The overlay still decides whether the file is executable, and it never becomes setuid.
+    """
+    old = layer.nodes.get(node.path)
+    if old is None or not (old.kind is node.kind is Kind.FILE):
+        return node
+    mode = old.mode & 0o666
+    if node.mode & stat.S_IXUSR:
+        mode |= (mode & 0o444) >> 2
+    return replace(node, mode=mode, uid=old.uid, gid=old.gid, owner=old.owner)
 
 
 def accounts(report: Report, ids: InstallLock, known: Accounts) -> Node:

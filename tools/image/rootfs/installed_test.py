@@ -150,3 +150,15 @@ def test_a_removal_takes_links_and_preset_lines_with_it():
         preset,
     }
     assert content(tree, preset) == b"enable ssh.socket\n"
+
+
+@pytest.mark.parametrize(
+    ("packaged", "own", "result"),
+    [(0o640, 0o644, 0o640), (0o640, 0o755, 0o750), (0o755, 0o644, 0o644), (0o4750, 0o755, 0o750)],
+)
+def test_the_overlay_keeps_the_owner_and_mode_of_a_packages_file(packaged, own, result):
+    layer = layer_of(replace(file("etc/db", b"theirs", "db", packaged), owner=("root", "db")))
+    node = installed.with_access(file("etc/db", b"ours", "brand", own), layer)
+    assert (node.mode, node.owner, node.blob.read()) == (result, ("root", "db"), b"ours")
+    other = file("etc/other", b"", "brand")
+    assert installed.with_access(other, layer) == other

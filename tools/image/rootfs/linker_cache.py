@@ -1,11 +1,17 @@
-"""/etc/ld.so.cache, which libc-bin's trigger would create. `ldconfig -p` fails without it."""
+"""/etc/ld.so.cache, which libc-bin's trigger would create. `ldconfig -p` fails without it.
+
+ld.so also needs it for the directories that /etc/ld.so.conf adds, such as /usr/local/lib or a
+package's /opt/acme/lib. The cache names them as a machine has them, although they are on STATE.
+"""
 
 from __future__ import annotations
 
 import io
+import posixpath
 import re
 import struct
 from collections.abc import Iterator, Mapping
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 from services.lib.proc import run
@@ -21,19 +27,22 @@ _HEADER, _ENTRY = struct.Struct("<20s2IB19x"), struct.Struct("<3I12x")
 _LITTLE_ENDIAN = 2
 _FLAGS = {architectures.X86_64: 0x0303, architectures.ARM64: 0x0A03}
 """The kind of an entry: a glibc library for that ABI. See glibc's sysdeps/generic/ldconfig.h."""
+_MACHINES = {architectures.X86_64: "EM_X86_64", architectures.ARM64: "EM_AARCH64"}
 
 
 def nodes(
     tree: Mapping[str, Node], scratch: Path, architecture: Architecture = architectures.DEFAULT
 ) -> Iterator[Node]:
-    """Yield the cache, if the tree has glibc's ld.so.conf.
+    """Yield the cache, if the tree has glibc's ld.so.conf. The tree includes the files on STATE.
 
     Raises:
         ProgramError: ldconfig failed.
     """
     if "etc/ld.so.conf" not in tree:
         return
-    if architecture != architectures.DEFAULT:  # ldconfig ignores other architectures' libraries.
+    # ldconfig ignores other architectures' libraries, and gets only the default directories.
+    further = _directories(tree, architecture).keys() - _default_directories(architecture).keys()
+    if architecture != architectures.DEFAULT or any(_names(tree, folder) for folder in further):
         yield file(CACHE, encode(dict(libraries(tree, architecture)), architecture), "libc-bin")
         return
     for path in sorted(filter(_INPUTS.fullmatch, tree)):
@@ -48,19 +57,57 @@ def nodes(
 
 
 def libraries(tree: Mapping[str, Node], architecture: Architecture) -> Iterator[tuple[str, str]]:
-    """Yield the name and path of the libraries in the default directories. A later one wins."""
-    for folder in ("lib", f"lib/{architecture.triplet}"):
-        for path in sorted(tree):
-            parent, _, name = path.rpartition("/")
-            if parent != f"usr/{folder}" or not _LIBRARY.fullmatch(name):
-                continue
-            real = real_path(tree, path)
+    """Yield the name and path of the libraries that ldconfig would list. A later one wins."""
+    for folder, listed_as in reversed(_directories(tree, architecture).items()):
+        for name in _names(tree, folder):
+            real = real_path(tree, f"{folder}/{name}")
             if not real or real not in tree or tree[real].kind is Kind.DIRECTORY:
                 continue
-            if (data := content(tree, real)).startswith(b"\x7fELF"):
-                soname = read_elf(io.BytesIO(data), path).soname or real.rpartition("/")[2]
-                if name == soname or (name.endswith(".so") and soname.startswith(name)):
-                    yield name, f"/{folder}/{name}"
+            if not (data := content(tree, real)).startswith(b"\x7fELF"):
+                continue
+            info = read_elf(io.BytesIO(data), f"{folder}/{name}")
+            soname = info.soname or real.rpartition("/")[2]
+            is_its_name = name == soname or (name.endswith(".so") and soname.startswith(name))
+            if is_its_name and info.machine == _MACHINES[architecture]:
+                yield name, f"{listed_as}/{name}"
+
+
+def _default_directories(architecture: Architecture) -> dict[str, str]:
+    return {f"usr{folder}": folder for folder in (f"/lib/{architecture.triplet}", "/lib")}
+
+
+def _directories(tree: Mapping[str, Node], architecture: Architecture) -> dict[str, str]:
+    """Map the real path of each library directory to its name in the cache, in search order."""
+    defaults = _default_directories(architecture)
+    found: dict[str, str] = {}
+    for folder in _configured(tree, "etc/ld.so.conf"):
+        if real := real_path(tree, folder):
+            found.setdefault(real, defaults.get(real, folder))
+    return found | defaults
+
+
+def _configured(tree: Mapping[str, Node], path: str, parents: tuple[str, ...] = ()) -> list[str]:
+    """Return the directories in a file like ld.so.conf, and in the files that it includes."""
+    real = real_path(tree, path)
+    if not real or real not in tree or real in parents or tree[real].kind is Kind.DIRECTORY:
+        return []
+    folders = []
+    for line in content(tree, real).decode("utf-8", "replace").splitlines():
+        match line.partition("#")[0].split():
+            case ["include", *patterns]:
+                for pattern in patterns:
+                    whole = posixpath.join("/", posixpath.dirname(path), pattern).lstrip("/")
+                    for included in sorted(each for each in tree if fnmatchcase(each, whole)):
+                        folders += _configured(tree, included, (*parents, real))
+            case [folder] if folder.startswith("/"):
+                folders.append(folder.rstrip("/"))
+    return folders
+
+
+def _names(tree: Mapping[str, Node], folder: str) -> list[str]:
+    """Return those names in a directory that a library can have."""
+    below = (path.removeprefix(f"{folder}/") for path in tree if path.startswith(f"{folder}/"))
+    return sorted(filter(_LIBRARY.fullmatch, below))
 
 
 def encode(paths: Mapping[str, str], architecture: Architecture) -> bytes:

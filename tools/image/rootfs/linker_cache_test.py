@@ -6,6 +6,7 @@ from pathlib import Path
 from services.lib.proc import run
 from services.lib.release.architectures import ARM64, X86_64
 from tools.image.rootfs import linker_cache
+from tools.image.rootfs.installed import Installed, Report
 from tools.image.tree.nodes import add_node, file, symlink
 
 LDCONFIG = "/sbin/ldconfig"
@@ -40,3 +41,33 @@ def test_numbers_sort_by_value_and_after_letters(tmp_path):
     names = ["libx10.so", "libx9.so", "libxz.so", "libx.so.1", "libx.so"]
     cache = linker_cache.encode({name: f"/lib/{name}" for name in sorted(names)}, ARM64)
     assert listed(cache, tmp_path) == [f"{name} (libc6,AArch64) => /lib/{name}" for name in names]
+
+
+def test_it_lists_the_directories_that_packages_add_also_on_state(tmp_path):
+    def library(folder, name):
+        return file(f"{folder}/{name}", Path("/usr/lib", X86_64.triplet, name).read_bytes(), "test")
+
+    tree, default = {}, f"usr/lib/{X86_64.triplet}"
+    for node in (
+        symlink("lib", "usr/lib", "test"),
+        symlink("opt", "var/opt", "test"),
+        symlink("usr/local", "../var/local", "test"),
+        file("etc/ld.so.conf", b"include /etc/ld.so.conf.d/*.conf\n", "test"),
+        file("etc/ld.so.conf.d/acme.conf", b"# Ours\n/opt/acme/lib/\n/usr/local/lib\n", "test"),
+        file("etc/ld.so.conf.d/debian.conf", f"/{default}\n".encode(), "test"),
+        file("etc/ld.so.conf.d/late.conf", b"/usr/lib/late\ninclude ../ld.so.conf\n", "test"),
+        library(default, "libm.so.6"),
+        library(default, "librt.so.1"),
+        library("usr/lib/late", "librt.so.1"),
+        library("usr/lib/late", "libutil.so.1"),
+    ):
+        add_node(tree, node)
+    packaged = (library("opt/acme/lib", "libm.so.6"), library("usr/local/lib", "libdl.so.2"))
+    layer = Installed({node.path: node for node in packaged}, Report())
+    (cache,) = linker_cache.nodes(tree | layer.state, tmp_path / "root")
+    assert [line.split()[-1] for line in listed(cache.blob.read(), tmp_path)] == [
+        "/usr/lib/late/libutil.so.1",
+        f"/lib/{X86_64.triplet}/librt.so.1",
+        "/opt/acme/lib/libm.so.6",
+        "/usr/local/lib/libdl.so.2",
+    ]
