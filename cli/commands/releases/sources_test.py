@@ -146,7 +146,9 @@ def test_bump_builds_boots_and_reports(world, monkeypatch):
     assert {"os/image:strake", "os/image:metal", "os/image:docker-sysext"} <= set(built)
     assert "os/image/formats:qcow2" not in built
     problems.clear()
-    found = json.loads(ok("bump", "--only", "bash", "openssl", "--json").stdout)
+    bumped = ok("bump", "--only", "bash", "openssl", "--json")
+    assert "committed: Update " in bumped.stderr
+    found = json.loads(bumped.stdout)
     assert [each["name"] for each in found["changes"]] == ["bash", "libssl3", "openssl"]
     assert found["commit"] == world.tree.git("rev-parse", "HEAD")
     assert "no update for bash" in ok("bump", "--only", "bash").stderr

@@ -132,7 +132,8 @@ def _print_result(result: bumps.Result, names: Sequence[str], channel: str, as_j
         facts = {"commit": result.commit or None, "compiles_kernel": result.report.compiles_kernel}
         click.echo(json.dumps(facts | report, indent=2))
     if result.commit:
-        log(f"committed {result.commit[:12]}: {result.report.subject()}")
+        # In a product, the commit gets another hash when it is copied back.
+        log(f"committed: {result.report.subject()}")
         suggest("release it", command=f"./strake cut {channel}", err=True)
     elif result.report.changes:
         log(f"{counted(len(result.report.changes), 'package')} would change; nothing was committed")
