@@ -24,7 +24,7 @@ Blobs = Mapping[str, bytes]
 
 _CODE = Path(__file__).resolve().parents[2]
 _PACKAGE = "services.update.push"
-_READY = b"strake push is ready\n"
+_READY = b"ready for a push\n"
 _MODULE = re.compile(r"services(/\w+)*\.py")
 _CLOSE_S = 2.0
 

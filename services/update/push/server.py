@@ -21,7 +21,7 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any, BinaryIO
 
-READY = b"strake push is ready\n"
+READY = b"ready for a push\n"
 """The first line. A login shell may have printed others."""
 Read = Callable[[str], Iterator[bytes]]
 """Yields what the host has under a name, in chunks. Raises FileNotFoundError."""
