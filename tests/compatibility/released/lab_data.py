@@ -176,6 +176,7 @@ def _restore_volume(system: System, expected: Path) -> None:
         expect_in(name, running)
     if has_directories:
         recorded.expect_output(expected / "state.txt", output("sh list-state.sh"))
+        expect_in("Nothing to change", output("gear deploy --dry-run shop/compose.yaml 2>&1"))
     recorded.expect_output(expected / "volume.txt", output("sh list-volume.sh shop_rows"))
 
 
