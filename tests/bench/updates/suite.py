@@ -8,6 +8,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from release.signing.keys import KeyDirectory
+from services.lib.release import flavors
 from tests.bench import builds
 from tests.bench.updates import checks, deltas, machine, without_delta
 from tests.bench.updates.deltas import BuiltImage
@@ -55,8 +56,10 @@ def rows(
     with ExitStack() as stack:
         packages = None
         if isinstance(old, Lock):
-            sets = ("image", BootableRelease.load(new).flavor)
-            packages = builds.changed_bytes(load(repo_root() / builds.LOCK), old, sets)
+            # The default flavor's kernel comes from no package that could be compared.
+            if (flavor := BootableRelease.load(new).flavor) != flavors.DEFAULT:
+                current = load(repo_root() / builds.LOCK)
+                packages = builds.changed_bytes(current, old, ("image", flavor))
             work = stack.enter_context(part("the image with the earlier packages"))
             old = builds.with_packages_of(old, repo_root(), image, work, log)
         if old is not None:
