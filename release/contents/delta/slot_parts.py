@@ -19,9 +19,10 @@ from release.contents.delta.erofs import ClusterOptions, FileCluster, split_clus
 from services.lib.disk.verity import BLOCK
 from services.update.delta.lz4 import Lz4
 from services.update.delta.runs import Cluster, Run
+from services.update.delta.slot_plan import MAX_PATCH_BASE_SIZE
 
-_MAX_PATCH_BASE_BLOCKS = (8 << 20) // BLOCK
-"""Maximum number of old blocks in the patch base for the rest. A month of updates needs 4.7 MB."""
+_PATCH_BASE_EXCESS = 4 << 20
+"""How much larger than the rest its patch base may be. It also has the tails of replaced files."""
 _RUN_SIZE = 256 << 10
 """Number of file bytes after which a run is ended, because a machine holds a run in memory."""
 _LOOKAHEADS = (64, 4096)
@@ -77,10 +78,10 @@ def parts(
         for block in _blocks(cluster.stored)
     }
     used = set(sources)
-    kept = _select_patch_base(
-        _ranges(at for at, one in enumerate(old_blocks) if at not in used and one not in replaced)
-    )
-    rest_part.patch(b"".join(old_blocks[at] for one in kept for at in one), bytes(rest))
+    unused = (at for at, one in enumerate(old_blocks) if at not in used and one not in replaced)
+    kept = select_patch_base(_ranges(unused), len(rest))
+    base = b"".join(old_blocks[at] for one in kept for at in one)
+    rest_part.patch(base, bytes(rest), growth=len(rest) - len(base))
     ends = [0, *(one.stop for one in kept)]
     rest_part.plan = {
         "steps": _steps(sources),
@@ -222,13 +223,14 @@ def _steps(sources: Iterable[int | None]) -> list[int]:
     return steps
 
 
-def _select_patch_base(unused: Sequence[range]) -> list[range]:
-    """Select the shortest unused ranges as the patch base, up to the size limit.
+def select_patch_base(unused: Sequence[range], rest_size: int) -> list[range]:
+    """Select the shortest unused ranges of blocks as the patch base for `rest_size` bytes.
 
     Short ranges tend to be inodes, while long ranges are deleted files.
     """
     by_length = sorted(unused, key=len)
-    count = bisect_right(list(accumulate(map(len, by_length))), _MAX_PATCH_BASE_BLOCKS)
+    limit = min(rest_size + _PATCH_BASE_EXCESS, MAX_PATCH_BASE_SIZE) // BLOCK
+    count = bisect_right(list(accumulate(map(len, by_length))), limit)
     return sorted(by_length[:count], key=lambda span: span.start)
 
 

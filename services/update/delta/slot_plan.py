@@ -10,7 +10,7 @@ from services.lib.disk.verity import BLOCK
 from services.update.delta.runs import Run
 from services.update.delta.wire import MAX_SLOT_SIZE, checked_int, corrupt_delta
 
-_MAX_PATCH_BASE_SIZE = 32 << 20
+MAX_PATCH_BASE_SIZE = 32 << 20
 
 
 class Extent(NamedTuple):
@@ -69,7 +69,7 @@ class SlotPlan:
             raise corrupt_delta("the plan for the root slot is incomplete") from error
         if plan.trailing < 0:
             raise corrupt_delta("the runs do not fit into the rebuilt blocks")
-        if sum(map(len, plan.kept)) * BLOCK > _MAX_PATCH_BASE_SIZE:
+        if sum(map(len, plan.kept)) * BLOCK > MAX_PATCH_BASE_SIZE:
             raise corrupt_delta("the patch base in the old slot is too large")
         return plan
 
