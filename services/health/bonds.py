@@ -35,7 +35,20 @@ def degraded(root: Path, networks: Sequence[Settings]) -> Iterator[Problem]:
             reasons.append("an interface is missing")
         message = f"the bond {bond} has {working} of {total} links: {', '.join(reasons)}"
         hint = f"check the cables and the switch, and see: cat /proc/net/bonding/{bond}"
-        yield Problem(KIND, message, hint, "warning" if working else "critical", bond)
+        is_stuck = any(_is_used_without_carrier(interfaces, bond, name) for name in down)
+        if is_stuck:
+            message += "; it has no link monitoring, so it does not fail over"
+            hint = "check the cables, add MIIMonitorSec=100ms to its .netdev file, and reboot"
+        yield Problem(
+            KIND, message, hint, "critical" if is_stuck or not working else "warning", bond
+        )
+
+
+def _is_used_without_carrier(interfaces: Path, bond: str, name: str) -> bool:
+    """Return whether a bond without link monitoring sends packets to a member that is down."""
+    intervals = (_text(interfaces / bond / "bonding" / key) for key in ("miimon", "arp_interval"))
+    is_active = _text(interfaces / name / "bonding_slave/state") == "active"
+    return is_active and all(interval == "0" for interval in intervals)
 
 
 def _carries_traffic(interfaces: Path, bond: str, name: str) -> bool:

@@ -1,7 +1,8 @@
 """Finds the owner's network settings that are not in force.
 
 systemd-networkd only logs a file that it may not read, a .netdev device that it cannot create, and
-an interface that it fails to set up. This module reports those, and bonds that have lost a link.
+an interface that it fails to set up. This module reports those, and runs the checks of
+`network_files` and `bonds`.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from services.health import bonds
+from services.health import bonds, network_files
 from services.lib.machine.problems import Problem
 from services.lib.systemd import unit_file
 
@@ -20,17 +21,18 @@ _HINT = "see why: sudo networkctl reload; journalctl -b -u systemd-networkd"
 
 
 def is_needed(root: Path) -> bool:
-    """Return whether there is a bond, a .netdev file, or a network file that is not public."""
+    """Return whether there is a bond, or a network file that only root can check."""
     if bonds.names(root):
         return True
-    return (root / "run/systemd/netif/state").exists() and any(
-        path.suffix == ".netdev" or not path.stat().st_mode & 0o004 for path in _files(root)
+    return _has_started(root) and any(
+        _is_owners(root, path) or path.suffix == ".netdev" or not path.stat().st_mode & 0o004
+        for path in _files(root)
     )
 
 
 def collect(root: Path) -> Iterator[Problem]:
-    """Yield the files that networkd may not read, its missing devices, and degraded bonds."""
-    networks = []
+    """Yield the files and settings that networkd does not obey, and degraded bonds."""
+    networks = {}
     for path in _files(root):
         shown = f"/{path.relative_to(root)}"
         if not _is_readable(path):
@@ -41,12 +43,15 @@ def collect(root: Path) -> Iterator[Problem]:
             continue
         parts = (path, *sorted(path.with_name(f"{path.name}.d").glob("*.conf")))
         settings = unit_file.settings("\n".join(part.read_text(errors="replace") for part in parts))
-        networks.append(settings)
+        networks[shown] = settings
         name = settings.get("NetDev", {}).get("Name")
         if name and not settings.get("Match") and not (root / "sys/class/net" / name).exists():
             message = f"the network interface {name} of {shown} does not exist"
             yield Problem("network", message, _HINT, "critical", name)
-    yield from bonds.degraded(root, networks)
+    yield from bonds.degraded(root, list(networks.values()))
+    if _has_started(root) and any(_is_owners(root, path) for path in _files(root)):
+        yield from network_files.unapplied(root, networks)
+        yield from network_files.ignored_lines(root, network_files.read_complaints())
 
 
 def failed_interfaces(root: Path) -> Iterator[Problem]:
@@ -57,6 +62,14 @@ def failed_interfaces(root: Path) -> Iterator[Problem]:
                 message = f"the network interface with the index {path.name} could not be set up"
                 hint = f"see why: networkctl status {path.name}"
                 yield Problem("network", message, hint, "critical", path.name)
+
+
+def _has_started(root: Path) -> bool:
+    return (root / "run/systemd/netif/state").exists()
+
+
+def _is_owners(root: Path, path: Path) -> bool:
+    return path.parent == root / network_files.DIRECTORY
 
 
 def _files(root: Path) -> list[Path]:

@@ -4,6 +4,8 @@ import pytest
 
 from services.health import arrays, bonds
 
+UNMONITORED = {"bond0/bonding/miimon": 0, "bond0/bonding/arp_interval": 0}
+
 
 def write(root, files):
     for path, text in files.items():
@@ -70,6 +72,8 @@ def test_a_mapped_device(status, expected):
         ({"a/bonding_slave/mii_status": "down", "b/carrier": 0}, "critical"),
         ({"bond0/bonding/slaves": "a"}, "1 of 2 links: an interface is missing"),
         ({"bond0/bonding/ad_aggregator": 1, "a/bonding_slave/ad_aggregator_id": 1}, "b is down"),
+        ({**UNMONITORED, "b/carrier": 0, "b/bonding_slave/state": "backup"}, "warning"),
+        ({**UNMONITORED, "b/carrier": 0, "b/bonding_slave/state": "active"}, "critical"),
         ({"b/carrier": 0, "bond0/flags": "0x1402"}, ""),
     ],
 )

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import os
 import re
+import socket
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -123,7 +125,8 @@ def _why_missing(root: Path, key: str, value: str) -> tuple[str, str] | None:
 def _agrees(wanted: str, present: str) -> bool:
     """Return whether the kernel has the wanted value.
 
-    The kernel may print a number in another base, and keeps the fields that were not given.
+    The kernel may print a number in another base or an IPv6 address in full, and keeps the fields
+    that were not given.
     """
     given, shown = wanted.split(), present.split()
     if "," in wanted or "," in present:
@@ -132,6 +135,8 @@ def _agrees(wanted: str, present: str) -> bool:
 
 
 def _number(word: str) -> int | str:
+    with suppress(OSError, ValueError):
+        return int.from_bytes(socket.inet_pton(socket.AF_INET6, word))
     try:
         return int(word, 8 if re.fullmatch("0[0-7]+", word) else 0)
     except ValueError:

@@ -9,6 +9,7 @@ KERNEL = {
     "kernel/printk": "4\t4\t1\t7",
     "net/ipv4/conf/en.7/forwarding": "1",
     "net/ipv4/ip_local_reserved_ports": "80-82,90",
+    "net/ipv6/conf/en0/stable_secret": "2001:0db8:0000:0000:0000:0000:0000:0005",
     "net/ipv4/tcp_fastopen_key": "0000-1111",
 }
 
@@ -35,6 +36,8 @@ def root(tmp_path):
         ("vm.swappiness = 1\nvm/swappiness = 020", ""),
         ("net.ipv4.conf.en/7.forwarding=1\nnet.ipv4.ip_local_reserved_ports=90,80,81,82", ""),
         ("-vm.typo=1\nnet.ipv4.conf.*.a=1\nnet.ipv4.conf.podman0.forwarding=1", ""),
+        ("net.ipv6.conf.en0.stable_secret = 2001:db8::5", ""),
+        ("net.ipv6.conf.en0.stable_secret = 2001:db8::6", "the kernel has another value"),
         ("vm.swappiness = 10", "the kernel has 16"),
         ("net.ipv4.tcp_fastopen_key = 2222-3333", "the kernel has another value"),
         ("net.netfilter.nf_conntrack_max = 9", "the kernel has no such setting"),

@@ -14,7 +14,9 @@ ONE_OFF = "[Service]\nType=oneshot\nExecStart=true\n"
 AFTER_DB = "[Unit]\nRequires=t-db.service\nAfter=t-db.service\n"
 CLEAN_UP = """cd /etc/systemd/system; systemctl stop 't-*'; systemctl reset-failed
 rm -rf t-* ./*.wants/t-* /etc/containers/systemd/t-* /etc/sysctl.d/*-t.conf /run/t-*
+rm -f /etc/systemd/network/05-t*
 systemctl daemon-reload"""
+LAB_NETWORK = "/etc/systemd/network/10-lab.network"
 ON_EVERY_LAB = ("disk-low", "update-failed")
 
 
@@ -152,6 +154,26 @@ def test_sysctl_settings(system):
     assert "10-strake.conf comes later" in found["net.ipv4.tcp_syncookies"]
 
 
+def test_network_settings_that_networkd_leaves_out(system):
+    def configure(name, lines):
+        text = f"[Match]\nName={name}\n[Network]\nAddress=192.0.2.1/24\n{lines}"
+        succeed(system, f"cat >{path}; networkctl reload", text)
+
+    path = "/etc/systemd/network/05-t.network"
+    succeed(system, "ip link add t0 type veth peer t1; ip link set t1 up")
+    configure("t9", "")
+    assert "no interface uses that file" in problems(system)[path]
+    configure("t0", "Gatway=192.0.2.2\nDNS=192.0.2.300\n[Link]\nMTUBytes=70000\n")
+    retry(system, "ip address show t0 | grep 192.0.2.1/; journalctl --sync")
+    assert problems(system) == {
+        path: f"warning: systemd-networkd ignores lines 5, 6 of {path}",
+        "t0": f"warning: t0 has the MTU 65535, but {path} sets 70000",
+    }
+    configure("t0", "")
+    assert problems(system) == {}
+    succeed(system, "ip link delete t0")
+
+
 def test_a_unit_that_an_ordering_cycle_leaves_out_of_the_boot(system):
     one, two = (f"[Unit]\nAfter=t-{other}.service\n{SLEEP}{INSTALL}" for other in "ba")
     write(system, {"t-a.service": one, "t-b.service": two})
@@ -182,6 +204,7 @@ def test_a_config_gets_its_downloads_through_its_own_network(lab, booted):
     # The lab's own file for the interface sorts later, so it has no effect.
     new = lab.start("two", [Credential("strake.user-data", config)])
     retry(new, "ip address | grep 10.77.0.99 && { strakectl health || :; } | grep refused")
+    succeed(new, f"rm {LAB_NETWORK}")
     assert problems(new) == {
         "waiting": "warning: provisioning is in progress: "
         f"waiting for http://{booted.address}:8000: connection refused; retrying"

@@ -46,6 +46,8 @@ def check_with(path, config, *others):
 
 
 SSHD = "/etc/ssh/sshd_config.d/a.conf"
+BOND_FILE = "/etc/systemd/network/a.netdev"
+BOND = "[NetDev]\nName=bond0\nKind=bond\n[Bond]\n"
 NAMED = {
     "use internal-sftp": writing(SSHD, "Subsystem sftp /usr/libexec/openssh/sftp-server"),
     "misc/sftp-server does not": writing(SSHD, "Subsystem sftp /usr/lib64/misc/sftp-server"),
@@ -90,6 +92,7 @@ NAMED = {
     "cannot load zfs:": writing("/etc/modules-load.d/a.conf", "overlay\nzfs"),
     "needs /etc/wireguard/a.conf": butane(units=[{"name": "wg-quick@a.service", "enabled": True}]),
     "every user can read PrivateKey": writing("/etc/systemd/network/a.netdev", "PrivateKey=a"),
+    "would never fail over": writing(BOND_FILE, f"{BOND}Mode=active-backup\n"),
     "set ALLOW_RPCS": writing("/etc/sysconfig/qemu-ga"),
     "enforcing=0 has no effect": booting("enforcing=0"),
     "turns off landlock, selinux": booting("lsm=lockdown,yama"),
@@ -139,6 +142,8 @@ NAMED = {
     "as on Flatcar": flatcar(butane(files=[file("/etc/a", user={"id": 500})])),
 }
 WORKING = [
+    writing(BOND_FILE, f"{BOND}Mode=802.3ad\n"),
+    writing(BOND_FILE, BOND, file(f"{BOND_FILE}.d/a.conf", "[Bond]\nMIIMonitorSec=1s\n")),
     script("useradd -m bob; sed 1q /etc/passwd; systemctl restart sshd"),
     script("bash -c '[[ a ]]'; echo $((1 + 2)) ${a:-1} | grep -E 'a{1,3}$'"),
     booting("lockdown=confidentiality"),

@@ -1,4 +1,4 @@
-"""Finds names such as eth0 that no interface has, and keys that networkd cannot read."""
+"""Finds names such as eth0 that no interface has, unreadable keys, and unmonitored bonds."""
 
 from __future__ import annotations
 
@@ -16,6 +16,8 @@ _INTERFACES = "/sys/class/net"
 _NETWORKD = ("/etc/systemd/network/", "/run/systemd/network/")
 _POSITIONAL = re.compile(r"(?<![A-Za-z0-9])eth(?:\d+\b(?!\.\d)|[*+?[])")
 _GIVES_NAME = re.compile(r'\b(?:Name|NAME) ?= ?"?(eth\d+)(?![\w.-])')
+_ALWAYS_MONITORED = ("802.3ad", "balance-tlb", "balance-alb")
+"""The modes of a bond for which the kernel turns link monitoring on."""
 _ADVICE = (
     "most machines name their interfaces like enp0s3: use that name, "
     "or the kernel argument net.ifnames=0"
@@ -35,6 +37,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
                     yield about_file(path, f"{path}: this machine has no interface {name}", name)
         if path.startswith(_NETWORKD):
             yield from _key_files(path, text, setup)
+            yield from _unmonitored_bond(path, setup)
     yield from _tunnels(setup)
     if "net.ifnames=0" in setup.kernel_arguments or "eth0" in names:
         return
@@ -62,6 +65,19 @@ def _tunnels(setup: ProvisionedMachine) -> Iterator[Notice]:
         found = re.fullmatch(r"wg-quick@(.+)\.service", unit)
         if found and setup.lacks(path := f"/etc/wireguard/{found[1]}.conf"):
             yield Notice(f"{unit} needs {path}, which this config does not write", (unit,))
+
+
+def _unmonitored_bond(path: str, setup: ProvisionedMachine) -> Iterator[Notice]:
+    if not path.endswith(".netdev"):
+        return
+    parts = sorted(name for name in setup.texts if name == path or name.startswith(f"{path}.d/"))
+    settings = unit_file.settings("\n".join(setup.texts[name] for name in parts))
+    bond = settings.get("Bond", {})
+    has_interval = "MIIMonitorSec" in bond or "ARPIntervalSec" in bond
+    is_monitored = has_interval or bond.get("Mode") in _ALWAYS_MONITORED
+    if settings.get("NetDev", {}).get("Kind") == "bond" and not is_monitored:
+        message = f"the bond of {path} would never fail over: add MIIMonitorSec=100ms under [Bond]"
+        yield about_file(path, message, "Kind")
 
 
 def _key_files(path: str, text: str, setup: ProvisionedMachine) -> Iterator[Notice]:
