@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 
 import pytest
 
-from tests.harness.scenario.shell import denials, expect_output, output
+from tests.harness.scenario.shell import denials, expect_output, output, retry
 from tests.plugins.machines import Boot, log_in, root, wait_for_boot
 from tests.plugins.outputs import built
 from tests.storage import metal_server as server
@@ -17,6 +18,24 @@ MODULE_FILES = """\
     - {path: /etc/modules-load.d/ipvs.conf, contents: {inline: ip_vs}}
     - {path: /etc/sysctl.d/90-ipvs.conf, contents: {inline: net.ipv4.vs.expire_nodest_conn=1}}
 """
+NETWORK_FILES = """\
+    - path: /etc/systemd/network/10-bond0.netdev
+      contents:
+        inline: |
+          [NetDev]
+          Name=bond0
+          Kind=bond
+          [Bond]
+          Mode=active-backup
+          MIIMonitorSec=100ms
+    - path: /etc/systemd/network/10-members.network
+      contents: {inline: "[Match]\\nName=enp0s26 enp0s27\\n[Network]\\nBond=bond0"}
+    - path: /etc/systemd/network/20-bond0.network
+      contents: {inline: "[Match]\\nName=bond0\\n[Network]\\nAddress=192.0.2.10/24"}
+"""
+INTERFACES = ("enp0s26", "enp0s27", "enp0s28")
+"""The two members of the bond, and an interface without settings."""
+REBUILD_SPEED = "/proc/sys/dev/raid/speed_limit_max"
 START_CONTAINERD = """
 echo own >/opt/cni/bin/ptp
 systemctl restart systemd-sysext
@@ -25,12 +44,31 @@ systemctl start containerd kubelet
 """
 
 
+def interface(name: str) -> tuple[str, ...]:
+    """Return the QEMU arguments for an interface that is alone on its network."""
+    slot = int(name.removeprefix("enp0s"))
+    device = f"e1000,id={name},netdev=lan{slot},addr={slot:#x},romfile="
+    network = f"user,id=lan{slot},restrict=on,net=10.0.{slot}.0/24"
+    return "-netdev", network, "-device", device
+
+
+def problems(machine: VirtualMachine, kind: str) -> list[str]:
+    """Return "SEVERITY: MESSAGE" for the problems of a kind, which the metrics must have too."""
+    listed = json.loads(machine.ssh("strakectl health --json", check=False).text)["problems"]
+    found = [problem for problem in listed if problem["kind"] == kind]
+    series = f'machine_problem{{kind="{kind}",severity="(\\w+)"'
+    severities = re.findall(series, machine.ssh("strakectl metrics").text)
+    assert severities == [problem["severity"] for problem in found]
+    return [f"{problem['severity']}: {problem['message']}" for problem in found]
+
+
 @pytest.fixture(scope="module")
 def machine(boot: Boot, tmp_path_factory: pytest.TempPathFactory) -> Iterator[VirtualMachine]:
     directory = tmp_path_factory.mktemp("server")
     config = directory / "config.bu"
-    config.write_text(server.CONFIG + MODULE_FILES)
+    config.write_text(server.CONFIG + MODULE_FILES + NETWORK_FILES)
     extra = (*server.devices(directory), "-fw_cfg", f"name=opt/org.strake/config,file={config}")
+    extra += tuple(argument for name in INTERFACES for argument in interface(name))
     metal = Image.load(built("os/image:metal", "image.json", "STRAKE_METAL_DIR"))
     with boot("metal", other=metal, bios=True, nic=server.NIC, disk_size=4096, extra=extra) as it:
         log_in(it)
@@ -49,6 +87,41 @@ def test_the_kernel_is_locked_down_and_has_the_drivers(machine: VirtualMachine) 
 
 def test_raid_xfs_and_btrfs_are_provisioned(machine: VirtualMachine) -> None:
     server.check_storage(machine)
+
+
+def test_health_follows_a_mirror_that_loses_a_disk_and_is_rebuilt(machine: VirtualMachine) -> None:
+    disk = "/dev/disk/by-partlabel/mirror-b"
+    assert problems(machine, "array-degraded") == []
+    output(machine, f"mdadm /dev/md/data --fail {disk}")
+    (lost,) = problems(machine, "array-degraded")
+    assert lost.startswith("critical: the RAID array /dev/md/data is degraded: it has 1 of 2 disks")
+
+    speed = output(machine, f"cat {REBUILD_SPEED}; echo 1000 >{REBUILD_SPEED}")
+    retry(machine, "mdadm /dev/md/data --remove failed")
+    output(machine, f"mdadm --zero-superblock {disk}; mdadm /dev/md/data --add {disk}")
+    retry(machine, "grep 'recovery =' /proc/mdstat")
+    (rebuilding,) = problems(machine, "array-degraded")
+    assert re.match("warning: .* it is being rebuilt", rebuilding)
+
+    output(machine, f"echo {speed} >{REBUILD_SPEED}")
+    retry(machine, "grep -F '[UU]' /proc/mdstat", timeout=300)
+    assert problems(machine, "array-degraded") == []
+    server.check_storage(machine)
+
+
+def test_a_link_without_a_cable_delays_nothing_and_matters_only_in_a_bond(
+    machine: VirtualMachine,
+) -> None:
+    for name in INTERFACES[1:]:
+        machine.monitor.execute("set_link", {"name": name, "up": False})
+        retry(machine, f"grep -x 0 /sys/class/net/{name}/carrier")
+    output(machine, "systemctl restart systemd-networkd-wait-online")
+    assert problems(machine, "bond-degraded") == [
+        "warning: the bond bond0 has 1 of 2 links: enp0s27 is down"
+    ]
+    machine.monitor.execute("set_link", {"name": "enp0s27", "up": True})
+    retry(machine, "grep -x up /sys/class/net/enp0s27/bonding_slave/mii_status")
+    assert problems(machine, "bond-degraded") == []
 
 
 def test_the_first_boot_loads_the_modules_of_the_config(machine: VirtualMachine) -> None:

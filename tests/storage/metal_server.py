@@ -74,7 +74,7 @@ def check_kernel(machine: VirtualMachine) -> None:
         ("cat /proc/sys/kernel/tainted", "0"),
         ("cat /sys/class/watchdog/watchdog0/identity", "iTCO_wdt"),
         ("ls /sys/kernel/btf/vmlinux", "/sys/kernel/btf/vmlinux"),
-        ("basename $(readlink /sys/class/net/e*/device/driver)", NIC),
+        ("basename $(readlink /sys/class/net/e*/device/driver | grep -v e1000)", NIC),
         ("cat /sys/class/scsi_host/*/proc_name | grep megaraid", "megaraid_sas"),
         ("grep -c 'Name=.*USB Keyboard' /proc/bus/input/devices", "1"),
     ):
