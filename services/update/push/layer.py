@@ -14,6 +14,7 @@ import json
 import marshal
 import os
 import stat
+import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -32,6 +33,9 @@ _ROOT = Path("/")
 _WORK = "run/strake/push"
 _EXTENSION = f"run/extensions/{development.EXTENSION}"
 _UNCHECKED_HASH = (1).to_bytes(4, "little")
+_POLL_S, _MAX_POLLS = 0.5, 20
+_IDLE_NS = 25_000_000
+"""A unit that uses less CPU time than this between two polls has finished starting."""
 
 
 def apply(
@@ -68,18 +72,43 @@ def apply(
 def restart(_: Read, units: Sequence[str], links: Mapping[str, str]) -> dict[str, str | None]:
     """Restart units, and start those whose link in /etc the owner has not refused.
 
-    Return None for each unit that has started, and the end of its log for each other one.
+    Return None for each unit that has started and stayed up, and the end of each other one's log.
     """
     chosen = sorted({*units, *(unit for link, unit in links.items() if os.path.lexists(link))})
     if not chosen:
         return {}
     systemctl.run("reset-failed", "--", *chosen, check=False)  # This also resets the start limit.
     done = systemctl.run("restart", "--", *chosen, check=False)
-    if done.returncode == 0:
-        return dict.fromkeys(chosen)
-    refusals = done.stderr.decode(errors="replace")
-    is_named = any(unit in refusals for unit in chosen)
-    return {unit: _log(unit) if unit in refusals or not is_named else None for unit in chosen}
+    failed: set[str] = set()
+    if done.returncode != 0:
+        refusals = done.stderr.decode(errors="replace")
+        failed = {unit for unit in chosen if unit in refusals} or {*chosen}
+    failed |= _crashing([unit for unit in chosen if unit not in failed])
+    return {unit: _log(unit) if unit in failed else None for unit in chosen}
+
+
+def _crashing(units: Sequence[str]) -> set[str]:
+    """Watch units that were just started until they are idle, and return those that fail.
+
+    systemd counts a simple service as started before its program has even been executed.
+    """
+    failed: set[str] = set()
+    used: dict[str, int] = {}
+    watched = list(units)
+    for _ in range(_MAX_POLLS):
+        for unit, shown in systemctl.show(watched, ("Result", "NRestarts", "CPUUsageNSec")).items():
+            usage = shown.get("CPUUsageNSec", "")
+            before, used[unit] = used.get(unit), int(usage) if usage.isdigit() else 0
+            was_restarted = shown.get("NRestarts", "0") != "0"
+            if was_restarted or shown.get("Result", "success") != "success":
+                failed.add(unit)
+            is_idle = before is not None and 0 <= used[unit] - before < _IDLE_NS
+            if unit in failed or is_idle:
+                watched.remove(unit)
+        if not watched:
+            break
+        time.sleep(_POLL_S)
+    return failed
 
 
 def _log(unit: str) -> str:
