@@ -131,7 +131,7 @@ def build(step: guest.Step) -> None:
         )
     guest.progress(f"write {len(tree)} paths")
     stack.write(tree, base, step.out, step.epoch)
-    excerpt.write(tree, packaged.union(packages.nodes if packages else ()), step.out, step.epoch)
+    excerpt.write(tree, packaged, packages.nodes if packages else {}, step.out, step.epoch)
 
 
 def _check(

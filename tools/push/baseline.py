@@ -26,13 +26,14 @@ class Baseline:
 
     Attributes:
         rows: the row of tree.json for each path.
-        excerpt, covered: see `tools.image.rootfs.excerpt`.
+        excerpt, covered, installed: see `tools.image.rootfs.excerpt`.
     """
 
     sources: Digests
     rows: Mapping[str, Mapping[str, Any]]
     excerpt: Mapping[str, Node]
     covered: frozenset[str] = frozenset()
+    installed: frozenset[str] = frozenset()
 
 
 def record(cache: Path, root_hash: str, sources: Digests, layer: Path) -> None:
@@ -62,6 +63,6 @@ def load(cache: Path, root_hash: str) -> Baseline | None:
         rows = {row["path"]: row for row in json.loads((directory / _TREE).read_bytes())}
         found = Baseline(sources, rows, *excerpt.load(directory))
         os.utime(directory)
-    except (OSError, ValueError):
+    except (OSError, ValueError, TypeError):
         return None
     return found

@@ -21,7 +21,7 @@ from typing import NamedTuple
 from services.lib.machine import label_table
 from services.lib.release import development
 from tools.image.payload_step import PAYLOAD
-from tools.image.rootfs import etc_snapshot, excerpt, units
+from tools.image.rootfs import etc_snapshot, excerpt, installed, units
 from tools.image.tree.nodes import Kind, Node, content, file, parents
 from tools.push.baseline import Baseline
 from tools.push.errors import NeedsImage
@@ -152,7 +152,10 @@ def _overlay_changes(
         if not digest and path in baseline.covered:
             raise NeedsImage(f"{source} is gone, so a package provides /{path} again")
         node = file(path, sources.read(source), "overlay", _mode(digest)) if digest else None
-        if node and row and was:
+        if node and row and path in baseline.installed and source.startswith(sources.brand_path):
+            old_file = replace(node, mode=int(row["mode"], 8), uid=row["uid"], gid=row["gid"])
+            node = installed.in_place_of(old_file, node)
+        elif node and row and was:
             has_own_mode = int(row["mode"], 8) != _mode(was)  # from tree.toml
             mode = int(row["mode"], 8) if has_own_mode else node.mode
             node = replace(node, mode=mode, uid=row["uid"], gid=row["gid"])

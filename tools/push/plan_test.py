@@ -64,14 +64,18 @@ class World:
         tree: dict[str, Node] = {}
         packaged = [
             file("etc/passwd", b"root:x:0:0\n", "base"),
-            file("etc/group", b"root:x:0\n", "base"),
+            file("etc/group", b"root:x:0\ndb:x:300\n", "base"),
             file("etc/issue.d/covering", b"theirs\n", "base"),
             file("etc/nginx/nginx.conf", b"theirs\n", "nginx"),
             file(f"{UNITS}/nginx.service", INSTALL.encode(), "nginx"),
             directory("usr/lib/app", "base", 0o750),
             symlink("usr/local", "/var/local", "base"),
         ]
-        apply.overlay(tree, packaged)
+        installed = {
+            path: replace(file(path, b"secret\n", "db", 0o640), gid=300)
+            for path in ("etc/db.conf", "usr/lib/db/hook")
+        }
+        apply.overlay(tree, [*packaged, *installed.values()])
         apply.overlay(tree, from_directory(root / BASE, "overlay"))
         apply.overlay(tree, from_directory(root / OWN, "brand"))
         for path, text in SOURCES.items():
@@ -90,7 +94,7 @@ class World:
         units.enable(tree, units.SYSTEM)
         (layer := root / "layer").mkdir()
         (layer / "tree.json").write_text(tarball.manifest(tarball.ordered(tree)))
-        excerpt.write(tree, [node.path for node in packaged], layer, 0)
+        excerpt.write(tree, [node.path for node in packaged], installed, layer, 0)
         baseline.record(root / "cache", "hash", self.sources.digests(), layer)
 
     def write(self, path: str, text: str | None) -> None:
@@ -240,3 +244,19 @@ def test_the_cache_keeps_only_the_baselines_that_were_used_last(world: World) ->
     assert len(list((world.root / "cache").iterdir())) == 20
     assert baseline.load(world.root / "cache", "24") is not None
     assert baseline.load(world.root / "cache", "hash") is None
+
+
+def test_a_file_keeps_the_owner_and_mode_that_the_brands_package_gave_it(world: World) -> None:
+    world.write(f"{OWN}/usr/lib/db/hook", "ours\n")
+    (world.root / OWN / "usr/lib/db/hook").chmod(0o755)
+    made = world.plan({f"{OWN}/etc/db.conf": "ours\n"})
+    hook = next(entry for entry in made.entries if entry.path == "usr/lib/db/hook")
+    assert (hook.mode, hook.gid) == (0o750, 300)
+    with tarfile.open(fileobj=io.BytesIO(made.blobs[etc_snapshot.ARCHIVE])) as archive:
+        config = archive.getmember("etc/db.conf")
+    assert (config.mode, config.gid) == (0o640, 300)
+
+
+@pytest.mark.parametrize("name", ["#app.conf#", ".#app.conf", ".app.conf.swp", "app.conf~"])
+def test_an_editors_files_are_no_change(world: World, name: str) -> None:
+    assert world.plan({f"{OWN}/etc/{name}": "", f"os/packages/{name}": ""}).changes == {}

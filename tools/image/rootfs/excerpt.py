@@ -1,7 +1,8 @@
 """What `tools.push` must know of a root tree to change its files without a build.
 
 excerpt.tar, excerpt.json   the units and presets, /etc, and two tables
-covered.json                the paths at which an overlay hides another file
+covered.json                the paths at which an overlay hides another file, and the files of the
+                            brand's packages
 """
 
 from __future__ import annotations
@@ -21,8 +22,19 @@ COMPILED_INDEX = "usr/lib/strake/python/services/etcd/native/modules.json"
 _PREFIXES = ("etc/", units.SYSTEM.units, units.USER.units, label_table.TABLE, COMPILED_INDEX)
 
 
-def write(tree: Mapping[str, Node], packaged: Iterable[str], directory: Path, epoch: int) -> None:
-    """Write the excerpt of a tree. `packaged` are the paths that it has without its overlays."""
+def write(
+    tree: Mapping[str, Node],
+    base: Iterable[str],
+    installed: Mapping[str, Node],
+    directory: Path,
+    epoch: int,
+) -> None:
+    """Write the excerpt of a tree.
+
+    Args:
+        base: the paths that it has from the base's packages.
+        installed: the layer of the brand's packages.
+    """
     nodes = {
         path: replace(tree[node.target], path=path) if node.kind is Kind.HARDLINK else node
         for path, node in tree.items()
@@ -30,11 +42,15 @@ def write(tree: Mapping[str, Node], packaged: Iterable[str], directory: Path, ep
     }
     archive = tarball.write(nodes, directory / "excerpt.tar", epoch)
     (directory / "excerpt.json").write_text(tarball.dump_index(archive))
+    packaged = {*base, *installed}
     covered = {path for path in packaged if path in tree and tree[path].origin in units.OWN_ORIGINS}
-    (directory / "covered.json").write_text(json.dumps(sorted(covered)))
+    files = [path for path, node in installed.items() if node.kind is Kind.FILE]
+    paths = {"covered": sorted(covered), "installed": sorted(files)}
+    (directory / "covered.json").write_text(json.dumps(paths))
 
 
-def load(directory: Path) -> tuple[dict[str, Node], frozenset[str]]:
-    """Return the nodes and the covered paths that `write` has stored."""
+def load(directory: Path) -> tuple[dict[str, Node], frozenset[str], frozenset[str]]:
+    """Return the nodes, the covered paths and the installed files that `write` has stored."""
     archive = tarball.load_index(directory / "excerpt.json", directory / "excerpt.tar")
-    return archive.tree(), frozenset(json.loads((directory / "covered.json").read_bytes()))
+    paths = json.loads((directory / "covered.json").read_bytes())
+    return archive.tree(), frozenset(paths["covered"]), frozenset(paths["installed"])

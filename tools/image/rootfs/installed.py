@@ -163,6 +163,11 @@ def with_access(node: Node, layer: Installed) -> Node:
     old = layer.nodes.get(node.path)
     if old is None or not (old.kind is node.kind is Kind.FILE):
         return node
+    return in_place_of(old, node)
+
+
+def in_place_of(old: Node, node: Node) -> Node:
+    """Return the file `node` with the access that `with_access` takes from the file `old`."""
     mode = old.mode & 0o666
     if node.mode & stat.S_IXUSR:
         mode |= (mode & 0o444) >> 2
