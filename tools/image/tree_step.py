@@ -57,6 +57,7 @@ from tools.image.rootfs import (
     linker_cache,
     overlays,
     removals,
+    state_files,
     sysusers,
     tree_checks,
     units,
@@ -95,7 +96,7 @@ def build(step: guest.Step) -> None:
     removals.remove(tree, removed_packages(brand), brand.removed.parts)
     packages = _add_packages(tree, step, brand)
     apply.overlay(tree, module_bundle.shipped(step.inputs))
-    _add_brand(tree, step, brand, packages)
+    state = _add_brand(tree, step, brand, packages)
     if "payload" in step.inputs:
         apply.overlay(tree, payload_step.nodes(step.inputs["payload"]))
     _add_compiled(tree, step)
@@ -108,8 +109,10 @@ def build(step: guest.Step) -> None:
     _add_policy(tree, step)
     units.enable(tree, units.SYSTEM)
     units.enable(tree, units.USER)
+    if packages or state:
+        origins = ("brand", *(packages.report.packages if packages else ()))
+        apply.overlay(tree, list(state_files.nodes(state.values(), tree, origins)))
     if packages:
-        installed.add_state(tree, packages)
         ids = install_lock.load(brand.directory / install_lock.FILE)
         installed.require_allowed(packages, ids)
         known = sysusers.defined(_sysusers_files(tree), rules.ids)
@@ -118,8 +121,7 @@ def build(step: guest.Step) -> None:
         rules = replace(rules, modes={path: m for path, m in rules.modes.items() if path in tree})
     _add_accounts(tree, rules, step.epoch)
     apply.overlay(tree, list(certificates.nodes(tree)))
-    on_machine = tree | packages.state if packages else tree
-    cache = linker_cache.nodes(on_machine, step.build / "libraries", flavor.architecture(step))
+    cache = linker_cache.nodes(tree | state, step.build / "libraries", flavor.architecture(step))
     apply.overlay(tree, list(cache))
     if layer:
         layer.finish(tree)
@@ -195,17 +197,20 @@ def _add_packages(
 
 def _add_brand(
     tree: dict[str, Node], step: guest.Step, brand: Brand, packages: installed.Installed | None
-) -> None:
+) -> dict[str, Node]:
+    """Apply the brand's own files. Return what it and its packages put on STATE, by real path."""
     own = overlays.read(brand.directory, brand.overlay, flavor.architecture(step), "brand")
+    own = overlays.through_links(own, tree)
     if packages:
         own = [installed.with_access(node, packages) for node in own]
-    apply.overlay(tree, own)
+    apply.overlay(tree, [node for node in own if not state_files.on_state(node.path)])
     brand, version = load_for_image(brand.directory, step.inputs["version"])
     files = render_files(brand, version, flavor.of(step))
     apply.overlay(tree, [file(path, data, "brand") for path, data in sorted(files.items())])
     if brand.default_config:
         data = brand.default_config.read_bytes()
         apply.overlay(tree, [file(DEFAULT_CONFIG, data, "brand", 0o600)])
+    return overlays.state(own, packages.state if packages else {})
 
 
 def _add_images(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:

@@ -149,11 +149,6 @@ def add_files(tree: dict[str, Node], layer: Installed, listed: Collection[str]) 
     apply.overlay(tree, list(_id_ranges(tree)))
 
 
-def add_state(tree: dict[str, Node], layer: Installed) -> None:
-    """Add what creates the layer's files on STATE, unless the complete tree already does that."""
-    apply.overlay(tree, list(state_files.nodes(layer.state.values(), tree, layer.report.packages)))
-
-
 def with_access(node: Node, layer: Installed) -> Node:
     """Return a file of the brand's overlay with the owner and mode of the one that it replaces.
 

@@ -84,7 +84,8 @@ def test_state_becomes_lines_that_change_nothing_that_exists():
         symlink("usr/local/bin/db", "/opt/db/run", installed.SCRIPTS),
     )
     installed.add_files(tree, layer, ())
-    installed.add_state(tree, layer)
+    for node in state_files.nodes(layer.state.values(), tree, layer.report.packages):
+        add_node(tree, node)
     assert content(tree, state_files.TMPFILES).decode().splitlines()[1:] == [
         "d /var/lib/db :0750 :db :db -",
         r"C /var/lib/db/my\x20seed%% :0600 :db :adm - /usr/share/factory/var/lib/db/my\x20seed%%",

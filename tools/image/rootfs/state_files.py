@@ -1,4 +1,4 @@
-"""What packages put where a machine has its own files: /var, /opt, /srv, /home and /usr/local.
+"""What packages and a brand's overlay put into /var, /opt, /srv, /home and /usr/local.
 
 These places are on the STATE partition, which is empty at the first boot and which no update
 changes. So their contents go into /usr/share/factory, and tmpfiles.d(5) creates them at each boot:

@@ -11,9 +11,9 @@ from tools.elf import tree as elf_tree
 from tools.elf.check import ElfReport, Violation, check
 from tools.elf.policy import Policy
 from tools.image.errors import TreeError
-from tools.image.rootfs import ordering, unit_checks
+from tools.image.rootfs import linker_cache, ordering, state_files, unit_checks
 from tools.image.rootfs.apply import dangling_links
-from tools.image.tree.nodes import Kind, Node
+from tools.image.tree.nodes import Kind, Node, content
 
 _FILE_TYPES = {
     Kind.DIRECTORY: stat.S_IFDIR,
@@ -46,13 +46,18 @@ def for_vendor(
 
     Debian's packages declare what they need, and plug-ins often rely on their program's libraries.
     The exception is a program in one of the brand's `own` packages that needs a library which is
-    nowhere in the tree.
+    nowhere in the tree. Any other file may need a library that is on STATE or in the linker's
+    cache, since the ELF check sees neither.
     """
     names = {path.rpartition("/")[2] for path in tree}
+    on_state = {path.rpartition("/")[2] for path in tree if path.startswith(state_files.FACTORY)}
+    cache = content(tree, linker_cache.CACHE) if linker_cache.CACHE in tree else b""
     kept: list[Violation] = []
     for violation in elf_report.violations:
-        if violation.package in own and violation.rule == "needed":
-            library = violation.what.split()[1].rstrip(",")
+        library = violation.what.split()[1].rstrip(",") if violation.rule == "needed" else ""
+        if library and (library in on_state or f"/{library}\0".encode() in cache):
+            continue
+        if library and violation.package in own:
             if elf_report.files[violation.path].interpreter and library not in names:
                 what = f"needs {library}, which no package has"
                 remedy = "add its package to Depends, or to packages in brand.toml"
