@@ -48,8 +48,11 @@ _METAL_ACCOUNTS = Path("os/metal/overlay/usr/lib/sysusers.d")
 _HELPERS = {
     "etc/logrotate.d": ("logrotate", "the logs of {} grow without limit"),
     "etc/cron.d": ("cron", "the periodic jobs of {} do not run"),
+    "etc/unbound": ("dns-root-data", "{} has no trust anchor, and does not start"),
 }
 """The directories whose files need a package that Debian installs by default."""
+_SYSTEMD_TEST = b"/run/systemd/system"
+"""A cron job that mentions this directory leaves its work to a timer."""
 
 
 def record(
@@ -256,8 +259,16 @@ def _notes(root: Path, brand: Brand, layer: Installed) -> Iterator[str]:
         path = f"overlay/{SYSTEM.presets}/05-{brand.id}.preset"
         lines = "".join(f"\n  enable {unit}" for unit in idle)
         yield f"Debian would enable these units, but no preset does; choose in {path}:{lines}"
+    yield from missing_helpers(layer)
+
+
+def missing_helpers(layer: Installed) -> Iterator[str]:
+    """Yield a note for each package that the layer's packages rely on without a dependency."""
     for folder, (helper, effect) in _HELPERS.items():
-        users = {node.origin for path, node in layer.nodes.items() if path.startswith(f"{folder}/")}
+        found = [node for path, node in layer.nodes.items() if path.startswith(f"{folder}/")]
+        if helper == "cron":
+            found = [node for node in found if node.blob and _SYSTEMD_TEST not in node.blob.read()]
+        users = {node.origin for node in found}
         users &= set(layer.report.packages)
         if users and helper not in layer.report.packages:
             yield f"without the package {helper}, {effect.format(', '.join(sorted(users)))}"
