@@ -205,9 +205,10 @@ def update(requested: str) -> None:
         bases.store_in(selected, product)
     set_base(root, selected)
     product.commit(f"Update the base to {selected.version}", Path(FILE))
-    click.echo(
-        f"updated the base from {found.base.version} to {selected.version} and committed {FILE}"
-    )
+    old, new = found.base.version, selected.version
+    if old == new:
+        old, new = f"{old} ({found.base.commit[:12]})", f"{new} ({selected.commit[:12]})"
+    click.echo(f"updated the base from {old} to {new} and committed {FILE}")
     if packaged:
         click.echo(_PUSH_TAGS_NOTE)
     _print_upgrade_notes(bases, root, found, selected)
