@@ -84,6 +84,17 @@ def judge(
         yield system.unit_problem(KIND, name, what, hint, manager.user, cause.severity)
 
 
+def failed_stops(manager: ServiceManager, uid: int | None = None) -> Iterator[Problem]:
+    """Yield the services that failed while they stopped, unless the owner has stopped them."""
+    if not (names := system.failed_while_stopping(manager)):
+        return
+    events = unit_history.read(history_units(names, manager), uid)
+    for name in names:
+        last = unit_history.last_job(name, events)
+        if not last or last.kind != "stop" or _stopped_along_with(name, last, manager, events):
+            yield system.failure(name, manager)
+
+
 def blocked_jobs(triggers: Collection[str], manager: ServiceManager) -> Iterator[Problem]:
     """Yield the services that active timers, path units and sockets cannot start."""
     namesakes = (f"{trigger.rpartition('.')[0]}.service" for trigger in triggers)

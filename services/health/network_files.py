@@ -1,13 +1,16 @@
 """Finds the settings in /etc/systemd/network that systemd-networkd has left out.
 
 networkd calls an interface "configured" even if it has skipped a misspelled line, or the kernel has
-refused the MTU. It says nothing of a file that matches no interface.
+refused the MTU. It says nothing of a file that matches no interface. And it is
+"configuring" for ever if an interface has no carrier, or no address that reaches a gateway.
 """
 
 from __future__ import annotations
 
 import json
 import re
+import socket
+import sys
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -27,7 +30,7 @@ _RELOAD = "sudo networkctl reload"
 
 
 def unapplied(root: Path, networks: Mapping[str, Settings]) -> Iterator[Problem]:
-    """Yield the static addresses and MTUs that no interface has. `networks` is by path."""
+    """Yield the static addresses, routes and MTUs that no interface has. `networks` is by path."""
     users = _interfaces_by_file(root)
     for path, settings in networks.items():
         if not (path.startswith(f"/{DIRECTORY}/") and path.endswith(".network")):
@@ -39,6 +42,8 @@ def unapplied(root: Path, networks: Mapping[str, Settings]) -> Iterator[Problem]
                 f" have the interface, and run: {_RELOAD}"
             )
             yield Problem(_KIND, message, hint, "warning", path)
+        for interface in users.get(path, ()):
+            yield from _pending(root, interface, path, settings)
         wanted = settings.get("Link", {}).get("MTUBytes", "")
         for interface in users.get(path, ()) if wanted.isdecimal() else ():
             # A larger MTU is no problem: networkd raises it for the interface's VLANs.
@@ -80,6 +85,52 @@ def ignored_lines(root: Path, complaints: Iterable[Mapping[str, Any]]) -> Iterat
         yield Problem(_KIND, message, hint, "warning", path)
 
 
+def _pending(root: Path, interface: Path, path: str, settings: Settings) -> Iterator[Problem]:
+    """Yield the address or the routes that networkd is still waiting to set up."""
+    name, state = interface.name, _state(root, interface)
+    if state.get("ADMIN_STATE") != "configuring":
+        return
+    if state.get("OPER_STATE") in ("no-carrier", "dormant"):
+        is_optional = state.get("REQUIRED_FOR_ONLINE") == "no"
+        if _is_static(settings) and not is_optional:
+            message = f"the address in {path} is not in force: {name} has no carrier"
+            hint = "check its cable; if it may be unplugged, add RequiredForOnline=no under [Link]"
+            yield Problem(_KIND, message, hint, "warning", name)
+        return
+    gateways = {settings.get(section, {}).get("Gateway", "") for section in ("Network", "Route")}
+    for gateway in sorted(gateways):
+        if _is_unused_gateway(root, gateway):
+            message = f"the route through {gateway} in {path} is not in force"
+            hint = (
+                f"use a gateway in a subnet of {name}, or add GatewayOnLink=yes under [Route],"
+                f" and run: {_RELOAD}"
+            )
+            yield Problem(_KIND, message, hint, "warning", f"{name}/{gateway}")
+
+
+def _is_unused_gateway(root: Path, gateway: str) -> bool:
+    """Return whether this is an IP address, and no route of the kernel has it."""
+    try:
+        if ":" in gateway:
+            table, word = "ipv6_route", socket.inet_pton(socket.AF_INET6, gateway).hex()
+        else:
+            number = int.from_bytes(socket.inet_pton(socket.AF_INET, gateway), sys.byteorder)
+            table, word = "route", f"{number:08X}"
+        return word not in (root / "proc/self/net" / table).read_text().split()
+    except (OSError, ValueError):
+        return False
+
+
+def _state(root: Path, interface: Path) -> dict[str, str]:
+    """Return networkd's state of the interface that has this directory in /sys."""
+    try:
+        index = (interface / "ifindex").read_text().strip()
+        text = (root / "run/systemd/netif/links" / index).read_text(errors="replace")
+    except OSError:
+        return {}
+    return dict(re.findall(r"(?m)^(\w+)=(.*)", text))
+
+
 def _is_static(settings: Settings) -> bool:
     """Return whether a file gives an address to one interface, with no pattern or condition."""
     match = settings.get("Match", {})
@@ -93,9 +144,7 @@ def _is_static(settings: Settings) -> bool:
 def _interfaces_by_file(root: Path) -> dict[str, list[Path]]:
     """Return the interfaces' directories in /sys, by the .network file that they use."""
     users: dict[str, list[Path]] = {}
-    for index in root.glob("sys/class/net/*/ifindex"):
-        with suppress(OSError):
-            state = root / "run/systemd/netif/links" / index.read_text().strip()
-            if found := re.search(r"(?m)^NETWORK_FILE=(.+)", state.read_text(errors="replace")):
-                users.setdefault(found[1], []).append(index.parent)
+    for interface in root.glob("sys/class/net/*"):
+        if path := _state(root, interface).get("NETWORK_FILE"):
+            users.setdefault(path, []).append(interface)
     return users

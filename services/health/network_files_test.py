@@ -37,6 +37,29 @@ def test_a_file_is_compared_with_the_interfaces(tmp_path, used, settings, expect
     assert expected in found if expected else found == ""
 
 
+@pytest.mark.parametrize(
+    ("state", "gateway", "expected"),
+    [
+        ("configuring OPER_STATE=no-carrier", "", "eno1 has no carrier"),
+        ("configuring OPER_STATE=no-carrier REQUIRED_FOR_ONLINE=no", "", ""),
+        ("configuring OPER_STATE=routable", "10.9.9.1", "the route through 10.9.9.1"),
+        ("configuring OPER_STATE=routable", "2001:db8::1", "the route through 2001:db8::1"),
+        ("configuring OPER_STATE=routable", "192.0.2.1", ""),
+        ("configuring OPER_STATE=routable", "_dhcp4", ""),
+        ("configured OPER_STATE=routable", "10.9.9.1", ""),
+    ],
+)
+def test_what_networkd_still_waits_to_set_up(tmp_path, state, gateway, expected):
+    write(tmp_path, "sys/class/net/eno1/ifindex", "2\n")
+    write(tmp_path, "proc/self/net/route", "eno1 00000000 010200C0 0003\n")
+    write(tmp_path, "proc/self/net/ipv6_route")
+    lines = f"NETWORK_FILE={FILE} ADMIN_STATE={state}".replace(" ", "\n")
+    write(tmp_path, "run/systemd/netif/links/2", lines)
+    networks = {FILE: {**ADDRESS, "Route": {"Gateway": gateway}}}
+    found = "".join(problem.message for problem in network_files.unapplied(tmp_path, networks))
+    assert expected in found if expected else found == ""
+
+
 def test_an_ignored_line_is_a_problem_until_the_file_changes(tmp_path):
     def messages():
         return [problem.message for problem in network_files.ignored_lines(tmp_path, complaints)]

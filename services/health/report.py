@@ -71,7 +71,7 @@ def _find(
     posts = root / problems.DIRECTORY.relative_to("/")
     checks: dict[str, Callable[[], Iterable[Problem]]] = {
         "the free space": lambda: storage.space(root),
-        "the disks": lambda: storage.volumes(root),
+        "the disks": lambda: storage.volumes(root, manager),
         "the RAID arrays": lambda: arrays.collect_unprivileged(root),
         "the units": lambda: system_units.collect_unprivileged(root, manager),
         "/usr/local": lambda: storage.hidden_local_files(root),

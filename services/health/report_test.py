@@ -173,6 +173,24 @@ def test_systemd_is_asked_only_about_services_that_have_just_started(tmp_path, m
     ]
 
 
+@pytest.mark.parametrize(
+    ("disk", "unmounted", "is_listed"),
+    [
+        ("ActiveState=active InactiveExitTimestampMonotonic=1", 5, False),
+        ("ActiveState=active InactiveExitTimestampMonotonic=1", 0, True),
+        ("ActiveState=active InactiveExitTimestampMonotonic=9", 5, True),
+        ("ActiveState=inactive", 5, True),
+    ],
+    ids=["by the owner", "never mounted", "the disk was away", "the disk is gone"],
+)
+def test_only_the_owner_may_unmount(tmp_path, monkeypatch, disk, unmounted, is_listed):
+    write(tmp_path, "run/systemd/system/x")
+    write(tmp_path, "etc/fstab", "/dev/sdb /var/a ext4 nofail\n")
+    mount = f"Requires=dev-sdb.device ActiveExitTimestampMonotonic={unmounted}"
+    FakeSystemd({"/var/a": mount, "dev-sdb.device": disk}).install(monkeypatch)
+    assert (("not-mounted", "/var/a") in kinds(tmp_path)) == is_listed
+
+
 def test_a_failed_health_check_names_its_container(tmp_path, monkeypatch):
     write(tmp_path, "run/systemd/system/x")
     unit = f"{'f2db' * 16}-67622b4d7a5be56d.service"

@@ -18,6 +18,7 @@ _PROPERTIES = """
     After Wants Requires Requisite BindsTo PartOf StopPropagatedFrom Triggers TriggeredBy
     ConditionResult ConditionTimestampMonotonic AssertResult AssertTimestampMonotonic
     InactiveExitTimestampMonotonic ActiveExitTimestampMonotonic InactiveEnterTimestampMonotonic
+    ExecMainExitTimestampMonotonic
 """.split()
 
 

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from services.health.service_manager import ServiceManager
+from services.lib.errors import StrakeError
 from services.lib.machine import mounts
 from services.lib.machine.problems import Problem
 from services.lib.text.sizes import mebibytes
@@ -138,8 +140,8 @@ def judge(path: str, usage: os.statvfs_result) -> Problem | None:
     return None
 
 
-def volumes(root: Path) -> Iterator[Problem]:
-    """Yield the disks that are set up for every boot, and are not there."""
+def volumes(root: Path, manager: ServiceManager) -> Iterator[Problem]:
+    """Yield the disks that are set up for every boot, and that the owner has not unmounted."""
     if _text(root, "/run/strake/damaged"):
         message = f"{_text(root, '/run/strake/volatile')}: all changes are lost at the next reboot"
         hint = "see `journalctl -k -g preinit`; to erase STATE: sudo strakectl reset"
@@ -158,6 +160,9 @@ def volumes(root: Path) -> Iterator[Problem]:
             hint = f"attach {volume.source}, or remove its line from {volume.origin}"
             yield Problem("volume-missing", message, hint, "critical", volume.target)
     for mount in mounts.absent(root):
+        with suppress(StrakeError):  # The checks of units report that systemd does not answer.
+            if _exists(root, "/run/systemd/system") and _was_unmounted(mount.target, manager):
+                continue
         message = f"{mount.target} is not mounted"
         hint = f"mount it, or see why that fails: sudo systemctl start {shlex.quote(mount.target)}"
         if mount.source.startswith("/dev/") and not _exists(root, mount.source):
@@ -166,6 +171,27 @@ def volumes(root: Path) -> Iterator[Problem]:
             hint += "remove its line from " if mount.origin == mounts.FSTAB else "disable "
             hint += mount.origin
         yield Problem("not-mounted", message, hint, "critical", mount.target)
+
+
+def _was_unmounted(name: str, manager: ServiceManager) -> bool:
+    """Return whether the owner has ended a mount, given by its path or its unit.
+
+    That is so if it was mounted in this boot, and everything that it needs has outlasted it. The
+    exception is a mount above it, which the owner may have unmounted too.
+    """
+    unmounted = manager.time(name, "ActiveExit")
+    if manager[name].get("ActiveState") != "inactive" or not unmounted:
+        return False
+    needed = manager.related(name, "Requires", "BindsTo", "StopPropagatedFrom")
+    manager.load(needed)
+    for other in needed:
+        is_active = manager[other].get("ActiveState") == "active"
+        if is_active and manager.time(other, "InactiveExit") < unmounted:
+            continue
+        is_above = other.endswith(".mount") and len(other) < len(manager[name]["Id"])
+        if not (is_above and _was_unmounted(other, manager)):
+            return False
+    return True
 
 
 def _host_mounts(root: Path) -> list[mounts.Mounted]:

@@ -52,7 +52,8 @@ def build_time(root: Path) -> float:
 def failing(manager: ServiceManager, settled: Container[str] = ()) -> Iterator[Problem]:
     """Yield a problem for each unit that has failed or keeps restarting.
 
-    `settled` names the services that are known not to have restarted lately.
+    `settled` names the services that are known not to have restarted lately. The units of
+    `failed_while_stopping` are left out, because only the journal shows whether they are a problem.
     """
     failed, suspects = [], []
     for name, unit in manager.listed.items():
@@ -63,14 +64,28 @@ def failing(manager: ServiceManager, settled: Container[str] = ()) -> Iterator[P
         elif is_suspect and name.endswith(".service") and not name.startswith(_PER_CLIENT):
             suspects.append(name)
     manager.load((*failed, *suspects))
+    stopping = failed_while_stopping(manager)
     for name in failed:
-        yield _failure(name, manager)
+        if name not in stopping:
+            yield failure(name, manager)
     for name in suspects:
         if is_looping(manager[name], time.monotonic()):
             what = f"keeps failing: it was restarted {manager[name]['NRestarts']} times"
             what += _missing_environment(manager[name])
             command = f"journalctl {'--user ' if manager.user else ''}-e -u {quoted(name)}"
             yield unit_problem("unit-restarting", name, what, f"see why: {command}", manager.user)
+
+
+def failed_while_stopping(manager: ServiceManager) -> list[str]:
+    """Return the failed services whose process ended after they had begun to stop.
+
+    Most containers end so after `systemctl stop`, with the status 143 or 137.
+    """
+    failed = [name for name, unit in manager.listed.items() if unit.active == "failed"]
+    manager.load(failed)
+    events = ("InactiveExit", "ActiveExit", "ExecMainExit")
+    times = {name: [manager.time(name, event) for event in events] for name in failed}
+    return [name for name, (began, stopped, ended) in times.items() if began < stopped < ended]
 
 
 def is_looping(values: Mapping[str, str], now: float) -> bool:
@@ -87,7 +102,8 @@ def is_looping(values: Mapping[str, str], now: float) -> bool:
     return values["ActiveState"] in ("active", "deactivating") and now - stopped < STABLE_S
 
 
-def _failure(unit: str, manager: ServiceManager) -> Problem:
+def failure(unit: str, manager: ServiceManager) -> Problem:
+    """Return the problem of a unit that has failed."""
     user = manager.user
     if found := re.fullmatch(_HEALTH_CHECK, unit):
         command = f"{'' if user else 'sudo '}podman ps --all --filter id={found[1]}"

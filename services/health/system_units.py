@@ -42,13 +42,16 @@ def collect_unprivileged(root: Path, manager: ServiceManager) -> Iterator[Proble
 
 
 def has_down_units(root: Path, manager: ServiceManager) -> bool:
-    """Return whether an enabled unit is down. Raises StrakeError."""
+    """Return whether an enabled unit is down, or a stop has failed. Raises StrakeError."""
+    if system.failed_while_stopping(manager):
+        return True
     wanted = unit_links.wanted(root, manager)
     return bool(wanted and enabled_units.down(wanted, manager))
 
 
 def collect(root: Path, manager: ServiceManager) -> Iterator[Problem]:
     """Yield the enabled units that are down, unless the owner has stopped them."""
+    yield from enabled_units.failed_stops(manager)
     wanted = unit_links.wanted(root, manager) - _stopped_by_config(root)
     if not (names := enabled_units.down(wanted, manager)):
         return

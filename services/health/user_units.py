@@ -53,6 +53,7 @@ def _of_user(root: Path, user: pwd.struct_passwd) -> Iterator[Problem]:
 
     manager = ServiceManager(ask, user.pw_name)
     yield from system.failing(manager)
+    yield from enabled_units.failed_stops(manager, user.pw_uid)
     manager.load(_BOOT_TARGETS)
     enabled = {name for target in _BOOT_TARGETS for name in manager.related(target, "Wants")}
     wanted = {name for name in enabled if manager.state(name) == "inactive"}
