@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from services.config.predict.networkd_keys import KEYS
 from tests.harness.scenario.shell import output, retry, succeed
 from tools.lab import Lab
 from tools.vm import Credential
@@ -82,6 +83,25 @@ def test_only_what_the_owner_has_stopped_is_no_problem(system):
         in after(system, "systemctl start t-web; systemctl kill t-web; sleep 1")["t-web.service"]
     )
     assert after(system, "systemctl disable t-web") == {}
+
+
+def test_a_failure_at_a_stop_is_no_problem_if_the_owner_has_asked_for_the_stop(system):
+    web = "[Service]\nExecStart=sh -c 'trap \"exit 143\" TERM; sleep 9000 & wait'\n"
+    write(system, {"t-db.service": SLEEP, "t-web.service": AFTER_DB + web})
+    start = "systemctl start t-web; sleep 1"
+    assert after(system, f"{start}; systemctl stop t-web; systemctl is-failed t-web") == {}
+    failed = {"t-web.service": "critical: the unit t-web.service has failed"}
+    assert after(system, f"{start}; systemctl stop t-db") == failed
+    assert after(system, f"{start}; systemctl kill t-web; sleep 1") == failed
+
+
+def test_what_the_owner_has_unmounted_is_no_problem(system):
+    mount = "[Mount]\nWhat=tmpfs\nType=tmpfs\nWhere=/var/tdata\n"
+    write(system, {"var-tdata.mount": mount + INSTALL})
+    assert "not mounted" in after(system, "systemctl enable var-tdata.mount")["/var/tdata"]
+    assert after(system, "systemctl start /var/tdata; umount /var/tdata; sleep 1") == {}
+    assert after(system, "systemctl start /var/tdata; systemctl stop /var/tdata") == {}
+    succeed(system, "systemctl disable var-tdata.mount; rm /etc/systemd/system/var-tdata.mount")
 
 
 def test_a_service_that_is_bound_to_one_that_has_ended(system):
@@ -169,9 +189,21 @@ def test_network_settings_that_networkd_leaves_out(system):
         path: f"warning: systemd-networkd ignores lines 5, 6 of {path}",
         "t0": f"warning: t0 has the MTU 65535, but {path} sets 70000",
     }
+    configure("t0", "Gateway=198.51.100.1\n")
+    retry(system, "{ strakectl health || :; } | grep 'the route through 198.51.100.1'")
     configure("t0", "")
     assert problems(system) == {}
+    succeed(system, "ip link set t1 down")
+    configure("t0", "DNS=192.0.2.2\n")
+    retry(system, "{ strakectl health || :; } | grep 't0 has no carrier'")
     succeed(system, "ip link delete t0")
+
+
+def test_the_config_check_knows_the_keys_of_networkd(system):
+    program = "/usr/lib/systemd/systemd-networkd"
+    strings = f"grep -azxE '[A-Z][A-Za-z0-9-]+[.][A-Z][A-Za-z0-9]+' {program}"
+    known = {f"{section}.{key}" for section, keys in KEYS.items() for key in keys}
+    assert set(output(system, f"LC_ALL=C {strings} | xargs -0").split()) == known
 
 
 def test_a_unit_that_an_ordering_cycle_leaves_out_of_the_boot(system):

@@ -26,6 +26,7 @@ The parts, from top to bottom:
     installation            a new installation, as the installer's machine sees it
     enable, shadow          models of `systemctl enable` and of the shadow tools
     unit_files, directives  read units; list the directives that systemd accepts
+    networkd_keys           lists the keys that systemd-networkd accepts
     sshd_config, keys       read the SSH server's settings, and authorized keys
     simulation              an in-memory layer over the running system or over an inventory
     accounts                the user and group databases

@@ -93,6 +93,9 @@ NAMED = {
     "needs /etc/wireguard/a.conf": butane(units=[{"name": "wg-quick@a.service", "enabled": True}]),
     "every user can read PrivateKey": writing("/etc/systemd/network/a.netdev", "PrivateKey=a"),
     "would never fail over": writing(BOND_FILE, f"{BOND}Mode=active-backup\n"),
+    'did you mean "Gateway"': writing("/etc/systemd/network/a.network", "[Network]\nGatway=::1"),
+    "ignores Metric= under [Link]": writing("/etc/systemd/network/a.network", "[Link]\nMetric=1"),
+    "the section [Vlan]": writing("/etc/systemd/network/a.netdev.d/a.conf", "[Vlan]\nId=1"),
     "set ALLOW_RPCS": writing("/etc/sysconfig/qemu-ga"),
     "enforcing=0 has no effect": booting("enforcing=0"),
     "turns off landlock, selinux": booting("lsm=lockdown,yama"),
@@ -142,6 +145,7 @@ NAMED = {
     "as on Flatcar": flatcar(butane(files=[file("/etc/a", user={"id": 500})])),
 }
 WORKING = [
+    writing("/etc/systemd/network/a.network", "[PIE]\nParent=root\n[X-Own]\nNote=a"),
     writing(BOND_FILE, f"{BOND}Mode=802.3ad\n"),
     writing(BOND_FILE, BOND, file(f"{BOND_FILE}.d/a.conf", "[Bond]\nMIIMonitorSec=1s\n")),
     script("useradd -m bob; sed 1q /etc/passwd; systemctl restart sshd"),

@@ -1,4 +1,4 @@
-"""Finds names such as eth0 that no interface has, unreadable keys, and unmonitored bonds."""
+"""Finds names that no interface has, unknown settings, unreadable keys, and unmonitored bonds."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from collections.abc import Iterator
 
 from services.config import foreign_networks
 from services.config.desired import Level
-from services.config.notice import Notice, about_file
+from services.config.notice import Notice, about_file, did_you_mean, misspelling_of
+from services.config.predict.networkd_keys import KEYS, accepted
 from services.config.predict.setup import ProvisionedMachine
 from services.config.writable_paths import KEY_FILES
 from services.lib.systemd import unit_file
@@ -36,6 +37,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
                 if name not in present:
                     yield about_file(path, f"{path}: this machine has no interface {name}", name)
         if path.startswith(_NETWORKD):
+            yield from _unknown_settings(path, text)
             yield from _key_files(path, text, setup)
             yield from _unmonitored_bond(path, setup)
     yield from _tunnels(setup)
@@ -65,6 +67,25 @@ def _tunnels(setup: ProvisionedMachine) -> Iterator[Notice]:
         found = re.fullmatch(r"wg-quick@(.+)\.service", unit)
         if found and setup.lacks(path := f"/etc/wireguard/{found[1]}.conf"):
             yield Notice(f"{unit} needs {path}, which this config does not write", (unit,))
+
+
+def _unknown_settings(path: str, text: str) -> Iterator[Notice]:
+    if not re.search(r"\.(?:network|netdev)(?:\.d/[^/]+\.conf)?$", path):
+        return
+    for entry in unit_file.entries(text):
+        section, key = entry.section, entry.key
+        if section.startswith("X-") or key.startswith("X-"):
+            continue
+        known = accepted(section)
+        if entry.kind is unit_file.Kind.SECTION and not known:
+            what = f"the section [{section}]"
+            advice = did_you_mean(misspelling_of(section, KEYS))
+        elif key and known and key not in known:
+            what = f"{key}= under [{section}]"
+            advice = did_you_mean(misspelling_of(key, sorted(known)))
+        else:
+            continue
+        yield about_file(path, f"systemd-networkd ignores {what} in {path}{advice}", key or section)
 
 
 def _unmonitored_bond(path: str, setup: ProvisionedMachine) -> Iterator[Notice]:
