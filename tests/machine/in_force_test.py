@@ -199,6 +199,20 @@ def test_network_settings_that_networkd_leaves_out(system):
     succeed(system, "ip link delete t0")
 
 
+def test_a_link_local_address_does_not_end_the_wait_for_dhcp(lab):
+    system = lab.start("slow")
+    succeed(system, "systemctl is-system-running --wait")
+    settings = "[Match]\nType=ether\n[Network]\nDHCP=yes\nLinkLocalAddressing=ipv4\n"
+    succeed(system, f"cat >{LAB_NETWORK}; networkctl reload", settings)
+    retry(system, "grep -x OPER_STATE=degraded /run/systemd/netif/state")
+    succeed(system, "/usr/lib/systemd/systemd-networkd-wait-online")
+    wait = "systemd-networkd-wait-online"
+    succeed(system, f"systemctl restart --no-block {wait}; sleep 3")
+    assert output(system, f"systemctl show -P ActiveState {wait}") == "activating"
+    succeed(system, f"echo Address=192.0.2.1/24 >>{LAB_NETWORK}; networkctl reload")
+    retry(system, f"systemctl is-active {wait}", timeout=30)
+
+
 def test_the_config_check_knows_the_keys_of_networkd(system):
     program = "/usr/lib/systemd/systemd-networkd"
     strings = f"grep -azxE '[A-Z][A-Za-z0-9-]+[.][A-Z][A-Za-z0-9]+' {program}"
