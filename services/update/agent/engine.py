@@ -2,6 +2,15 @@
 
 The engine is independent of D-Bus. It runs one operation at a time. Whether the operation succeeds
 or fails, the state is saved and the status returns to IDLE or UPDATED_NEED_REBOOT.
+
+The `recorder` holds the `State` during an operation, and publishes the status. A version is
+*staged* if it is in the inactive slot and boots next. A machine with an update server has a *link*
+to it, through which `follower` asks what to install. The server *governs* a staged version that it
+has granted, and may then *hold* the reboot.
+
+A new machine's channel is *open*: its first check chooses the most stable channel that has carried
+its release. For example, an alpha image of 400.0.0 follows stable if 400.0.0 was promoted there.
+Metadata that is older than the machine may lack that promotion, so the update may have to wait.
 """
 
 from __future__ import annotations
@@ -75,15 +84,15 @@ class Engine:
         except SettingsError:
             settings = Settings()  # `update` records the error
         has_server = settings.update_server_url(settings.effective_channel(state))
-        due = (schedule.may_ask if has_server else schedule.is_due)(
-            state, self._env.now(), settings.check_interval_s
-        )
+        is_due = schedule.may_ask if has_server else schedule.is_due
+        due = is_due(state, self._env.now(), settings.check_interval_s)
         if settings.updates_off_reason:
             print(f"automatic updates are off: {settings.updates_off_reason}", flush=True)
         elif due:
             self.update(periodic=True)
             return
         if state.staged is not None or server_state.load(self._server_state_path).outbox:
+            # An empty operation records the boot, sends queued events, and schedules the reboot.
             with self._operation():
                 pass
 
@@ -108,9 +117,9 @@ class Engine:
         try:
             installer = self._env.installer()
             if not channel:
-                state, doubt = self._with_channel(installer, settings, state, origin)
-                if doubt and requested is None:
-                    raise doubt
+                state, stale_metadata = self._with_channel(installer, settings, state, origin)
+                if stale_metadata and requested is None:
+                    raise stale_metadata
             request = self._request(settings, state, requested, channel, origin)
             link = self._open_link(installer.running, state, channel)
             return installer.preview(follower.for_preview(link, request) if link else request)
@@ -135,16 +144,16 @@ class Engine:
         with self._operation(channel) as installer:
             settings = self._env.settings()
             if not channel and settings.is_channel_open(self.recorder.state):
-                self.recorder.state, doubt = self._with_channel(
+                self.recorder.state, stale_metadata = self._with_channel(
                     installer, settings, self.recorder.state, origin, periodic=periodic
                 )
                 status.save(self.recorder.state, self._env.state_path)  # before any installation
                 self._link = self._open_link(installer.running, self.recorder.state, channel)
-                if doubt and periodic:
+                if stale_metadata and periodic:
                     self.recorder.state = self.recorder.state.after_check(self._env.now())
-                    return Outcome(None, doubt.message)
-                if doubt and requested is None:
-                    raise doubt
+                    return Outcome(None, stale_metadata.message)
+                if stale_metadata and requested is None:
+                    raise stale_metadata
             pin = self.recorder.state.pin
             if requested is not None and (pin is not None or requested < installer.running):
                 pin = requested
@@ -156,12 +165,7 @@ class Engine:
             if outcome.checked:
                 self.recorder.state = self.recorder.state.after_check(self._env.now())
                 self.recorder.change(awaited=outcome.awaited)
-            configured = settings.effective_channel(replace(self.recorder.state, channel=""))
-            self.recorder.change(followed=self.recorder.state.followed or configured)
-            if channel:
-                self.recorder.change(
-                    channel="" if channel == configured else channel, chosen_for=None
-                )
+            self._remember_channel(settings, channel)
             self.recorder.change(pin=pin)
             return self._record_staged(installer, outcome)
 
@@ -198,9 +202,8 @@ class Engine:
         """Cancel a staged update or rollback, and clear the recorded errors."""
         with self._operation() as installer:
             installer.cancel_staged()
-            failed = self.recorder.state.failed - {
-                installer.running
-            }  # in case a rollback was staged
+            # A staged rollback has marked the running version as failed.
+            failed = self.recorder.state.failed - {installer.running}
             self.recorder.change(last_error=None, errors=0, failed=failed)
 
     def pin(self, version: Version | None) -> None:
@@ -209,6 +212,13 @@ class Engine:
             if version is not None and installer.next_boot_version not in (None, version):
                 installer.cancel_staged()
             self.recorder.change(pin=version)
+
+    def _remember_channel(self, settings: Settings, given: str) -> None:
+        """Record the first check's channel, and a `given` one if it overrides the settings."""
+        configured = settings.effective_channel(replace(self.recorder.state, channel=""))
+        self.recorder.change(followed=self.recorder.state.followed or configured)
+        if given:
+            self.recorder.change(channel="" if given == configured else given, chosen_for=None)
 
     def _with_channel(
         self,
@@ -232,6 +242,7 @@ class Engine:
         state = replace(
             state, followed=chosen.name, chosen_for=installer.running, first_chosen=since
         )
+        # `as_of` is when the metadata was signed. It is set only if a promotion would matter.
         oldest = since if periodic else since - _FRESH_METADATA
         if chosen.as_of is None or chosen.as_of >= oldest or state.pin:
             return state, None
@@ -284,6 +295,7 @@ class Engine:
             return True
 
     def _attempt(self, installer: Installer, request: UpdateRequest, *, periodic: bool) -> Outcome:
+        """Install what the update server grants, or without one, what the channel offers."""
         if installer.is_development:  # An update server would take it for its release.
             self._take_over()
             return installer.attempt(request)
@@ -295,6 +307,7 @@ class Engine:
         return installer.attempt(request)
 
     def _take_over(self) -> None:
+        """Note that the owner has chosen what boots next, so the update server cannot hold it."""
         if self._link is not None:
             self._link.take_over()
 
@@ -372,24 +385,24 @@ class Engine:
             self._link.finish(self.recorder.state, rebooting=rebooting)
 
     def _schedule_reboot(self) -> None:
+        """Schedule the reboot into a staged version, or one that the owner has requested."""
         staged = self.recorder.status.operation is Operation.UPDATED_NEED_REBOOT
         held = (
             self._link is not None and self._link.server_state.hold(self.recorder.state) is not None
         )
+        # A reboot is futile if the last two have booted something else than the staged version.
         due = staged and not held and not self.recorder.state.reboot_is_futile
         if due or (not staged and self._env.is_reboot_requested()):
             self._env.schedule_reboot()
 
     def _reconcile_after_boot(self, installer: Installer) -> None:
         """Record what became of a version that was staged in an earlier boot."""
-        before, self.recorder.state = (
-            self.recorder.state,
-            self.recorder.state.after_boot(
-                installer.running,
-                self._env.boot_id,
-                boot_unconfirmed=installer.boot_unconfirmed,
-                result=installer.boot_result,
-            ),
+        before = self.recorder.state
+        self.recorder.state = before.after_boot(
+            installer.running,
+            self._env.boot_id,
+            boot_unconfirmed=installer.boot_unconfirmed,
+            result=installer.boot_result,
         )
         if self._link is not None:
             self._link.observe(before)  # A power failure may have come between the two files.
@@ -403,6 +416,11 @@ class Engine:
             self.recorder.state = self.recorder.state.with_result(Result.DROPPED)
 
     def _record_staged(self, installer: Installer, outcome: Outcome) -> Outcome:
+        """Record a newly staged version. Return the outcome, with any note for the owner.
+
+        An older release may have no client for the update server. So a downgrade that the server
+        ordered is remembered, and the settings are rewritten into a form that it can use.
+        """
         staged, link = outcome.staged, self._link
         if staged is None or staged == self.recorder.state.staged:
             return outcome

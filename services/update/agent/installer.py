@@ -25,7 +25,7 @@ from services.update.machine.status import Operation, Result
 from services.update.repository import sources
 from services.update.repository.first_channel import FirstChannel, choose_channel, is_at_stake
 
-_LOOK_S = 10.0
+_PEEK_TIMEOUT_S = 10.0
 """How long the return to a local release waits for the repository."""
 
 
@@ -66,7 +66,11 @@ class ThisMachine:
         return slots.boot_result(self.machine.read_disk_state().entries, version)
 
     def first_channel(self, request: UpdateRequest) -> FirstChannel:
-        """Return the channel of a new machine, whose image names that of the request."""
+        """Return the channel of a new machine, whose image names that of the request.
+
+        It is the most stable one that has carried the running release, as the names of the TUF
+        roles show. If a later promotion would matter, the metadata's date is returned too.
+        """
         answers: dict[str, Collection[str] | StrakeError] = {}
         signed: list[datetime.datetime] = []
 
@@ -93,7 +97,9 @@ class ThisMachine:
     def attempt(self, request: UpdateRequest) -> Outcome:
         """Check for an update and stage it, or return to a release that is on the machine."""
         keeper = self._keeper(request)
-        if keeper and (local := restore.plan(keeper, request, partial(self._look, request))):
+        if keeper and (
+            local := restore.plan(keeper, request, partial(self._peek_at_channel, request))
+        ):
             return local.install()
         repository = self._repository(request)
         return attempt.attempt(self.machine, request, repository, self.extensions, keeper)
@@ -101,19 +107,24 @@ class ThisMachine:
     def preview(self, request: UpdateRequest) -> Preview:
         """Describe what `attempt` would do."""
         keeper = self._keeper(request)
-        if keeper and (local := restore.plan(keeper, request, partial(self._look, request))):
+        if keeper and (
+            local := restore.plan(keeper, request, partial(self._peek_at_channel, request))
+        ):
             return local.preview()
         repository = self._repository(request)
         return attempt.preview(self.machine, request, repository, self.extensions, keeper)
 
     def _keeper(self, request: UpdateRequest) -> Keeper | None:
+        """Return the manager of the earlier releases that stay on the machine, if it has any."""
         # Releases are kept as deltas from the running one, which must be a release itself.
         if self.history is None or self.is_development:
             return None
         limit = request.settings.keep_releases
         return Keeper(self.history, self.machine, limit, request.state, self.extensions)
 
-    def _look(self, request: UpdateRequest, version: Version) -> trust.Channel | StrakeError:
+    def _peek_at_channel(
+        self, request: UpdateRequest, version: Version
+    ) -> trust.Channel | StrakeError:
         """Read the channel briefly. An error is raised only for what the command itself names."""
 
         def look() -> trust.Channel:
@@ -125,12 +136,13 @@ class ThisMachine:
         if request.origin.location or request.channel != followed:
             return look()
         try:
-            return catalog.within(_LOOK_S, look)
+            return catalog.within(_PEEK_TIMEOUT_S, look)
         except StrakeError as error:
             return error
 
     @contextmanager
     def _private_session(self, request: UpdateRequest) -> Iterator[trust.Session]:
+        """Open a TUF session that leaves the machine's own cache of metadata unchanged."""
         repository = self._repository(request)
         root, now = repository.root.read_bytes(), repository.now or utc_now()
         with (

@@ -71,6 +71,7 @@ def perform_reboot(
     lock = locks.choose(config, etcd)
     with preparation.preparing(lock, etcd, boot.running(), version, boot_id()) as prepared:
         notices.clear(notices.POSTPONED)
+        # The update server is asked before the drain, and again right before the reboot.
         reboot_approval.obtain(config, status.load())
         warned = _give_notice(config, version, sleep)
         _check_again(config, version)
@@ -136,6 +137,7 @@ def main() -> int:
 
 
 def _postpone(error: StrakeError) -> None:
+    """Record why the reboot waits. The update server is told of the first wait for a lock."""
     is_first = notices.load(notices.POSTPONED) is None
     notices.post(notices.POSTPONED, error)
     if is_first and isinstance(error, LockError):
@@ -144,6 +146,7 @@ def _postpone(error: StrakeError) -> None:
 
 
 def _attempt() -> int:
+    """Reboot if it is time, or else schedule the reboot. Return the exit status."""
     config, now, state = settings.load(), utc_now(), status.load()
     pending = need(state)
     if pending is None or config.strategy is Strategy.OFF:
@@ -199,8 +202,8 @@ def _spare_time(config: Settings) -> datetime.timedelta:
 
 
 def _lock_settings(config: Settings) -> object:
-    prefixes = ("LOCKSMITHD_ENDPOINT", "LOCKSMITHD_GROUP")
-    return config.strategy, config.fleet_lock_url, [config.values.get(key) for key in prefixes]
+    keys = ("LOCKSMITHD_ENDPOINT", "LOCKSMITHD_GROUP")
+    return config.strategy, config.fleet_lock_url, [config.values.get(key) for key in keys]
 
 
 def _stopped(number: int, _frame: object) -> None:

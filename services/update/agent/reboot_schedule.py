@@ -66,7 +66,9 @@ def report(config: Settings, state: State, now: datetime.datetime) -> Report:
     pending = need(state)
     at = None
     held = reboot_approval.hold(config, state) is not None
-    if pending is not None and not held and not (pending.version and state.reboot_is_futile):
+    # Two reboots that have booted something else than the staged version end the attempts.
+    is_given_up = pending is not None and pending.version and state.reboot_is_futile
+    if pending is not None and not held and not is_given_up:
         at = next_reboot(config, now, pending.since)
     window = ""
     if at is not None and at > now and config.window is not None:
@@ -76,13 +78,16 @@ def report(config: Settings, state: State, now: datetime.datetime) -> Report:
         )
         window = f"{relation}: {config.window}"
     return Report(
-        pending is not None,
-        at,
-        window,
-        notices.load(notices.POSTPONED) if at else None,
-        notices.load(notices.HOLDING),
-        (*hooks.skipped(hooks.DRAIN, "drain hook"), *hooks.skipped(hooks.HEALTH, "health check")),
-        held,
+        pending=pending is not None,
+        at=at,
+        window=window,
+        postponed=notices.load(notices.POSTPONED) if at else None,
+        holding=notices.load(notices.HOLDING),
+        notes=(
+            *hooks.skipped(hooks.DRAIN, "drain hook"),
+            *hooks.skipped(hooks.HEALTH, "health check"),
+        ),
+        held=held,
     )
 
 

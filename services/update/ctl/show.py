@@ -1,4 +1,8 @@
-"""The output of `strakectl status` and `strakectl history`, read from the agent's files."""
+"""The output of `strakectl status` and `strakectl history`, read from the agent's files.
+
+The owner can *demand* that independent rebuilders have reproduced a release. One that still lacks
+their signatures is *awaited*. `server_state` is what the update server has last told the machine.
+"""
 
 from __future__ import annotations
 
@@ -247,9 +251,9 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
             version=snapshot.status.version, percent=int(snapshot.status.progress * 100)
         ),
     )
-    awaited, told = snapshot.awaited, snapshot.server_state.waiting
-    if link and told and not (awaited and told.text.startswith(awaited.message)):
-        yield "waiting", told.text
+    awaited, server_reason = snapshot.awaited, snapshot.server_state.waiting
+    if link and server_reason and not (awaited and server_reason.text.startswith(awaited.message)):
+        yield "waiting", server_reason.text
     if awaited:
         yield "waiting", awaited.message
         yield "hint", awaited.hint

@@ -67,7 +67,12 @@ class BlockSources:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The source of each new block: an index into `BlockSources`, `_IN_PLACE` or `_MISSING`."""
+    """The source of each new block: an index into `BlockSources`, `_IN_PLACE` or `_MISSING`.
+
+    `tail` is the end of the new slot: the verity superblock and the hash tree. `leaves` is the
+    tree's lowest level, with the digest of each block. A block is in place if the inactive slot
+    has it at the right position already.
+    """
 
     verity: VerityParams
     tail: bytes

@@ -1,4 +1,9 @@
-"""A delta's plan for the new root slot: the blocks to copy and the blocks to rebuild."""
+"""A delta's plan for the new root slot: the blocks to copy and the blocks to rebuild.
+
+A *run* is a piece of a changed file, which the machine patches and compresses again. Its `before`
+is the number of other rebuilt bytes since the previous run. Those bytes, such as inodes, are the
+*rest*. They come from one patch against some blocks of the old slot, the *patch base*.
+"""
 
 from __future__ import annotations
 

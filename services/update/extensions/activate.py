@@ -49,26 +49,27 @@ def activate(host: ExtensionHost, *, replaced: bool = False) -> None:
     """
     inventory, store = ExtensionInventory.take(host), ExtensionStore(host)
     own = [image for image in inventory.own if image.kind is SYSEXT]
-    ready = {name for name in inventory.managed if store.has(inventory.running, name)}
-    lacking = {name for name in ready if not host.is_loaded(name)}
-    surplus = host.merged() - inventory.managed - {image.name for image in own}
+    downloaded = {name for name in inventory.managed if store.has(inventory.running, name)}
+    to_load = {name for name in downloaded if not host.is_loaded(name)}
+    to_unload = host.merged() - inventory.managed - {image.name for image in own}
     keeps_engine = DOCKER in inventory.managed or any(
         image.release and image.release.name == DOCKER for image in own
     )
     had_console = host.is_loaded(COCKPIT)
     with ExitStack() as stack:
         stack.callback(host.run, _CHECK, check=False)
-        if DOCKER in lacking and not host.path("/usr/sbin/dockerd").exists():
+        if DOCKER in to_load and not host.path("/usr/sbin/dockerd").exists():
             stack.enter_context(_switching_to_engine(host))
         elif not keeps_engine and (host.is_loaded(DOCKER) or _is_flagged(host)):
             stack.enter_context(_switching_to_podman(host))
+        # That unit selects the running release's builds for systemd-sysext.
         host.systemctl("restart", SELECT_UNIT)
-        if lacking or surplus or replaced:
+        if to_load or to_unload or replaced:
             _merge(host)
     if had_console and not host.is_loaded(COCKPIT):
         # Units keep running when their files disappear, and so would the open sessions.
         host.systemctl("stop", *_CONSOLE_UNITS, check=False)
-    for name in sorted(ready):
+    for name in sorted(downloaded):
         if not host.is_loaded(name):
             raise ExtensionError(
                 f"the extension {name} is enabled, but not loaded: {inventory.why_not_merged()}",
@@ -83,7 +84,7 @@ def activate(host: ExtensionHost, *, replaced: bool = False) -> None:
     # A missing extension makes the health checks fail. The target runs them again.
     if is_complete and _has_failed(host, "strake-health.service"):
         _start(host, ["boot-complete.target"])
-    if COCKPIT in lacking:
+    if COCKPIT in to_load:
         _open_console(host)
 
 
@@ -117,7 +118,7 @@ def _merge(host: ExtensionHost) -> None:
 @contextmanager
 def _switching_to_engine(host: ExtensionHost) -> Iterator[None]:
     """Stop the podman-based Docker units, and afterwards start Docker Engine's units."""
-    waiting = _left_out(host)
+    waiting = _blocked_by_failure(host)
     stopped = _stop(host, _SERVICE, _SOCKET, "docker-socket.service")
     yield
     if not host.is_loaded(DOCKER):
@@ -130,7 +131,7 @@ def _switching_to_engine(host: ExtensionHost) -> Iterator[None]:
 @contextmanager
 def _switching_to_podman(host: ExtensionHost) -> Iterator[None]:
     """Stop Docker Engine, and afterwards give its socket and its users back to podman."""
-    waiting = _left_out(host)
+    waiting = _blocked_by_failure(host)
     stopped = _stop(host, _SERVICE, "containerd.service")
     yield
     # The extension upholds the socket, and a client may have started the service again.
@@ -147,7 +148,7 @@ def _stop(host: ExtensionHost, *units: str) -> list[str]:
     Stopping an inactive unit would cancel the start job that waits for this program at boot.
     """
     active = [unit for unit in units if _property(host, unit, "ActiveState") == "active"]
-    users = [unit for unit in _users(host) if _property(host, unit, "ActiveState") == "active"]
+    users = [unit for unit in _dependents(host) if _property(host, unit, "ActiveState") == "active"]
     if active:
         host.systemctl("stop", *active)
     return [_SERVICE, *users] if _SERVICE in active else []
@@ -158,7 +159,7 @@ def _start(host: ExtensionHost, units: list[str]) -> None:
         host.systemctl("start", "--no-block", "--", *units, check=False)
 
 
-def _users(host: ExtensionHost) -> list[str]:
+def _dependents(host: ExtensionHost) -> list[str]:
     """Return the units that require docker.service, or are bound to it."""
     return [
         *_property(host, _SERVICE, "RequiredBy").split(),
@@ -166,13 +167,13 @@ def _users(host: ExtensionHost) -> list[str]:
     ]
 
 
-def _left_out(host: ExtensionHost) -> list[str]:
+def _blocked_by_failure(host: ExtensionHost) -> list[str]:
     """If docker.service failed, return it and the units that the boot left out for that reason."""
     if not _has_failed(host, _SERVICE):
         return []
     return [_SERVICE] + [
         unit
-        for unit in _users(host)
+        for unit in _dependents(host)
         if _property(host, unit, "WantedBy")
         and _property(host, unit, "InactiveExitTimestampMonotonic") == "0"
     ]

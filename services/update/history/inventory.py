@@ -1,4 +1,8 @@
-"""The releases on this machine: in the two slots, and kept on STATE."""
+"""The releases on this machine: in the two slots, and kept on STATE.
+
+An earlier release is *kept* as a delta from a newer one. Its *chain* is the deltas that rebuild it
+from a release in a slot. STATE is the writable partition.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""One update attempt: check the channel, choose a release and stage it in the inactive slot."""
+"""One update attempt: check the channel, choose a release and stage it in the inactive slot.
+
+Two things can keep the chosen release from being installed. It is *held* back if one of the
+machine's system extensions would not load under it. It is *awaited* if the owner demands that
+independent rebuilders have reproduced it, and their signatures are still missing.
+"""
 
 from __future__ import annotations
 
@@ -154,7 +159,10 @@ def _check_channel(
     *,
     adopt: bool,
 ) -> Iterator[_CheckResult]:
-    """Refresh the metadata and choose a release. The TUF session stays open inside the block."""
+    """Refresh the metadata and choose a release. The TUF session stays open inside the block.
+
+    With `adopt`, published extensions that the owner copied by hand follow updates from now on.
+    """
     state, requested = request.state, request.version
     request.report(Operation.CHECKING_FOR_UPDATE)
     root = repository.root.read_bytes()
@@ -173,25 +181,24 @@ def _check_channel(
         def obstacle(version: Version) -> follow.UpdateHeldBackError | None:
             return extensions.obstacle(version) if extensions else None
 
-        lacks = partial(rebuilt.missing, machine, request, session)
+        missing_rebuilds = partial(rebuilt.missing, machine, request, session)
         wanted = requested or state.pin or (request.grant.version if request.grant else None)
         offered = session.channel(request.channel, machine.version, wanted)
-        next_boot_version = machine.next_boot_version
-        cancel = next_boot_version is not None and (
-            (requested == machine.version and not machine.is_development)
-            or (
-                next_boot_version > machine.version
-                and (
-                    any(o.version == next_boot_version for o in offered.withdrawn)
-                    or obstacle(next_boot_version) is not None
-                )
-            )
-        )
-        if next_boot_version is not None and not cancel and source.demand.applies:
-            staged = session.channel(request.channel, machine.version, next_boot_version)
-            offer = staged.offer(next_boot_version)
-            cancel = offer is not None and lacks(offer) is not None
-        next_boot_version = None if cancel else next_boot_version
+
+        def must_cancel(staged: Version) -> bool:
+            if requested == machine.version and not machine.is_development:
+                return True
+            is_withdrawn = any(withdrawal.version == staged for withdrawal in offered.withdrawn)
+            if staged > machine.version and (is_withdrawn or obstacle(staged) is not None):
+                return True
+            if not source.demand.applies:
+                return False
+            offer = session.channel(request.channel, machine.version, staged).offer(staged)
+            return offer is not None and missing_rebuilds(offer) is not None
+
+        staged = machine.next_boot_version
+        cancel = staged is not None and must_cancel(staged)
+        next_boot_version = None if cancel else staged
         criteria = ReleaseCriteria(
             machine.version,
             machine_id.find(),
@@ -203,7 +210,7 @@ def _check_channel(
             request.grant,
             machine.is_development,
         )
-        choice, awaited = rebuilt.choose_reproduced(offered, criteria, lacks)
+        choice, awaited = rebuilt.choose_reproduced(offered, criteria, missing_rebuilds)
         held = obstacle(choice.offer.version) if choice.offer else None
         yield _CheckResult(
             session, offered, choice, next_boot_version, cancel, extensions, held, awaited
@@ -306,9 +313,9 @@ class _Job:
             if isinstance(step, slots.DestructiveStep):
                 downloader.fetch_slot(verity)
             elif extensions:
-                extensions.hand_over(version)
+                extensions.hand_over(version)  # It must find them before it becomes bootable.
             if history is not None:
-                history.prepare(step)
+                history.prepare(step)  # Save what the step would destroy.
             if isinstance(step, slots.InstallUki):
                 self._report_progress(Operation.FINALIZING)
             self._machine.apply(

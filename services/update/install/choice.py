@@ -1,4 +1,9 @@
-"""Update policy: choose the release to install from a channel. This module does no I/O."""
+"""Update policy: choose the release to install from a channel. This module does no I/O.
+
+A channel's *offers* are its releases, newest first. Each is rolled out to a percentage of machines,
+in an order that its *cohort* decides: its own version, or that of the release which it fixes. Its
+*barrier* is a release that older machines must install first.
+"""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ The parts, from top to bottom:
     zincati      Zincati's TOML fragments
     update_conf  the syntax and the keys of update.conf
     host         the files and the service manager of the machine
-    model        the merged settings, and the limits that turn automatic updates or reboots off
+    model        the merged settings, and the restrictions on automatic updates and reboots
 """
 
 from services.update.settings.merge import from_values, load

@@ -12,12 +12,12 @@ from services.update.settings.model import RebootRestriction
 
 
 def read(
-    host: SettingsHost, values: Mapping[str, str], limits: Sequence[RebootRestriction]
+    host: SettingsHost, values: Mapping[str, str], restrictions: Sequence[RebootRestriction]
 ) -> Demand:
-    """Return the demand in the merged keys. `limits` has what was not understood in them."""
-    for limit in limits:
-        if limit.about_rebuilders:
-            return Demand(error=DemandError(limit.cause, limit.remedy))
+    """Return the demand in the merged keys. `restrictions` has what was not understood in them."""
+    for restriction in restrictions:
+        if restriction.about_rebuilders:
+            return Demand(error=DemandError(restriction.cause, restriction.remedy))
     try:
         required = rebuilders.parse_required(values.get(KEY, "0").strip())
         if not required:

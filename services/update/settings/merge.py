@@ -1,9 +1,19 @@
 """Combine update.conf, the units and Zincati's fragments into the effective settings.
 
-The sources of keys are, in order of increasing precedence: the image's files in /usr/share/coreos,
-/oem/update.conf, /etc/coreos/update.conf, and the environment files and flags that drop-ins give to
-the units. `Environment=` lines and Zincati's fragments have no place in that order. If they
-contradict the owner's other settings, the machine does not guess: it does not reboot.
+The *ranked* sources of keys are, in order of increasing precedence: the image's files in
+/usr/share/coreos, /oem/update.conf, /etc/coreos/update.conf, and the environment files and flags
+that drop-ins give to the units. `Environment=` lines and Zincati's fragments are *unranked*. If
+they contradict the owner's other settings, the machine does not guess: it does not reboot.
+
+Each contradiction or invalid value becomes a `RebootRestriction`. Any restriction turns automatic
+reboots off, and one with `stops_updates` also stops the periodic update check. For example, if
+update.conf has GROUP=beta and a drop-in has Environment=GROUP=stable, both are off, and
+`strakectl status` names the two files.
+
+The owner can *demand* that independent rebuilders have reproduced a release before it is installed.
+If that setting cannot be understood, nothing is installed.
+
+`BRANCHES` are the built-in channels. A brand may add others, such as lts2027.
 """
 
 from __future__ import annotations
@@ -47,6 +57,8 @@ _FLATCAR_FILE = "/etc/flatcar/update.conf"
 """The same file as `model.UPDATE_CONF`, unless the owner has replaced the link /etc/flatcar."""
 _CONFIG_FAILED = "/run/strake/config-failed"
 """Provisioning leaves this file if the user data was not applied."""
+_DECIDE_DOWNLOADS = ("GROUP", "SERVER", update_conf.RATE_LIMIT, rebuilders.KEY, *UPDATE_SERVER_KEYS)
+"""A contradiction in one of these keys stops updates, and not only reboots."""
 _LOCAL_ZONE = Path("/etc/localtime")
 _ZONE_HINT = "use a name from /usr/share/zoneinfo, such as Europe/Berlin"
 _THIS_HOST = SettingsHost()
@@ -61,38 +73,63 @@ def load(host: SettingsHost = _THIS_HOST) -> Settings:
     defaults: dict[str, str] = {}
     for name in _IMAGE_FILES:
         defaults |= update_conf.parse(host.read(name) or "")
+    brand_channels = frozenset(_servers(defaults)) - {*BRANCHES}
+
     from_units, fragments = units.read(host), zincati.read(host)
-    lines = frozenset(_servers(defaults)) - {*BRANCHES}
-    ordered = [*_files(host, lines), *from_units.overrides]
-    unordered = [*from_units.variables, *_zincati_keys(fragments)]
-    limits = [*_modified(host), *from_units.limits, *fragments.limits]
-    limits += (limit for source in (*ordered, *unordered) for limit in source.limits)
-    owner = _merged(ordered, unordered, limits)
-    limits += (
-        RebootRestriction(
-            f"{key}={owner[key]} is taken as a wish to stay on this release",
-            "remove it, and use: sudo strakectl pin VERSION",
-            stops_updates=True,
-        )
-        for key in update_conf.RELEASE_KEYS
-        if owner.get(key)
+    ranked = [*_files(host, brand_channels), *from_units.overrides]
+    unranked = [*from_units.variables, *_zincati_keys(fragments)]
+    owner_values, contradictions = _merged(ranked, unranked)
+    values = defaults | owner_values
+
+    restrictions = [
+        *_modified(host),
+        *from_units.restrictions,
+        *fragments.restrictions,
+        *(restriction for source in (*ranked, *unranked) for restriction in source.restrictions),
+        *contradictions,
+        *_release_overrides(owner_values),
+        *_failed_provisioning(host),
+    ]
+    rebuilder_demand = demand.read(host, values, restrictions)
+    is_error_listed = any(restriction.about_rebuilders for restriction in restrictions)
+    if rebuilder_demand.error and not is_error_listed:
+        restrictions.append(RebootRestriction.of(rebuilder_demand.error, stops_updates=True))
+
+    zone = host.path(str(_LOCAL_ZONE))
+    settings = from_values(values, zone, restrictions, fragments, brand_channels)
+    if group_is_not_a_channel(settings):
+        settings = replace(settings, channel=defaults.get("GROUP", "").lower())
+    else:
+        settings = replace(settings, channel_is_explicit="GROUP" in owner_values)
+    notes = (
+        *settings.notes,
+        *from_units.notes,
+        *fragments.notes,
+        *_exposed(host, ranked),
+        *demand.notes(host, values, rebuilder_demand),
     )
+    return replace(settings, demand=rebuilder_demand, notes=notes)
+
+
+def _release_overrides(owner_values: Mapping[str, str]) -> Iterator[RebootRestriction]:
+    """Stop updates if the owner overrides the reported release, as CoreOS users do to pin it."""
+    for key in update_conf.RELEASE_KEYS:
+        if owner_values.get(key):
+            yield RebootRestriction(
+                f"{key}={owner_values[key]} is taken as a wish to stay on this release",
+                "remove it, and use: sudo strakectl pin VERSION",
+                stops_updates=True,
+            )
+
+
+def _failed_provisioning(host: SettingsHost) -> Iterator[RebootRestriction]:
     if host.has(_CONFIG_FAILED):
         cause = "the user data was not applied, and it may limit updates"
-        limits.append(RebootRestriction(cause, "to see why, run: sudo strakectl config status"))
-    demanded = demand.read(host, defaults | owner, limits)
-    if demanded.error and not any(limit.about_rebuilders for limit in limits):
-        limits.append(RebootRestriction.of(demanded.error, stops_updates=True))
-    settings = from_values(defaults | owner, host.path(str(_LOCAL_ZONE)), limits, fragments, lines)
-    notes = (*settings.notes, *from_units.notes, *fragments.notes, *_exposed(host, ordered))
-    notes += tuple(demand.notes(host, defaults | owner, demanded))
-    explicit = "GROUP" in owner
-    if group_is_not_a_channel(settings):
-        settings, explicit = replace(settings, channel=defaults.get("GROUP", "").lower()), False
-    return replace(settings, channel_is_explicit=explicit, demand=demanded, notes=notes)
+        yield RebootRestriction(cause, "to see why, run: sudo strakectl config status")
 
 
 def _modified(host: SettingsHost) -> Iterator[RebootRestriction]:
+    """Stop updates on a machine that `./strake push` has changed."""
     if kind := development.modification(host.root):
         yield RebootRestriction(*development.describe(kind), stops_updates=True)
 
@@ -112,7 +149,9 @@ def group_is_not_a_channel(settings: Settings) -> bool:
     The machine then stays on its channel. The server never decides which signatures it accepts.
     """
     name = settings.values.get("GROUP", "").lower()
-    return bool(name and name not in (*BRANCHES, *settings.lines) and settings.update_server_url())
+    return bool(
+        name and name not in (*BRANCHES, *settings.brand_channels) and settings.update_server_url()
+    )
 
 
 def _servers(values: Mapping[str, str]) -> dict[str, str]:
@@ -124,21 +163,22 @@ def _servers(values: Mapping[str, str]) -> dict[str, str]:
     }
 
 
-def _files(host: SettingsHost, lines: frozenset[str]) -> Iterator[Source]:
+def _files(host: SettingsHost, brand_channels: frozenset[str]) -> Iterator[Source]:
     """Yield the owner's update.conf files, in order of increasing precedence."""
     try:
         if host.can_read_oem() and (text := host.read(_OEM_FILE)) is not None:
-            yield update_conf.read(_OEM_FILE, text, lines=lines)
+            yield update_conf.read(_OEM_FILE, text, brand_channels=brand_channels)
         if host.can_read_oem() and host.has(_OEM_HOOK):
             cause = f"{_OEM_HOOK} could veto an update, but is not run"
             remedy = "turn it into a drain hook in /etc/strake/drain.d, and remove it"
             yield Source(_OEM_HOOK, {}, (RebootRestriction(cause, remedy),))
     except SettingsError as error:
         yield Source(_OEM_FILE, {}, (RebootRestriction.of(error, stops_updates=True),))
+    # If both names lead to one file, it is read once.
     names = {os.path.realpath(host.path(name)): name for name in (_FLATCAR_FILE, model.UPDATE_CONF)}
     for name in reversed(names.values()):
         if (text := host.read(name)) is not None:
-            yield update_conf.read(name, text, lines=lines)
+            yield update_conf.read(name, text, brand_channels=brand_channels)
 
 
 def _zincati_keys(fragments: Zincati) -> Iterator[Source]:
@@ -152,35 +192,48 @@ def _zincati_keys(fragments: Zincati) -> Iterator[Source]:
 
 
 def _merged(
-    ordered: Sequence[Source], unordered: Sequence[Source], limits: list[RebootRestriction]
-) -> dict[str, str]:
-    """Merge the owner's keys. A key that both kinds of source set differently adds a limit."""
-    first, second = (
-        {key: (value, source.name) for source in sources for key, value in source.values.items()}
-        for sources in (ordered, unordered)
-    )
-    values = {key: value for key, (value, _) in (second | first).items()}
-    for key in sorted(first.keys() & second.keys()):
-        (value, name), (other, other_name) = first[key], second[key]
-        if not value or key in update_conf.PROXY_KEYS:
-            values[key] = other
-        elif other and value != other:
-            cause = f"{name} and {other_name} set {key} differently"
-            downloads = key in ("GROUP", "SERVER", update_conf.RATE_LIMIT, *UPDATE_SERVER_KEYS)
-            demands = key == rebuilders.KEY
-            remedy = "remove one of the two"
-            limits.append(RebootRestriction(cause, remedy, downloads or demands, demands))
-    return values
+    ranked: Sequence[Source], unranked: Sequence[Source]
+) -> tuple[dict[str, str], list[RebootRestriction]]:
+    """Return the owner's keys, and a restriction for each that both kinds set differently.
+
+    The ranked value wins, unless it is empty. A proxy is taken from the unranked source.
+    """
+    from_ranked, from_unranked = _last_assignments(ranked), _last_assignments(unranked)
+    values = {key: value for key, (value, _) in (from_unranked | from_ranked).items()}
+    contradictions = []
+    for key in sorted(from_ranked.keys() & from_unranked.keys()):
+        ranked_value, ranked_file = from_ranked[key]
+        unranked_value, unranked_file = from_unranked[key]
+        if not ranked_value or key in update_conf.PROXY_KEYS:
+            values[key] = unranked_value
+        elif unranked_value and ranked_value != unranked_value:
+            contradictions.append(
+                RebootRestriction(
+                    f"{ranked_file} and {unranked_file} set {key} differently",
+                    "remove one of the two",
+                    stops_updates=key in _DECIDE_DOWNLOADS,
+                    about_rebuilders=key == rebuilders.KEY,
+                )
+            )
+    return values, contradictions
+
+
+def _last_assignments(sources: Sequence[Source]) -> dict[str, tuple[str, str]]:
+    """Map each key to its value and file in the last source that sets it."""
+    return {key: (value, source.name) for source in sources for key, value in source.values.items()}
 
 
 def from_values(
     values: Mapping[str, str],
     zone: Path = _LOCAL_ZONE,
-    limits: Sequence[RebootRestriction] = (),
+    restrictions: Sequence[RebootRestriction] = (),
     fragments: Zincati | None = None,
-    lines: frozenset[str] = frozenset(),
+    brand_channels: frozenset[str] = frozenset(),
 ) -> Settings:
-    """Build the settings from merged keys. `zone` is the local time zone file."""
+    """Build the settings from merged keys. `zone` is the local time zone file.
+
+    An invalid value keeps its default, and adds to the `restrictions` that the caller has found.
+    """
     fragments = fragments or Zincati()
     values = {
         key: value if key.endswith("PASSWORD") else value.strip() for key, value in values.items()
@@ -190,7 +243,7 @@ def from_values(
         channel=values.get("GROUP", "").lower(),
         server=server,
         servers=_servers(values),
-        lines=lines,
+        brand_channels=brand_channels,
         update_server=values.get("UPDATE_SERVER", ""),
         group=values.get("UPDATE_GROUP", ""),
         flavor=values.get(update_conf.FLAVOR, "").lower(),
@@ -205,7 +258,7 @@ def from_values(
         wariness=fragments.values.get("rollout_wariness"),
         check_interval_s=fragments.values.get("steady_interval_secs", 0),
     )
-    found = [*limits, *_server_limits(settings), *_update_server_limits(settings)]
+    found = [*restrictions, *_server_restrictions(settings), *_update_server_restrictions(settings)]
     if group_is_not_a_channel(settings):
         settings = replace(settings, group=settings.group or values["GROUP"])
     try:
@@ -231,19 +284,22 @@ def from_values(
         settings = _with_strategy(settings, fragments)
     except SettingsError as error:
         found.append(RebootRestriction.of(error))
-    return _limited(settings, list(dict.fromkeys(found)))
+    return _restricted(settings, list(dict.fromkeys(found)))
 
 
-def _limited(settings: Settings, limits: Sequence[RebootRestriction]) -> Settings:
-    causes = [limit.cause for limit in limits]
+def _restricted(settings: Settings, restrictions: Sequence[RebootRestriction]) -> Settings:
+    """Return the settings with reboots, and perhaps updates, off as the restrictions require."""
+    causes = [restriction.cause for restriction in restrictions]
     if settings.requested_strategy is Strategy.OFF:
         causes.insert(0, "REBOOT_STRATEGY=off")
     return replace(
         settings,
         strategy=Strategy.OFF if causes else settings.requested_strategy,
         off_reason=next(iter(causes), ""),
-        updates_off_reason=next((limit.cause for limit in limits if limit.stops_updates), ""),
-        notes=tuple(map(str, limits)),
+        updates_off_reason=next(
+            (restriction.cause for restriction in restrictions if restriction.stops_updates), ""
+        ),
+        notes=tuple(map(str, restrictions)),
     )
 
 
@@ -256,7 +312,7 @@ def _split_login(server: str) -> tuple[str, str, str]:
     return plain, unquote(parts.username or ""), unquote(parts.password or "")
 
 
-def _server_limits(settings: Settings) -> Iterator[RebootRestriction]:
+def _server_restrictions(settings: Settings) -> Iterator[RebootRestriction]:
     """Flatcar's manual disables updates with any invalid SERVER, so that also stops a reboot."""
     try:
         if settings.disabled:
@@ -269,7 +325,7 @@ def _server_limits(settings: Settings) -> Iterator[RebootRestriction]:
         yield RebootRestriction.of(error)
 
 
-def _update_server_limits(settings: Settings) -> Iterator[RebootRestriction]:
+def _update_server_restrictions(settings: Settings) -> Iterator[RebootRestriction]:
     """A machine that is meant to obey an update server must not update without it."""
     values, problems = settings.values, []
     if settings.update_server and not model.is_http_url(settings.update_server):
@@ -303,6 +359,7 @@ def _with_strategy(settings: Settings, fragments: Zincati) -> Settings:
             f"{where} asks for a FleetLock server, but REBOOT_STRATEGY is {text}",
             "remove one of the two",
         )
+    # Zincati expands these variables in the URL.
     variables = {
         "basearch": os.uname().machine,
         "group": settings.values.get("LOCKSMITHD_GROUP") or "default",
@@ -320,7 +377,10 @@ def _with_strategy(settings: Settings, fragments: Zincati) -> Settings:
 def _window(
     values: Mapping[str, str], fragments: Zincati, local: Path
 ) -> reboot_windows.Window | reboot_windows.Windows | None:
-    """Return the reboot window of update.conf or of Zincati. Raises WindowError."""
+    """Return the reboot window of update.conf or of Zincati. Raises WindowError.
+
+    `local` is the local time zone file. Each key may also be written without LOCKSMITHD_.
+    """
     start, length, zone = (
         values.get(key, "") or values.get(key.removeprefix("LOCKSMITHD_"), "")
         for key in WINDOW_KEYS
@@ -350,6 +410,7 @@ def _window(
 
 
 def _zone(name: str, local: Path) -> datetime.tzinfo:
+    """Return the named time zone, or that of the file `local` if the name is empty."""
     try:
         if name:
             return zoneinfo.ZoneInfo(name)

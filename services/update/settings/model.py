@@ -7,6 +7,10 @@ automatic reboots off, and in some cases the periodic update check too.
 names alpha or beta, and whose owner has chosen neither a channel nor a group, chooses its channel
 at its first check: the most stable one that has carried its release. For example, a machine that is
 installed from the alpha image of 400.0.0 follows stable if 400.0.0 has been promoted there.
+
+In the agent's `State`, `channel` was given with `--channel`, and `followed` is the channel of the
+first check. `chosen_for` is set if that check chose by the installed release. `history` lists the
+updates so far.
 """
 
 from __future__ import annotations
@@ -94,7 +98,7 @@ class Settings:
     Attributes:
         channel_is_explicit: whether the channel is the owner's choice, and not the image's default.
         servers: the default repository URL of each channel, used if `server` is empty.
-        lines: the brand's own channels, for which the image has a server.
+        brand_channels: the brand's own channels, such as lts2027, for which the image has a server.
         update_server: the value of UPDATE_SERVER. See `update_server_url`.
         group: the machine's group on the update server, or "" if it is named after the channel.
         strategy: the strategy in force. It is OFF if anything forbids automatic reboots.
@@ -111,7 +115,7 @@ class Settings:
         keep_releases: the number of earlier releases that stay available without a network.
         wariness: the machine's place in a phased rollout, from 0 (first) to 1 (last), if it is set.
         check_interval_s: the least time between two periodic checks, or 0 for the timer's pace.
-        demand: the rebuilders who must have reproduced whatever is installed.
+        demand: the independent rebuilders who must have reproduced whatever is installed.
         notes: lines for `strakectl status`. Each names a setting and its consequence.
     """
 
@@ -119,7 +123,7 @@ class Settings:
     channel_is_explicit: bool = False
     server: str = ""
     servers: Mapping[str, str] = field(default_factory=dict)
-    lines: frozenset[str] = frozenset()
+    brand_channels: frozenset[str] = frozenset()
     update_server: str = field(default="", repr=False)
     group: str = ""
     strategy: Strategy = Strategy.BEST_EFFORT

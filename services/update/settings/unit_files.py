@@ -34,7 +34,7 @@ class UnitOverrides:
         default_factory=lambda: {key: [] for key in _LISTS}
     )
     """The assignments of Environment=, EnvironmentFile= and ExecStart= that are in force."""
-    limits: list[RebootRestriction] = field(default_factory=list)
+    restrictions: list[RebootRestriction] = field(default_factory=list)
 
 
 def mask(host: SettingsHost, unit: str) -> str | None:
@@ -74,7 +74,9 @@ def changes(host: SettingsHost, unit: str) -> UnitOverrides:
         if path.endswith(".conf"):
             _add(found, path, host.read(path) or "")
         elif not is_set_aside(path.rpartition("/")[2]):
-            found.limits.append(RebootRestriction(f"{path} is not read", "end its name with .conf"))
+            found.restrictions.append(
+                RebootRestriction(f"{path} is not read", "end its name with .conf")
+            )
     return found
 
 
@@ -103,20 +105,20 @@ def environment(path: str, assignment: str) -> update_conf.Source:
     pairs = [word.partition("=") for word in words]
     values = {key.upper(): value.replace("%%", "%") for key, equals, value in pairs if equals}
     source = update_conf.checked(path, values, shared=True)
-    limits = list(source.limits)
+    restrictions = list(source.restrictions)
     if update_conf.is_about_updates(assignment) and not all(equals for _, equals, _ in pairs):
         cause = f"{path}: Environment= has a word that is not KEY=VALUE"
-        limits.append(
+        restrictions.append(
             RebootRestriction(cause, 'quote a value with spaces: Environment="KEY=two words"')
         )
-    limits += (
+    restrictions += (
         RebootRestriction(
             f"{path}: {key} has a % specifier, which is not expanded", "write the value itself"
         )
         for key, _, value in pairs
         if key.upper() in source.values and re.search(r"%[A-Za-z]", value.replace("%%", ""))
     )
-    return update_conf.Source(path, source.values, tuple(limits))
+    return update_conf.Source(path, source.values, tuple(restrictions))
 
 
 def _add(found: UnitOverrides, path: str, text: str) -> None:
@@ -129,7 +131,7 @@ def _add(found: UnitOverrides, path: str, text: str) -> None:
             found.conditions = [*found.conditions, (path, line)] if entry.value else []
         elif _MENTIONS_KEY.search(entry.line) and entry.key != "Description":
             cause = f"{path}: line {entry.line_number} is not understood"
-            found.limits.append(RebootRestriction(cause, "write it as Environment=KEY=VALUE"))
+            found.restrictions.append(RebootRestriction(cause, "write it as Environment=KEY=VALUE"))
 
 
 def _by_name(host: SettingsHost, directories: tuple[str, ...]) -> list[str]:

@@ -47,17 +47,28 @@ class _Unit(NamedTuple):
     is_switch: bool = False
     misspelling: str = ""
 
-    def limit(self, cause: str, remedy: str) -> RebootRestriction:
+    def restriction(self, cause: str, remedy: str) -> RebootRestriction:
         return RebootRestriction(cause, remedy, self.stops_updates)
 
 
 _UNITS = (
-    _Unit("update-engine.service", True, _TIMER_LINK, misspelling="update_engine.service"),
-    _Unit(TIMER, True, _TIMER_LINK),
-    _Unit("update-engine-check.service", True),
-    _Unit("update-reboot.service", False),
-    _Unit("locksmithd.service", False, f"{_WANTS}/locksmithd.service", True, "locksmith.service"),
-    _Unit("zincati.service", True, f"{_WANTS}/zincati.service", True),
+    _Unit(
+        "update-engine.service",
+        stops_updates=True,
+        link=_TIMER_LINK,
+        misspelling="update_engine.service",
+    ),
+    _Unit(TIMER, stops_updates=True, link=_TIMER_LINK),
+    _Unit("update-engine-check.service", stops_updates=True),
+    _Unit("update-reboot.service", stops_updates=False),
+    _Unit(
+        "locksmithd.service",
+        stops_updates=False,
+        link=f"{_WANTS}/locksmithd.service",
+        is_switch=True,
+        misspelling="locksmith.service",
+    ),
+    _Unit("zincati.service", stops_updates=True, link=f"{_WANTS}/zincati.service", is_switch=True),
 )
 
 
@@ -68,12 +79,12 @@ class UnitSettings:
     Attributes:
         variables: the `Environment=` lines. In systemd, update.conf would override them.
         overrides: the environment files and locksmithd's flags, which override update.conf.
-        limits: the reasons for which automatic reboots, or updates, are off.
+        restrictions: the reasons for which automatic reboots, or updates, are off.
     """
 
     variables: list[Source] = field(default_factory=list)
     overrides: list[Source] = field(default_factory=list)
-    limits: list[RebootRestriction] = field(default_factory=list)
+    restrictions: list[RebootRestriction] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
 
@@ -83,25 +94,25 @@ def read(host: SettingsHost) -> UnitSettings:
     try:
         found.variables += unit_files.default_environment(host)
     except StrakeError as error:
-        found.limits.append(RebootRestriction.of(error))
+        found.restrictions.append(RebootRestriction.of(error))
     expected_active = []
     for unit in _UNITS:
         try:
             if _read_unit(host, unit, found):
                 expected_active.append(unit)
         except StrakeError as error:
-            found.limits.append(RebootRestriction.of(error, stops_updates=unit.stops_updates))
+            found.restrictions.append(RebootRestriction.of(error, stops_updates=unit.stops_updates))
     try:
         stopped = host.stopped([unit.name for unit in expected_active])
     except StrakeError as error:
-        found.limits.append(
+        found.restrictions.append(
             RebootRestriction(f"the state of the units is unknown: {error.message}")
         )
         return found
     for unit in (unit for unit in expected_active if unit.name in stopped):
         remedy = f"to resume, run: sudo systemctl start {unit.name}"
         if unit.is_switch:
-            found.limits.append(unit.limit(f"{unit.name} is stopped", remedy))
+            found.restrictions.append(unit.restriction(f"{unit.name} is stopped", remedy))
         else:
             found.notes.append(f"{unit.name} is stopped: there are no periodic checks; {remedy}")
     return found
@@ -109,30 +120,33 @@ def read(host: SettingsHost) -> UnitSettings:
 
 def _read_unit(host: SettingsHost, unit: _Unit, found: UnitSettings) -> bool:
     """Add a unit's settings to `found`. Return whether its files say that it should be active."""
-    off: list[RebootRestriction] = []
+    turned_off: list[RebootRestriction] = []
     replaced = False
     for name in filter(None, (unit.name, unit.misspelling)):
         if path := unit_files.mask(host, name):
             flag = " --runtime" if path.startswith("/run/") else ""
             remedy = f"to undo that, run: sudo systemctl unmask{flag} {name}"
-            off.append(unit.limit(f"{name} is masked", remedy))
+            turned_off.append(unit.restriction(f"{name} is masked", remedy))
         elif (path := unit_files.disabling_preset(host, name)) and not _owner_enabled(host, unit):
             remedy = _enable_hint(unit) if unit.link else "to undo that, edit the file"
-            off.append(unit.limit(f"{name} is disabled by {path}", remedy))
+            turned_off.append(unit.restriction(f"{name} is disabled by {path}", remedy))
         changes = unit_files.changes(host, name)
         replaced |= changes.replaced
-        off += _failed_conditions(host, unit, changes)
-        found.limits += changes.limits
+        turned_off += _failed_conditions(host, unit, changes)
+        found.restrictions += changes.restrictions
         _read_environment(host, unit, changes, found)
+        if unit.is_switch:
+            _read_commands(unit, changes, found)
     enabled_by_image = bool(unit.link) and host.has(f"{_IMAGE}/{unit.name}")
-    if enabled_by_image and not off and not _is_enabled(host, unit):
-        off.append(unit.limit(f"{unit.name} is disabled", _enable_hint(unit)))
+    if enabled_by_image and not turned_off and not _is_enabled(host, unit):
+        turned_off.append(unit.restriction(f"{unit.name} is disabled", _enable_hint(unit)))
     # The timer is disabled along with update-engine.service, and needs no note of its own.
-    if unit.name != TIMER or not any(one.remedy == _enable_hint(unit) for one in found.limits):
-        found.limits += off
+    has_same_remedy = any(earlier.remedy == _enable_hint(unit) for earlier in found.restrictions)
+    if not (unit.name == TIMER and has_same_remedy):
+        found.restrictions += turned_off
     # The owner's copy of the original unit file expects a daemon, so it does not stay active.
     stays_active = unit.name == TIMER or (unit.is_switch and not replaced)
-    return enabled_by_image and stays_active and not off
+    return enabled_by_image and stays_active and not turned_off
 
 
 def _is_enabled(host: SettingsHost, unit: _Unit, tops: tuple[str, ...] = ("/etc", "/run")) -> bool:
@@ -157,38 +171,48 @@ def _failed_conditions(
     if lines and not host.conditions_hold(lines):
         files = ", ".join(dict.fromkeys(path for path, _ in changes.conditions))
         cause = f"a condition of {unit.name} is not met ({', '.join(lines)})"
-        yield unit.limit(cause, f"it is set in {files}")
+        yield unit.restriction(cause, f"it is set in {files}")
 
 
 def _read_environment(
     host: SettingsHost, unit: _Unit, changes: unit_files.UnitOverrides, found: UnitSettings
 ) -> None:
-    def own(source: Source) -> Source:
+    """Add the Environment= and EnvironmentFile= lines of a unit's drop-ins to `found`."""
+
+    def applicable(source: Source) -> Source:
         """A unit that only reboots has its proxy for the lock, and not for downloads."""
         return source if unit.stops_updates else source.without_proxies()
 
-    found.variables += (own(unit_files.environment(*each)) for each in changes.lists["Environment"])
+    found.variables += (
+        applicable(unit_files.environment(*each)) for each in changes.lists["Environment"]
+    )
     for path, value in changes.lists["EnvironmentFile"]:
         name = value.removeprefix("-")
         if _UPDATE_CONF.fullmatch(name):
             continue
         if "%" in name or not name.startswith("/"):
             cause = f"{path}: EnvironmentFile={value} is not understood"
-            found.limits.append(
+            found.restrictions.append(
                 RebootRestriction(cause, "write an absolute path without specifiers")
             )
             continue
         matches = sorted(host.root.glob(name.lstrip("/"))) if re.search(r"[*?[]", name) else []
         for each in [f"/{match.relative_to(host.root)}" for match in matches] or [name]:
             if (text := host.read(each)) is not None:
-                found.overrides.append(own(update_conf.read(each, text, shared=True)))
-            elif name == value:
-                found.limits.append(RebootRestriction(f"{each} is missing", f"{path} requires it"))
-    for path, command in changes.lists["ExecStart"] if unit.is_switch else ():
+                found.overrides.append(applicable(update_conf.read(each, text, shared=True)))
+            elif name == value:  # A leading "-" would make the file optional.
+                found.restrictions.append(
+                    RebootRestriction(f"{each} is missing", f"{path} requires it")
+                )
+
+
+def _read_commands(unit: _Unit, changes: unit_files.UnitOverrides, found: UnitSettings) -> None:
+    """Add the flags that the owner's ExecStart= lines give to locksmithd to `found`."""
+    for path, command in changes.lists["ExecStart"]:
         flags = _locksmithd_flags(command)
         if flags is None:
             cause = f"{path} makes {unit.name} run another program"
-            found.limits.append(unit.limit(cause, "to undo that, remove ExecStart="))
+            found.restrictions.append(unit.restriction(cause, "to undo that, remove ExecStart="))
         else:
             found.overrides.append(update_conf.checked(path, flags))
 

@@ -3,6 +3,9 @@
 An unknown key or a malformed line becomes a `RebootRestriction`, which turns automatic reboots off:
 `REBOOT_STRATGY=off` must not lead to a reboot. If the key resembles one that decides what is
 downloaded, as `GRUOP` does, the periodic update check stops too.
+
+`rebuilders.KEY` requires that independent rebuilders have reproduced a release. A faulty line that
+seems to be meant for it (`is_meant`) forbids every installation.
 """
 
 from __future__ import annotations
@@ -89,12 +92,12 @@ class Source(NamedTuple):
 
     name: str
     values: Mapping[str, str]
-    limits: tuple[RebootRestriction, ...] = ()
+    restrictions: tuple[RebootRestriction, ...] = ()
 
     def without_proxies(self) -> Source:
         """Return the source without its proxy variables."""
         values = {key: value for key, value in self.values.items() if key not in PROXY_KEYS}
-        return Source(self.name, values, self.limits)
+        return Source(self.name, values, self.restrictions)
 
 
 def parse(text: str) -> dict[str, str]:
@@ -103,9 +106,11 @@ def parse(text: str) -> dict[str, str]:
     return {match[1].upper(): _value(match[2]) for match in found if match}
 
 
-def read(name: str, text: str, *, shared: bool = False, lines: Collection[str] = ()) -> Source:
-    """Parse a file that the owner wrote. For `shared` and `lines`, see `checked`."""
-    source = checked(name, parse(text), shared=shared, lines=lines)
+def read(
+    name: str, text: str, *, shared: bool = False, brand_channels: Collection[str] = ()
+) -> Source:
+    """Parse a file that the owner wrote. For `shared` and `brand_channels`, see `checked`."""
+    source = checked(name, parse(text), shared=shared, brand_channels=brand_channels)
     malformed = (
         RebootRestriction(
             f"{name}: line {number} is not KEY=VALUE{_excerpt(line)}",
@@ -116,26 +121,32 @@ def read(name: str, text: str, *, shared: bool = False, lines: Collection[str] =
         for number, line in _lines(text)
         if not _ASSIGNMENT.fullmatch(line) and (not shared or is_about_updates(line))
     )
-    return Source(name, source.values, (*malformed, *source.limits))
+    return Source(name, source.values, (*malformed, *source.restrictions))
 
 
 def checked(
-    name: str, values: Mapping[str, str], *, shared: bool = False, lines: Collection[str] = ()
+    name: str,
+    values: Mapping[str, str],
+    *,
+    shared: bool = False,
+    brand_channels: Collection[str] = (),
 ) -> Source:
     """Keep the known keys, under their current names, and make the others restrictions.
 
     A `shared` source, such as a unit's environment, may also hold variables for other purposes.
-    `lines` are the image's channels besides the built-in ones.
+    `brand_channels` are the image's channels besides the built-in ones.
     """
     known = {_OLD_NAMES[key]: value for key, value in values.items() if key in _OLD_NAMES}
-    servers = {f"{CHANNEL_SERVER}{each.upper()}" for each in (values.get("GROUP", ""), *lines)}
-    limits = []
+    servers = {
+        f"{CHANNEL_SERVER}{each.upper()}" for each in (values.get("GROUP", ""), *brand_channels)
+    }
+    restrictions = []
     for key, value in values.items():
         if key in KEYS or key in servers:
             known[key] = value or known.get(key, "")
         elif key not in _OLD_NAMES and (not shared or is_about_updates(key)):
-            limits.append(_unknown_key(name, key))
-    return Source(name, known, tuple(limits))
+            restrictions.append(_unknown_key(name, key))
+    return Source(name, known, tuple(restrictions))
 
 
 def is_about_updates(text: str) -> bool:

@@ -38,7 +38,7 @@ class Zincati:
     values: dict[str, Any] = field(default_factory=dict)
     files: dict[str, str] = field(default_factory=dict)
     windows: list[tuple[str, str]] = field(default_factory=list)
-    limits: list[RebootRestriction] = field(default_factory=list)
+    restrictions: list[RebootRestriction] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
     @property
@@ -58,9 +58,9 @@ def read(host: SettingsHost) -> Zincati:
             found.files |= dict.fromkeys([*values, *(["window"] if windows else [])], path)
             found.windows += windows
     except StrakeError as error:
-        found.limits.append(RebootRestriction.of(error, stops_updates=True))
+        found.restrictions.append(RebootRestriction.of(error, stops_updates=True))
     else:
-        found.limits += _limits(found)
+        found.restrictions += _restrictions(found)
         found.notes += _notes(found)
     return found
 
@@ -113,7 +113,7 @@ def _wariness(identity: toml.Table, document: Mapping[str, Any]) -> float | str:
     return float(value)
 
 
-def _limits(found: Zincati) -> Iterator[RebootRestriction]:
+def _restrictions(found: Zincati) -> Iterator[RebootRestriction]:
     values, files = found.values, found.files
     if values.get("enabled") is False:
         yield RebootRestriction(f"{files['enabled']} sets enabled = false", stops_updates=True)
