@@ -146,41 +146,67 @@ def _routes(channel: ChannelState, before: ChannelState, variant: Variant) -> It
     the release got to 50 %, a hotfix at 50 % reaches all of them, and one at 10 % a fifth.
     """
     offers = [offer for offer in channel.offers if offer.of_variant(variant)]
-    live = {offer.version for offer in live_offers(channel)}
+    starts = _starts(channel, variant)
+    continued: dict[Version, _ContinuedRollout] = {}
+    with_unknown_reach = set()
+    for start in starts:
+        if cohort := _continued_cohort(channel, offers, start):
+            if reach := max(state.history_of(start).rollout for state in (channel, before)):
+                continued[start] = _ContinuedRollout(cohort, reach)
+            else:
+                with_unknown_reach.add(start)
 
-    def continued_rollout(start: Version) -> tuple[Version, int] | None:
-        """Return the cohort and the percentage reached, if a hotfix continues this rollout."""
-        own = channel.listing.offer(start)
-        cohort = (own and own.cohort) or start
-        later = (offer for offer in offers if offer.version > start and offer.version in live)
-        if not any(offer.cohort == cohort and offer.rollout < 100 for offer in later):
-            return None
-        return cohort, max(state.history_of(start).rollout for state in (channel, before))
-
-    rollouts = {start: continued_rollout(start) for start in _starts(channel, variant)}
-    with_known_reach = {start: found for start, found in rollouts.items() if found and found[1]}
-    with_unknown_reach = {
-        start for start, found in rollouts.items() if found and start not in with_known_reach
-    }
-    for continued, group in groupby(rollouts, with_known_reach.get):
-        starts = list(group)
-        without_cohorts = list(_routes_from(channel, variant, starts, offers))
-        if continued is None:
-            for route in without_cohorts:
-                first = tuple(start for start in route.starts if start in with_unknown_reach)
-                yield replace(route, first_in_line=first)
+    for rollout, group in groupby(starts, continued.get):
+        if rollout is not None:
+            yield from _hotfix_routes(channel, variant, list(group), offers, rollout)
             continue
-        cohort, reach = continued
-        scaled = [
-            replace(offer, rollout=min(100, round(100 * offer.rollout / reach)))
-            if (offer.cohort or offer.version) == cohort
-            else offer
-            for offer in offers
-        ]
-        older_agents_shares = {route.steps: route.percent for route in without_cohorts}
-        for route in _routes_from(channel, variant, starts, scaled):
-            share = older_agents_shares.get(route.steps, 0)
-            yield route if share == route.percent else replace(route, older_percent=share)
+        for route in _routes_from(channel, variant, list(group), offers):
+            first = tuple(start for start in route.starts if start in with_unknown_reach)
+            yield replace(route, first_in_line=first)
+
+
+@dataclass(frozen=True, slots=True)
+class _ContinuedRollout:
+    """A rollout that a hotfix has taken over. `reach` is the percentage that it had got to."""
+
+    cohort: Version
+    reach: int
+
+
+def _continued_cohort(
+    channel: ChannelState, offers: Sequence[Offer], start: Version
+) -> Version | None:
+    """Return the cohort of `start`, if a later release of it is still being rolled out."""
+    own = channel.listing.offer(start)
+    cohort = (own and own.cohort) or start
+    live = {offer.version for offer in live_offers(channel)}
+    later = (offer for offer in offers if offer.version > start and offer.version in live)
+    is_continued = any(offer.cohort == cohort and offer.rollout < 100 for offer in later)
+    return cohort if is_continued else None
+
+
+def _hotfix_routes(
+    channel: ChannelState,
+    variant: Variant,
+    starts: Sequence[Version],
+    offers: Sequence[Offer],
+    rollout: _ContinuedRollout,
+) -> Iterator[UpdateRoute]:
+    """Yield the routes of the machines that a rollout had reached before its hotfix came.
+
+    The cohort's percentages are converted to shares of those machines. Agents that know no cohorts
+    see the plain percentages.
+    """
+    scaled = [
+        replace(offer, rollout=min(100, round(100 * offer.rollout / rollout.reach)))
+        if (offer.cohort or offer.version) == rollout.cohort
+        else offer
+        for offer in offers
+    ]
+    plain = {route.steps: route.percent for route in _routes_from(channel, variant, starts, offers)}
+    for route in _routes_from(channel, variant, starts, scaled):
+        share = plain.get(route.steps, 0)
+        yield route if share == route.percent else replace(route, older_percent=share)
 
 
 def _routes_from(

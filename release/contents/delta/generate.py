@@ -1,4 +1,9 @@
-"""Generate the delta between two releases, and verify it before it is published."""
+"""Generate the delta between two releases, and verify it before it is published.
+
+A delta has four parts: `uki` patches the UKI, `sources` is for the files that a machine generates
+itself, such as bytecode, `files` patches the changed files, and `rest` is all else in the slot.
+Each part has patches, and a *plan* that says where their results go.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +56,7 @@ def generate_delta(
     prepared, sources = changes.prepare(all_files, old.root, target.parent)
     changed = (prepared.get(file.path, file) for file in all_files if file.old != file.new)
     files, rest = slot_parts.parts(*slots, changed, lz4, clusters)
-    kernel = _uki(old.uki.read_bytes(), uki, lz4)
+    kernel = _uki_part(old.uki.read_bytes(), uki, lz4)
     parts = {"uki": kernel, "sources": sources, "files": files, "rest": rest}
     header = {
         "old": {"root_hash": before.root_hash},
@@ -130,7 +135,12 @@ class _Kernel:
     pieces: tuple[bytes, ...]
 
 
-def _uki(old: bytes, new: bytes, lz4: Lz4) -> Part:
+def _uki_part(old: bytes, new: bytes, lz4: Lz4) -> Part:
+    """Return the patches for the UKI.
+
+    If the machine can compress the LZ4 stream to the same bytes, the stream is patched in its
+    decompressed form, where changes stay small. Otherwise, the file is patched as it is.
+    """
     part = Part()
     before, after = _kernel(old, lz4), _kernel(new, lz4)
     if (
@@ -175,6 +185,7 @@ def _kernel(image: bytes, lz4: Lz4) -> _Kernel | None:
 
 
 def _stream_at(image: bytes, start: int, lz4: Lz4) -> _Kernel | None:
+    """Read LZ4 blocks from `start`, up to the first one that is short or invalid."""
     table: list[tuple[int, int]] = []
     pieces: list[bytes] = []
     at, buffer = start, bytearray(KERNEL_BLOCK_SIZE)

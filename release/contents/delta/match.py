@@ -65,13 +65,17 @@ def find_matches(old: bytes, new: bytes, offset: int = 0, growth: int = 0) -> It
 
 
 class _Search:
-    """The search for matches within one window."""
+    """The search for matches within one window.
+
+    The current match begins at `_start` in the new data, has the offset `_shift` to the old data,
+    and is known to hold up to `_matched_to`. `_index` finds old data by `_KEY` bytes of it.
+    """
 
     def __init__(self, old: bytes, new: bytes, shift: int) -> None:
         self._old, self._new = old, new
         places = range(0, len(old) - _KEY + 1, _STEP)
         self._index = dict(zip([old[at : at + _KEY] for at in places], places, strict=True))
-        self._start = self._good = 0
+        self._start = self._matched_to = 0
         self._shift = shift
         self._found: list[Match] = []
 
@@ -82,10 +86,10 @@ class _Search:
             old_at = at + self._shift
             if old_at >= 0:
                 if new[at : at + _LONG] == old[old_at : old_at + _LONG]:
-                    at = self._good = min(at + _LONG, len(new))
+                    at = self._matched_to = min(at + _LONG, len(new))
                     continue
                 if self._count_equal(at, old_at, _SHORT) >= _MIN_EQUAL:
-                    at = self._good = min(at + _SHORT, len(new), len(old) - self._shift)
+                    at = self._matched_to = min(at + _SHORT, len(new), len(old) - self._shift)
                     continue
             at = self._find_better_match(at)
         self._close(len(new), None)
@@ -104,8 +108,8 @@ class _Search:
                 continue
             if score > self._count_equal(here, here + self._shift, _SCORE_LENGTH) + _MIN_GAIN:
                 self._close(here, old_at - here)
-                self._good = here + _KEY
-                return self._good
+                self._matched_to = here + _KEY
+                return self._matched_to
         return end
 
     def _count_equal(self, at: int, old_at: int, length: int) -> int:
@@ -121,23 +125,27 @@ class _Search:
         both = int.from_bytes(one, "little") ^ int.from_bytes(other, "little")
         return both.to_bytes(size, "little")
 
-    def _close(self, stop: int, following: int | None) -> None:
-        """End the current match, dividing the bytes before `stop` between it and the next match."""
-        good, shift = self._good, self._shift
-        end = good
-        if good + shift >= 0:
-            end += _best_prefix(self._xor(good, good + shift, stop - good))
+    def _close(self, stop: int, next_shift: int | None) -> None:
+        """End the current match, dividing the bytes before `stop` between it and the next match.
+
+        The current match grows forwards and the next one backwards, each as far as it pays. If
+        they then overlap, they meet where the most bytes are equal.
+        """
+        matched_to, shift = self._matched_to, self._shift
+        end = matched_to
+        if matched_to + shift >= 0:
+            end += _best_prefix(self._xor(matched_to, matched_to + shift, stop - matched_to))
         start = stop
-        if following is not None:
-            first = max(good, -following)
-            start -= _best_prefix(self._xor(first, first + following, stop - first)[::-1])
+        if next_shift is not None:
+            first = max(matched_to, -next_shift)
+            start -= _best_prefix(self._xor(first, first + next_shift, stop - first)[::-1])
             if start < end:
                 current_xor = self._xor(start, start + shift, end - start)
-                next_xor = self._xor(start, start + following, end - start)
+                next_xor = self._xor(start, start + next_shift, end - start)
                 gains = (bool(b) - bool(a) for a, b in zip(current_xor, next_xor, strict=True))
                 score = list(accumulate(gains, initial=0))
                 start = end = start + score.index(max(score))
-            self._shift = following
+            self._shift = next_shift
         if end > self._start:
             self._found.append(Match(self._start, end, shift))
         self._start = start

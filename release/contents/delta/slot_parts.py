@@ -3,6 +3,10 @@
 Each changed file is compressed with the old release's liblz4, and its clusters are looked up in the
 new slot. The machine recompresses only the clusters that are found. Blocks that exist in the old
 slot are copied. The rest is encoded as a patch against the old slot's remaining blocks.
+
+EROFS compresses a file in independent pieces, the *clusters*. A short last one, the *tail*, is
+stored beside the inode. A *run* is consecutive clusters of one file. The *rebuilt* bytes are all
+blocks that are not copied, joined together: the runs, with the *rest* between them.
 """
 
 from __future__ import annotations
@@ -48,48 +52,65 @@ def parts(
     """Return the `files` and `rest` parts. `old` and `new` are the slots without hash trees."""
     files = {one: list(split_clusters(one.new, lz4, options)) for one in changed}
     old_blocks, new_blocks = _blocks(old), _blocks(new)
+    # Find the clusters in the new slot. Other blocks are copied if the old slot has them.
     bodies = list(_locate_clusters(files, new_blocks, set(old_blocks)))
     recompressed = {at for one in bodies for at in _blocks_of(one)}
     sources = _sources(old_blocks, new_blocks, recompressed)
     rebuilt = b"".join(block for block, at in zip(new_blocks, sources, strict=True) if at is None)
+    # Convert offsets in the slot to offsets in the rebuilt bytes, where the tails are too.
     copied = [0, *accumulate(BLOCK if at is not None else 0 for at in sources)]
     found = [replace(one, at=one.at - copied[one.at // BLOCK]) for one in bodies]
     found += _locate_tails(files, rebuilt, found)
     found.sort(key=lambda one: one.at)
 
-    files_part, rest_part = Part(), Part()
+    files_part, rest = _files_part(found, rebuilt, lz4, options.level)
+    # The old contents of changed files do not help to patch the rest.
+    replaced = {
+        block
+        for file in files
+        for cluster in split_clusters(file.replaced, lz4, options)
+        for block in _blocks(cluster.stored)
+    }
+    return files_part, _rest_part(rest, sources, old_blocks, replaced)
+
+
+def _files_part(
+    found: Iterable[_LocatedCluster], rebuilt: bytes, lz4: Lz4, level: int
+) -> tuple[Part, bytes]:
+    """Return the part with a patch for each run, and the rebuilt bytes outside the runs."""
+    part = Part()
     runs, rest, done = [], bytearray(), 0
     for group in _groups(found):
         at, file = group[0].at, group[0].file
-        clusters = tuple(_cluster(one, lz4, options.level) for one in group)
+        clusters = tuple(_cluster(located, lz4, level) for located in group)
         run = Run(at - done, file.base, group[0].cluster.start, clusters)
-        span = range(run.start, run.end)
-        files_part.patch_of(span, file.old, file.new, file.matches, file.code)
+        part.patch_of(range(run.start, run.end), file.old, file.new, file.matches, file.code)
         runs.append(run.entry())
         rest += rebuilt[done:at]
         done = at + run.length
     rest += rebuilt[done:]
-    files_part.plan = {"runs": runs}
+    part.plan = {"runs": runs}
+    return part, bytes(rest)
 
-    replaced = {
-        block
-        for one in files
-        for cluster in split_clusters(one.replaced, lz4, options)
-        for block in _blocks(cluster.stored)
-    }
-    used = set(sources)
-    unused = (at for at, one in enumerate(old_blocks) if at not in used and one not in replaced)
+
+def _rest_part(
+    rest: bytes, sources: Sequence[int | None], old_blocks: Sequence[bytes], replaced: set[bytes]
+) -> Part:
+    """Return the part that patches the rest from old blocks that are not copied or `replaced`."""
+    copied = set(sources)
+    unused = (
+        at for at, block in enumerate(old_blocks) if at not in copied and block not in replaced
+    )
     kept = select_patch_base(_ranges(unused), len(rest))
-    base = b"".join(old_blocks[at] for one in kept for at in one)
-    rest_part.patch(base, bytes(rest), growth=len(rest) - len(base))
-    ends = [0, *(one.stop for one in kept)]
-    rest_part.plan = {
-        "steps": _steps(sources),
-        "kept": [
-            n for one, end in zip(kept, ends, strict=False) for n in (one.start - end, len(one))
-        ],
-    }
-    return files_part, rest_part
+    base = b"".join(old_blocks[at] for span in kept for at in span)
+    part = Part()
+    part.patch(base, rest, growth=len(rest) - len(base))
+    gaps_and_lengths, end = [], 0
+    for span in kept:
+        gaps_and_lengths += [span.start - end, len(span)]
+        end = span.stop
+    part.plan = {"steps": _steps(sources), "kept": gaps_and_lengths}
+    return part
 
 
 def _locate_clusters(
@@ -102,6 +123,7 @@ def _locate_clusters(
     taken: set[int] = set()
     for file, clusters in files.items():
         body = [(cluster, _blocks(cluster.stored)) for cluster in clusters if not cluster.tail]
+        # A file's blocks are consecutive, so each block that is found votes for the file's start.
         votes = Counter(
             at - index
             for index, block in enumerate(block for _, own in body for block in own)

@@ -163,7 +163,9 @@ def _holds_by_name(
     by_name = {entry.package: entry for entry in holds if not entry.expired}
     if not by_name:
         return {}
-    locked = {name for scope in scopes for state in scope.states for name in state}
+    locked = {
+        name for scope in scopes for installation in scope.installations for name in installation
+    }
     for name in sorted(locked.intersection(by_name)):
         by_name = dict.fromkeys(sorted(_with_sources([name], scopes)), by_name[name]) | by_name
     return by_name
@@ -182,10 +184,10 @@ def _kept_back(
     newest = functools.cache(scope.catalogue.newest)
     gone = {} if scope.is_used else _unavailable_unused(scope, (), built)
     found = {}
-    for state in scope.states:
-        for name, cause in hold.kept_back(holds, state, newest).items():
-            version = state[name]["version"]
-            offered = (newest(name) or state[name])["version"]
+    for installation in scope.installations:
+        for name, cause in hold.kept_back(holds, installation, newest).items():
+            version = installation[name]["version"]
+            offered = (newest(name) or installation[name])["version"]
             if name not in gone:
                 update = "" if offered == version else offered
                 found[name] = _KeptPackage(name, version, update, holds[cause])
@@ -265,7 +267,7 @@ class _Scope:
         return self.base.subset(module_lock.BASE_SET) if self.with_modules else ()
 
     @functools.cached_property
-    def states(self) -> list[dict[str, Stanza]]:
+    def installations(self) -> list[dict[str, Stanza]]:
         """For each group of packages that is installed together, the control fields by name.
 
         The base comes first, then each brand's image, and then each brand's tools for modules.
@@ -342,41 +344,70 @@ def _with_sources(names: Collection[str], scopes: Sequence[_Scope]) -> set[str]:
     Raises:
         BumpError: no architecture has a package or source of one of the names.
     """
-    states = [state for scope in scopes for state in scope.states] if names else []
+    installations = (
+        [installation for scope in scopes for installation in scope.installations] if names else []
+    )
     for name in names:
-        if all(hold.selected(name, state, lambda _: None) is None for state in states):
-            raise _unknown(name, states)
-    return {*names, *(origins.source(s[name]).name for s in states for name in names if name in s)}
+        if all(
+            hold.selected(name, installation, lambda _: None) is None
+            for installation in installations
+        ):
+            raise _unknown(name, installations)
+    source_names = {
+        origins.source(installation[name]).name
+        for installation in installations
+        for name in names
+        if name in installation
+    }
+    return {*names, *source_names}
 
 
 def _select(
     only: Collection[str], scope: _Scope, built: Brand, *, frozen_base: bool
 ) -> tuple[set[str], dict[str, str]]:
-    """Return the binary packages that the names mean, and the others that must move with them."""
+    """Return the binary packages that the names mean, and the others that must move with them.
+
+    A name means all packages of its source. Each of the others comes with the reason.
+    """
     if not only:
         return set(), {}
-    base, newest = scope.base, functools.cache(scope.catalogue.newest)
-    states = scope.states[1:] if frozen_base else scope.states
-    matches = (hold.selected(name, state, newest) for name in only for state in scope.states)
-    named = {name for found in matches for name in found or ()}
+    newest = functools.cache(scope.catalogue.newest)
+    named: set[str] = set()
+    for name in only:
+        for installation in scope.installations:
+            named.update(hold.selected(name, installation, newest) or ())
+
+    # The first installation is the base's.
+    changeable = scope.installations[1:] if frozen_base else scope.installations
     required = {} if frozen_base else _unavailable_unused(scope, named, built)
-    while more := {
-        name: reason
-        for state in states
-        for name, reason in hold.with_required({*named, *required}, state, newest).items()
-    }:
-        required |= more
+    # What one installation requires may require more in another. Repeat until nothing is added.
+    while True:
+        moving = {*named, *required}
+        added: dict[str, str] = {}
+        for installation in changeable:
+            added |= hold.with_required(moving, installation, newest)
+        if not added:
+            break
+        required |= added
     if frozen_base:
-        of_base = {each.name for each in (*base.subset("image"), *scope.module_tools)}
-        added = {name for state in states for name in state} - of_base
-        # If none of the named packages is the product's own, all of them belong to the base.
-        if fixed := sorted(of_base & {*named, *required} if named & added else named):
-            raise BumpError(
-                f"a product cannot update {', '.join(fixed)}",
-                _BASE_HINT,
-                command="./strake base update",
-            )
+        _refuse_base_packages(scope, named, required)
     return named, required
+
+
+def _refuse_base_packages(scope: _Scope, named: set[str], required: Collection[str]) -> None:
+    """Raise BumpError if a product's update would have to change packages of the base."""
+    of_base = {package.name for package in (*scope.base.subset("image"), *scope.module_tools)}
+    of_product = {
+        name for installation in scope.installations[1:] for name in installation
+    } - of_base
+    # If none of the named packages is the product's own, all of them belong to the base.
+    refused = of_base & {*named, *required} if named & of_product else named
+    if refused:
+        raise BumpError(
+            f"a product cannot update {', '.join(sorted(refused))}",
+            _BASE_HINT,
+            command="./strake base update",
+        )
 
 
 def _unavailable_unused(scope: _Scope, named: Collection[str], built: Brand) -> dict[str, str]:
@@ -396,10 +427,10 @@ def _unavailable_unused(scope: _Scope, named: Collection[str], built: Brand) -> 
     return {each.name: "the locked version is gone" for each in lost if each.name not in named}
 
 
-def _unknown(name: str, states: Iterable[Mapping[str, Stanza]]) -> BumpError:
+def _unknown(name: str, installations: Iterable[Mapping[str, Stanza]]) -> BumpError:
     known = {"kernel"}
-    for state in states:
-        known |= {*state, *(origins.source(fields).name for fields in state.values())}
+    for installation in installations:
+        known |= {*installation, *(origins.source(fields).name for fields in installation.values())}
     close = get_close_matches(name, known, 3)
     return BumpError(
         f"no locked package or source package is named {name!r}",
