@@ -22,6 +22,8 @@ cannot be undone. The code calls one that is a component of its own a job.
 A step's `before` is the installed container, `upcoming` the new one, `links_to` the components that
 it needs, and `transfers` the volumes to copy first. `one_host` marks a Compose project, and a
 machine's `level` is the version of its gear's API. An *endpoint* is a port, an address or a name.
+A container's `after` names those that must start before it, and its `placed_mounts` are its mounts
+with the sources that podman gets. RELINK changes only a container's links to others.
 """
 
 from __future__ import annotations
@@ -46,6 +48,9 @@ from services.containers.deploy.survey import SurveyedHost, each
 from services.containers.model.container import Container
 from services.containers.transfer.copy import copy_volume
 from services.lib.errors import StrakeError
+
+_LEVEL_WITH_NO_WAIT = 3
+"""The first version of gear's API that can start a container unattended."""
 
 _Place = tuple[SurveyedHost, str]
 """A machine, and the name of a container or of a volume on it."""
@@ -82,9 +87,9 @@ class Rollout:
     """The steps whose new version may run."""
     _out_of_use: set[_Place] = field(default_factory=set, init=False)
     """The existing containers that no longer run their old version."""
-    _arrived: dict[_Place, Transfer] = field(default_factory=dict, init=False)
+    _copied_volumes: dict[_Place, Transfer] = field(default_factory=dict, init=False)
     """The volumes that have been copied, by their new host and their name."""
-    _released: set[str] = field(default_factory=set, init=False)
+    _release_steps_begun: set[str] = field(default_factory=set, init=False)
     """The components whose release step has begun."""
     _creating: dict[SurveyedHost, threading.Lock] = field(default_factory=dict, init=False)
     """A lock for each machine, which is held while a container is created there."""
@@ -99,7 +104,9 @@ class Rollout:
 
     @property
     def has_begun(self) -> bool:
-        return bool(self._changed or self._touched or self._released or self._arrived)
+        return bool(
+            self._changed or self._touched or self._release_steps_begun or self._copied_volumes
+        )
 
     @property
     def never_served(self) -> set[str]:
@@ -133,25 +140,27 @@ class Rollout:
         except KeyboardInterrupt:
             with uninterrupted():
                 self._end_creations()
-                try:
-                    self._verify(Interrupted=self._starting)
-                except Slow:
-                    raise
-                except StrakeError:
-                    pass  # The host is older, or the undo will report what is wrong with it.
+                self._raise_if_slow(Interrupted=self._starting)
             raise
         except StrakeError:
             # The undo must not stop a container that is still migrating its data.
-            busy = [step for step in self._unattended if step in self._changed]
-            for step in busy:
+            unchecked = [step for step in self._unattended if step in self._changed]
+            for step in unchecked:
                 try:
-                    self._verify(Started=[step])
+                    self._raise_if_slow(Started=[step])
                 except Slow as error:
                     self.say(f"warning: nothing is undone while {step.name} is starting")
                     raise error from None
-                except StrakeError:
-                    continue
             raise
+
+    def _raise_if_slow(self, **steps_by_role: Sequence[Step]) -> None:
+        """Check containers as `_verify` does, but raise no other error than `Slow`."""
+        try:
+            self._verify(**steps_by_role)
+        except Slow:
+            raise
+        except StrakeError:
+            pass  # The host is older, or the undo will report what is wrong with it.
 
     def _apply(self) -> list[str]:
         """Change one component after another, and then check the containers that stay."""
@@ -166,7 +175,7 @@ class Rollout:
         needs = {name: self.wanted.dependencies_of(name) for name in pending}
         warnings = []
         while pending:
-            name = self._next(pending, needs)
+            name = self._next_component(pending, needs)
             steps = pending.pop(name)
             warnings += self._check_unattended(needs[name])
             self._await_unchanged(steps[0].links_to)
@@ -240,49 +249,52 @@ class Rollout:
         ]
         stranded_volumes = {
             (transfer.source, volume)
-            for (target, volume), transfer in self._arrived.items()
+            for (target, volume), transfer in self._copied_volumes.items()
             if transfer.is_tracked
             and not attempt(self._bring_back, transfer, target, still_running)
         }
-        ids = (
-            instance.id
-            for name in self.deployed.start_order()
-            for instance in self.deployed.instances_of(name)
-        )
-        order = {name: number for number, name in enumerate(ids)}
-        for machine, name in sorted(
-            self._touched, key=lambda place: order.get(place[1], len(order))
-        ):
+        for machine, name in self._touched_in_start_order():
             old = machine.containers[name].container
-            is_blocked = any(
-                (machine, volume) in stranded_volumes for volume in old.named_volumes
-            ) or any(
+            lacks_data = any((machine, volume) in stranded_volumes for volume in old.named_volumes)
+            is_data_in_use = any(
                 _shares_data(step, machine, old) and (step.machine, step.name) != (machine, name)
                 for step in still_running
             )
-            if not is_blocked:
+            if not (lacks_data or is_data_in_use):
                 attempt(self._restore, machine, name)
         for step in self._changed:
             self._warn_of_writes_to_copies(step)
-        if self._released:
+        if self._release_steps_begun:
             self.say("undo: what a release step has done to the data stays")
         return errors
 
+    def _touched_in_start_order(self) -> list[_Place]:
+        """Return the existing containers that may have changed, dependencies first."""
+        names = (
+            instance.id
+            for component in self.deployed.start_order()
+            for instance in self.deployed.instances_of(component)
+        )
+        order = {name: number for number, name in enumerate(names)}
+        return sorted(self._touched, key=lambda place: order.get(place[1], len(order)))
+
     def _end_creations(self) -> None:
-        """After Ctrl-C, other threads may still wait for their hosts."""
+        """Let no further container be created, and wait for the threads that are creating one."""
         self._has_failed = True
         for lock in list(self._creating.values()):
             with lock:
                 pass
 
-    def _next(self, pending: Mapping[str, Sequence[Step]], needs: Mapping[str, set[str]]) -> str:
+    def _next_component(
+        self, pending: Mapping[str, Sequence[Step]], needs: Mapping[str, set[str]]
+    ) -> str:
         """Choose a component. As in Compose, a project's services that can start at once do so."""
         busy = {*pending, *(step.component for step in self._unattended)}
         # A new container may stop one that goes away, which must wait for the release steps.
-        is_held = any(step.action is Action.DELETE for step in self.steps) and any(
+        must_keep_order = any(step.action is Action.DELETE for step in self.steps) and any(
             steps[0].is_job for steps in pending.values()
         )
-        if self.wanted.one_host and not is_held:
+        if self.wanted.one_host and not must_keep_order:
             for name, steps in pending.items():
                 if busy.isdisjoint(needs[name]) and all(map(_is_first_start, steps)):
                     return name
@@ -290,7 +302,7 @@ class Rollout:
 
     def _is_checked_later(self, step: Step, *, may_need_others: bool) -> bool:
         """Return whether a service may exit: until a peer is up, or because its work is done."""
-        if not self.wanted.one_host or step.machine.level < 3:
+        if not self.wanted.one_host or step.machine.level < _LEVEL_WITH_NO_WAIT:
             return False
         if _is_first_start(step):
             return may_need_others or step.container.may_finish
@@ -340,10 +352,10 @@ class Rollout:
 
     def _warn_of_writes_to_copies(self, step: Step) -> None:
         """Say where an undone container may have written to a copy that the user has made."""
-        holder = step.source or step.machine
-        old = holder.containers.get(step.name)
+        old_host = step.source or step.machine
+        old = old_host.containers.get(step.name)
         old_mounts = old.container.placed_mounts if old else ()
-        had = {mount.path: holder.resolved_path(mount.source) for mount in old_mounts}
+        had = {mount.path: old_host.resolved_path(mount.source) for mount in old_mounts}
         for mount in step.upcoming.placed_mounts:
             has_moved = step.source and mount.is_host_path
             if not mount.read_only and (
@@ -385,7 +397,7 @@ class Rollout:
                     self._stop(other.machine, other.name)
         self._check_copies(step)
         for transfer in step.transfers:
-            if (step.machine, transfer.volume) not in self._arrived:
+            if (step.machine, transfer.volume) not in self._copied_volumes:
                 self._bring(transfer, step.machine)
 
     def _check_copies(self, step: Step) -> None:
@@ -394,17 +406,19 @@ class Rollout:
             if (mount.source, original) in self._compared:
                 continue
             self._compared.add((mount.source, original))
-            for other in reversed(self.steps):
-                is_ending = other.action in (Action.UPDATE, Action.DELETE)
-                if is_ending and other.before and other.machine.id == original.machine:
-                    sources = {
-                        other.machine.resolved_path(own.source)
-                        for own in other.before.container.placed_mounts
-                    }
-                    if other.before.running and original.source in sources:
-                        self._stop(other.machine, other.name)
+            self._stop_users_of(original)
             for warning in self.relocations.check_copy(step, mount, original):
                 self.say(f"warning: {warning}")
+
+    def _stop_users_of(self, place: DataPlace) -> None:
+        """Stop the running containers that mount a place, if the plan replaces or deletes them."""
+        for step in reversed(self.steps):
+            is_ending = step.action in (Action.UPDATE, Action.DELETE)
+            if is_ending and step.before and step.machine.id == place.machine:
+                mounts = step.before.container.placed_mounts
+                sources = {step.machine.resolved_path(mount.source) for mount in mounts}
+                if step.before.running and place.source in sources:
+                    self._stop(step.machine, step.name)
 
     def _bring(self, transfer: Transfer, target: SurveyedHost) -> None:
         """Stop the users of a volume, copy it to `target`, and record where it is now."""
@@ -421,7 +435,7 @@ class Rollout:
             )
         except Conflict as error:
             raise Conflict(error.message, "stop that container, and deploy again") from None
-        self._arrived[target, volume] = transfer
+        self._copied_volumes[target, volume] = transfer
         if is_tracked:
             self.store.moved(volume, source, target)
 
@@ -432,7 +446,7 @@ class Rollout:
         self.say(plan.describe(step.summary()))
         body = step.body(exact=self.is_rollback)
         if step.is_job:
-            self._released.add(step.component)
+            self._release_steps_begun.add(step.component)
             self._call(step.machine, "POST", f"{step.name}/run", body)
             self._jobs_done.add(step.name)
             return
@@ -450,16 +464,20 @@ class Rollout:
         self._starting.append(step)
         if step.action is Action.RESTART:
             self._call(step.machine, "POST", f"{step.name}/restart")
-            return
+        else:
+            self._install(step, body)
+
+    def _install(self, step: Step, body: dict[str, Any]) -> None:
+        """Have the host install a container. One instance of a component runs its release step."""
         if step in self._unattended:
             body["NoWait"] = True
         if step.container.settings.release:
             is_due = step.is_new_version and not (
-                self.is_rollback or step.component in self._released
+                self.is_rollback or step.component in self._release_steps_begun
             )
             body["SkipRelease"] = not is_due
             if is_due:
-                self._released.add(step.component)
+                self._release_steps_begun.add(step.component)
         self._call(step.machine, "PUT", step.name, body)
         is_awaited = step.is_new_version and step not in self._unattended
         if is_awaited and step.container.has_health_check and self.wanted.one_host:
@@ -467,21 +485,20 @@ class Rollout:
 
     def _stop(self, machine: SurveyedHost, name: str) -> None:
         """Stop an existing container once, and note it for the undo."""
-        if (machine, name) not in self._out_of_use:
-            # Its clients need it for their last writes, if they are about to go as well.
-            for step in self.steps:
-                if (
-                    step.action is Action.DELETE
-                    and step.machine is machine
-                    and name in step.container.after
-                    and step.name not in machine.containers[name].container.after
-                ):
+        if (machine, name) in self._out_of_use:
+            return
+        # Its clients need it for their last writes, so those that are to be deleted stop first.
+        for step in self.steps:
+            is_leaving = step.action is Action.DELETE and step.machine is machine
+            if is_leaving and name in step.container.after:
+                is_mutual = step.name in machine.containers[name].container.after
+                if not is_mutual:
                     self._stop(machine, step.name)
-            self._touched[machine, name] = None
-            self._out_of_use.add((machine, name))
-            if machine.containers[name].running:
-                self.say(f"stop {name} on {machine.host}")
-            self._call(machine, "PUT", f"{name}/stopped")
+        self._touched[machine, name] = None
+        self._out_of_use.add((machine, name))
+        if machine.containers[name].running:
+            self.say(f"stop {name} on {machine.host}")
+        self._call(machine, "PUT", f"{name}/stopped")
 
     def _is_deleted(self, machine: SurveyedHost, name: str) -> bool:
         listed = self.client.request(machine.host, "GET", "/deployments").data["Containers"]
@@ -541,7 +558,9 @@ class Rollout:
 
     def _has_taken_data(self, step: Step) -> bool:
         """Return whether a changed container uses data that must go back to another one."""
-        if any((step.machine, volume) in self._arrived for volume in step.upcoming.named_volumes):
+        if any(
+            (step.machine, volume) in self._copied_volumes for volume in step.upcoming.named_volumes
+        ):
             return True
         had = step.before.container.mounts if step.before and step.before.running else ()
         gained = [mount for mount in step.upcoming.mounts if not any(map(mount.shares_writes, had))]
@@ -606,6 +625,7 @@ class Rollout:
                 " the version of this run"
             )
         self.client.request(machine.host, "PUT", f"/container/{name}", body, progress=_quiet)
+        # It was enabled, but did not run. Start it as before, without expecting it to be healthy.
         if container.started and not running:
             self._call(machine, "PUT", f"{name}/started")
         if running and container.started:

@@ -21,6 +21,11 @@ takes its place. If web-7 goes missing too, no further machine is asked.
 `judge` gives each `Alike` its `Part` in the stage, and counts the parts. Throughout, `stage_state`
 is how far one variant has come. A stage of 0 % has only the plan's named canaries. A *ramp* is a
 plan whose share grows steadily with time.
+
+A machine's `reason` says why it has not updated yet. `Reason.MACHINE` means that it puts off the
+reboot itself, and those in `QUEUED` that it waits for one of the group's limits. A *grant* is the
+server's permission to update. A *substitute* is a machine outside the share that takes a place, and
+a *retry* gives one to a machine that has failed before.
 """
 
 from __future__ import annotations
@@ -124,6 +129,11 @@ class Alike(NamedTuple):
     machines: int
 
     @property
+    def has_updated(self) -> bool:
+        """Whether the machines have updated to the rollout's version."""
+        return self.ran >= 0
+
+    @property
     def is_silent(self) -> bool:
         """Whether the machines are not heard from at present."""
         return self.overdue or self.state in (State.SILENT, State.GONE)
@@ -158,22 +168,26 @@ class Part(enum.Enum):
 
     PROOF = enum.auto()
     SOAKING = enum.auto()
+    """It runs the release, but not yet for the soak time."""
     MISSING = enum.auto()
     ROLLED_BACK = enum.auto()
     UPDATING = enum.auto()
+    """It has a grant, and is on its way."""
     EXPECTED = enum.auto()
     """It has a place, and is about to take it."""
     SPARE = enum.auto()
     """It could be a substitute."""
     UNABLE = enum.auto()
+    """It needs the release, but has failed, cannot install it, or has taken too long."""
     EXEMPT = enum.auto()
+    """The rollout is not meant for it."""
 
 
 _UPDATED = (Part.PROOF, Part.SOAKING)
 _HAS_PLACE = (*_UPDATED, Part.UPDATING)
-_CANARY_GOES = (*_HAS_PLACE, Part.EXPECTED, Part.MISSING, Part.ROLLED_BACK)
+_ACTIVE_CANARY = (*_HAS_PLACE, Part.EXPECTED, Part.MISSING, Part.ROLLED_BACK)
 """While a named canary has one of these parts, no other machine stands in for the canaries."""
-_IN_PLAY = tuple(part for part in Part if part is not Part.EXEMPT)
+_NOT_EXEMPT = tuple(part for part in Part if part is not Part.EXEMPT)
 
 
 class Parts(dict[Alike, Part]):
@@ -195,7 +209,9 @@ class Verdict(NamedTuple):
     running: int
     """The machines that have updated and run the version, including the missing ones."""
     has_canaries: bool
+    """Whether the stage is judged by the named canaries alone."""
     places: int | None
+    """The free places for machines of the share, or None if all of them may update."""
     substitutes: int
     retries: int
 
@@ -245,7 +261,7 @@ def part_of(rollout: Rollout, alike: Alike, soak: float, waited: float) -> Part:
     if alike.strike == State.ROLLED_BACK and not alike.succeeded:
         return Part.ROLLED_BACK
     # Cloned machines share an ID. One's success says nothing about the clone that failed.
-    has_run = alike.ran >= 0 and (alike.succeeded or not alike.failure)
+    has_run = alike.has_updated and (alike.succeeded or not alike.failure)
     if has_run and alike.ran >= soak:
         return Part.PROOF
     is_running = has_run and same_version(alike.version, rollout.version)
@@ -254,7 +270,11 @@ def part_of(rollout: Rollout, alike: Alike, soak: float, waited: float) -> Part:
     may_run = is_running or alike.strike == State.SILENT or (alike.granted and alike.installed)
     if may_run and alike.is_silent and not alike.forgiven:
         return Part.MISSING
-    return _part_before_update(rollout, alike, waited) if _is_meant(rollout, alike) else Part.EXEMPT
+    return (
+        _part_before_update(rollout, alike, waited)
+        if _awaits_update(rollout, alike)
+        else Part.EXEMPT
+    )
 
 
 def _part_before_update(rollout: Rollout, alike: Alike, waited: float) -> Part:
@@ -262,6 +282,7 @@ def _part_before_update(rollout: Rollout, alike: Alike, waited: float) -> Part:
     if alike.is_updating:
         under_way_for = waited if alike.is_canary else min(alike.age, waited)
         return Part.UPDATING if under_way_for < RESERVED_FOR else Part.UNABLE
+    # A named canary keeps its place for a day, whatever its state.
     if alike.is_canary and waited < DAY:
         return Part.EXPECTED
     if alike.state in UNDER_WAY and not alike.granted:
@@ -270,6 +291,7 @@ def _part_before_update(rollout: Rollout, alike: Alike, waited: float) -> Part:
             return Part.EXEMPT
     elif alike.failure == State.FAILED or alike.reason in _UNABLE:
         return Part.UNABLE
+    # Its place was reserved for long enough.
     if waited >= RESERVED_FOR and (alike.in_share or alike.is_silent):
         return Part.UNABLE
     is_invited = alike.in_share or alike.has_record
@@ -281,7 +303,7 @@ def judge(
 ) -> Verdict:
     """Weigh the machines of one variant in its stage."""
     waited = 0 if stage_state.since is None else now - stage_state.since
-    still_for = 0 if rollout.moved_at is None else now - rollout.moved_at
+    stalled_for = 0 if rollout.moved_at is None else now - rollout.moved_at
     soak = stages.settings(rollout.plan, stage_state.stage).soak
     parts = Parts({alike: part_of(rollout, alike, soak, waited) for alike in machines})
     # If mainly the updated machines fall silent, the release may kill them after the soak time.
@@ -289,15 +311,17 @@ def judge(
         if parts[alike] is Part.PROOF:
             parts[alike] = Part.EXEMPT if alike.forgiven else Part.MISSING
     canaries = parts.only(lambda alike: alike.is_canary)
-    has_canaries = stage_state.percent == 0 and canaries.count(*_CANARY_GOES) > 0
+    has_canaries = stage_state.percent == 0 and canaries.count(*_ACTIVE_CANARY) > 0
     if has_canaries:
         parts = canaries
-    weighed = _weigh(rollout.plan, stage_state, parts)
+    evidence = _weigh(rollout.plan, stage_state, parts)
     free = _free_places(
-        rollout.plan, stage_state, parts, weighed, waited=waited, still_for=still_for
+        rollout.plan, stage_state, parts, evidence, waited=waited, stalled_for=stalled_for
     )
-    running = _machines(a for a in parts if a.ran >= 0 and same_version(a.version, rollout.version))
-    return Verdict(weighed, running, has_canaries, *free)
+    running = _machines(
+        a for a in parts if a.has_updated and same_version(a.version, rollout.version)
+    )
+    return Verdict(evidence, running, has_canaries, *free)
 
 
 def _vanished(rollout: Rollout, machines: Sequence[Alike]) -> list[Alike]:
@@ -308,7 +332,7 @@ def _vanished(rollout: Rollout, machines: Sequence[Alike]) -> list[Alike]:
 
     running = {alike for alike in machines if same_version(alike.version, rollout.version)}
     silent_among_updated = silent_share(
-        [alike for alike in running if alike.ran >= 0 and not alike.forgiven]
+        [alike for alike in running if alike.has_updated and not alike.forgiven]
     )
     silent_among_others = silent_share([alike for alike in {*machines} - running if alike.in_group])
     is_singled_out = silent_among_updated == 1 or silent_among_updated > 0.5 > silent_among_others
@@ -322,13 +346,14 @@ def _weigh(plan: Plan, stage_state: VariantStage, parts: Parts) -> Evidence:
     """
     stage, is_for_canaries = stages.settings(plan, stage_state.stage), stage_state.percent == 0
     share = parts.only(lambda alike: alike.in_share)
-    size, taken = share.count(*_IN_PLAY), parts.count(*_HAS_PLACE)
+    size, taken = share.count(*_NOT_EXEMPT), parts.count(*_HAS_PLACE)
     able = taken + parts.count(Part.EXPECTED) + (0 if is_for_canaries else parts.count(Part.SPARE))
     wanted = max(math.ceil(size * stage.success_percent / 100), 1)
     missing, rolled_back = parts.count(Part.MISSING), parts.count(Part.ROLLED_BACK)
     # A stage can spare the machines that it does not need as proofs, and a ramp a tenth.
     tolerated = size // 10 if plan.ramp else max(size - wanted, 0)
     irreplaceable = rolled_back + (share.count(Part.MISSING) if is_for_canaries else 0)
+    # Rule 3: one missing machine is replaced, but not one that rolled back, or a named canary.
     is_stuck = irreplaceable > tolerated or missing + rolled_back > max(tolerated, 1)
     cause = State.ROLLED_BACK if rolled_back else State.SILENT
     return Evidence(
@@ -350,10 +375,10 @@ def _free_places(
     plan: Plan,
     stage_state: VariantStage,
     parts: Parts,
-    weighed: Evidence,
+    evidence: Evidence,
     *,
     waited: float,
-    still_for: float,
+    stalled_for: float,
 ) -> tuple[int | None, int, int]:
     """Return how many more machines of the share, substitutes and retries a stage takes.
 
@@ -362,24 +387,17 @@ def _free_places(
 
     Args:
         waited: the seconds for which this stage has waited.
-        still_for: the seconds since the group last moved, perhaps in an earlier release's rollout.
+        stalled_for: the seconds since the group last moved, perhaps in an earlier rollout.
     """
     share = parts.only(lambda alike: alike.in_share)
-    size, taken = share.count(*_IN_PLAY), parts.count(*_HAS_PLACE)
+    size, taken = share.count(*_NOT_EXEMPT), parts.count(*_HAS_PLACE)
     has_outsiders = taken > share.count(*_HAS_PLACE)
-    # A machine that has put off its reboot for a day loses its place to a substitute.
-    deferring = parts.only(lambda alike: alike.reason == Reason.MACHINE)
-    # In a group that already stands still, another day's wait could outlast the group's window.
-    # A machine that never reboots would then take the place again with each release.
-    if still_for < DAY:
-        deferring = deferring.only(lambda alike: min(alike.age, waited) >= DAY)
-    may_replace = stage_state.percent > 0 and not parts.count(Part.MISSING, Part.ROLLED_BACK)
-    if may_replace and deferring.count(Part.UPDATING):
+    if _replaces_deferring_machine(stage_state, parts, waited=waited, stalled_for=stalled_for):
         taken -= 1  # All of them may be waiting for the same window, so only one is replaced early.
-    substitutes = max(weighed.needed - taken - parts.count(Part.EXPECTED), 0)
-    if size and not stages.needs_proofs(plan, stage_state):
+    substitutes = max(evidence.needed - taken - parts.count(Part.EXPECTED), 0)
+    if size and not stages.needs_proofs(plan, stage_state):  # No later stage waits for them.
         substitutes = 0
-    free = 0 if weighed.stuck else max(max(size, 1) - taken, 0)
+    free = 0 if evidence.stuck else max(max(size, 1) - taken, 0)
     places = free if (substitutes or has_outsiders) and not plan.ramp else None
     # Machines that have not failed go first. Otherwise, they and the retries would share a place.
     untried = parts.only(lambda alike: not alike.has_record and not alike.is_silent)
@@ -387,7 +405,21 @@ def _free_places(
     if waited < DAY:
         promised += min(substitutes, untried.count(Part.SPARE))
     retries = max(free - promised, 0)
-    return places, 0 if weighed.stuck else substitutes, retries
+    return places, 0 if evidence.stuck else substitutes, retries
+
+
+def _replaces_deferring_machine(
+    stage_state: VariantStage, parts: Parts, *, waited: float, stalled_for: float
+) -> bool:
+    """Return whether a machine loses its place because it has put off its reboot for a day."""
+    if stage_state.percent == 0 or parts.count(Part.MISSING, Part.ROLLED_BACK):
+        return False
+    deferring = parts.only(lambda alike: alike.reason == Reason.MACHINE)
+    # In a group that already stands still, another day's wait could outlast the group's window.
+    # A machine that never reboots would then take the place again with each release.
+    if stalled_for < DAY:
+        deferring = deferring.only(lambda alike: min(alike.age, waited) >= DAY)
+    return deferring.count(Part.UPDATING) > 0
 
 
 def hold(rollout: Rollout, variant: str, machines: Sequence[Alike]) -> tuple[str, bool]:
@@ -397,7 +429,7 @@ def hold(rollout: Rollout, variant: str, machines: Sequence[Alike]) -> tuple[str
     # Without the operator's own threshold, a few full disks must not keep everyone waiting.
     errors_count_for = HOUR if rollouts.has_default_rules(rollout.plan) else math.inf
     recent = [a for a in failed if a.strike == State.FAILED and a.age < errors_count_for]
-    errors = _machines(alike for alike in recent if _is_meant(rollout, alike))
+    errors = _machines(alike for alike in recent if _awaits_update(rollout, alike))
     if not silent and not errors:
         return "", False
     tally = rollout.variants.get(variant, VariantTally())
@@ -420,7 +452,7 @@ def is_wanted(rollout: Rollout, whole: GroupCount) -> bool:
     return (is_needed or rollout.plan.downgrade) and whole.members > whole.updated
 
 
-def _is_meant(rollout: Rollout, alike: Alike) -> bool:
+def _awaits_update(rollout: Rollout, alike: Alike) -> bool:
     """Return whether the rollout has yet to update some machines."""
     is_present = alike.in_group and alike.state != State.GONE
     return is_present and alike.reason not in EXEMPT and needs(rollout, alike.version)
