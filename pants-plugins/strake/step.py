@@ -213,6 +213,12 @@ async def step_input(request: StepInputRequest) -> StepInput:
 
 @rule
 async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
+    """Run a step, and return its declared outputs. Raises StepFailed.
+
+    The sandbox gets the program's sources, the inputs, the lists of Debian packages, and a spec
+    that describes them to the driver. The *payload* is Python code that the step packages, and
+    does not run.
+    """
     step = request.field_set
     address = step.address
     addresses = await Get(Addresses, DependenciesRequest(step.dependencies))
@@ -225,8 +231,8 @@ async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
     )
     code = [target.address for target in dependencies if target.has_field(PythonSourceField)]
     others = [target for target in dependencies if not target.has_field(PythonSourceField)]
-    count = len(step.tools.value or ())
-    tools, debs = layout.union(packages.sets[:count]), packages.sets[count:]
+    tool_sets = len(step.tools.value or ())  # They precede the sets of `debs`.
+    tools, debs = layout.union(packages.sets[:tool_sets]), packages.sets[tool_sets:]
     resolve = step.site_packages.value
     python = layout.python_version(tools) if resolve else ""
     sources, payload, wheels, site, own_digest, *inputs = await MultiGet(

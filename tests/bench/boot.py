@@ -85,10 +85,10 @@ def rows(
         uefi.append(_boot(directory, _BASE, programs, log, f"UEFI, {progress}"))
         plain.append(_boot(directory, direct_boot, programs, log, f"direct kernel, {progress}"))
         configured.append(_boot(directory, config_boot, programs, log, f"cloud-config, {progress}"))
-    results = _boot_rows(uefi, False, IDLE_LIMIT_MIB, IDLE_TARGET_MIB)
+    results = _boot_rows(uefi, direct=False, idle_limit=IDLE_LIMIT_MIB, idle_target=IDLE_TARGET_MIB)
     if baseline is not None:
         results += _baseline_rows(earlier, uefi)
-    results += [*_boot_rows(plain, True), *_config_cost(plain, configured)]
+    results += [*_boot_rows(plain, direct=True), *_config_cost(plain, configured)]
     log("boot: no datasource")
     results.append(_search_cost(_search_log(directory, programs)))
     results += _command_rows(directory, programs, log)
@@ -119,7 +119,7 @@ def metal_rows(
         if baseline is not None:
             earlier.append(_boot(baseline, _BASE, programs, log, f"baseline image, {progress}"))
         uefi.append(_boot(directory, _BASE, programs, log, f"UEFI, {progress}"))
-    results = _boot_rows(uefi, False, idle_target=METAL_IDLE_TARGET_MIB)
+    results = _boot_rows(uefi, direct=False, idle_target=METAL_IDLE_TARGET_MIB)
     if baseline is not None:
         results += _baseline_rows(earlier, uefi)
     results += _command_rows(directory, programs, log)
@@ -148,6 +148,7 @@ def _none_allowed(name: str, faults: Sized, note: str) -> Row:
 
 def _boot_rows(
     reports: list[BootReport],
+    *,
     direct: bool,
     idle_limit: float | None = None,
     idle_target: float | None = None,

@@ -1,4 +1,9 @@
-"""Compare the checks that a checkout defines with those that a repository requires."""
+"""Compare the checks that a checkout defines with those that a repository requires.
+
+A channel's *gate* is its published rules: the checks that a release must pass to enter it. A `Job`
+is a check to run. It is *own* if the brand defines it, and *foreign* if this checkout lacks the
+published definition. A brand's `lines` are its long-term channels.
+"""
 
 from __future__ import annotations
 
@@ -73,6 +78,7 @@ def require_committed(root: Path, brand: Brand, jobs: Sequence[Job]) -> None:
 
 
 def _with_inputs(job: Job, brand: Brand) -> Job:
+    """Add the digest of the brand's programs or settings that decide what the check does."""
     own, parts = brand.directory, []
     if job.own:
         parts = [files.sha256(own / name) for name in job.own.programs(own)]

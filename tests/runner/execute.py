@@ -2,6 +2,9 @@
 
 A check finds the release through `STRAKE_SUBJECT`, and leaves consoles and journals in
 `STRAKE_EVIDENCE`. It inherits no variable that names the caller's repository or holds a key.
+
+A job's `row` is its entry in tests/checks.toml, and `own` is set for a check that the brand
+defines. With `tests_source`, it tests the source of a release, and not its files.
 """
 
 from __future__ import annotations
@@ -84,7 +87,7 @@ def execute(job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
     if job.row.release_check == "keys" and setting.subject is None:
         return Verdict(Outcome.NOT_APPLICABLE, "only a release has its keys checked")
     try:
-        cwd = setting.brand if job.own else setting.source() if job.tests_source else setting.root
+        cwd = _working_directory(job, setting)
     except GitError as error:
         return Verdict(Outcome.SKIPPED, "the host lacks the release's commit", error.message)
     if job.tests_source and cwd != setting.root:
@@ -115,6 +118,13 @@ def execute(job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
     else:
         found = verdict.of_status(status, excerpt)
     return verdict.of_consoles(directory / EVIDENCE, job.row.expects) or found
+
+
+def _working_directory(job: Job, setting: Setting) -> Path:
+    """Return where a check runs. Raises GitError if the release's source cannot be checked out."""
+    if job.own:
+        return setting.brand
+    return setting.source() if job.tests_source else setting.root
 
 
 def _runs_under_pants(job: Job, setting: Setting) -> bool:

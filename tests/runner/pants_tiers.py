@@ -63,6 +63,7 @@ def without_tier(arguments: Sequence[str]) -> tuple[list[str], Tier]:
 def is_limited(arguments: Sequence[str]) -> bool:
     """Return whether Pants is to test directories, or all that has changed, and no chosen tag."""
     own = list(takewhile(lambda word: word != "--", arguments))
+    # A tag is chosen by --tag=slow or --tag=+slow, but not by --tag=-slow.
     if re.search(r"(^| )--(filter-)?tag[= ]\W*(?<!-)\w", " ".join(own)):
         return False
     specs = Specs.parse(own)
@@ -164,6 +165,7 @@ def summary(checks: Sequence[Check], tier: Tier = Tier.CHANGE) -> str:
 
 
 def _daemons() -> list[str]:
+    """Return the PIDs of this tree's running Pants daemons."""
     pids = (file.read_text().strip() for file in Path(".pids").glob("*/pantsd/pid"))
     return [pid for pid in pids if Path("/proc", pid, "cgroup").exists()]
 

@@ -5,6 +5,9 @@
     DIRECTORY/subject-DIGEST/       the files under test, until the run ends
     DIRECTORY/junit.xml, report.html
 
+The *subject* is what is tested: a release or the work tree. A job is *foreign* if this checkout
+lacks its published definition, so it cannot run here.
+
 A check that is interrupted leaves no result, so the next run starts it again.
 """
 
@@ -120,6 +123,7 @@ class Run:
                 logs.copy(source, self.directory, (job.name for job in self.jobs))
 
     def _run_all(self, pending: Sequence[Job], prepare: Prepare) -> None:
+        """Run the checks on one copy of the subject, which is laid out again if one changes it."""
         key = hashlib.sha256(f"{self.result_log.release} {self.previous}".encode()).hexdigest()
         subject = self.directory / f"subject-{key[:12]}"
         for stale in set(self.directory.glob(_SUBJECTS)) - {subject}:
@@ -165,6 +169,7 @@ class Run:
             progress.log(f"  its output, consoles and journals are in {directory}")
 
     def _add(self, job: Job, found: Verdict, seconds: int) -> Result:
+        """Log and return a check's result. A pass after earlier failures counts as a retry."""
         earlier = relevant(job.requirement, self.result_log.results, self.previous)
         failures = {key: each for key, each in earlier.items() if each.outcome is Outcome.FAILED}
         result = Result(

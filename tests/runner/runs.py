@@ -131,6 +131,11 @@ def _of_release(
     commit: Callable[[], str],
     location: str,
 ) -> tuple[Run, SignedResultLog, Prepare]:
+    """Set up the run for a release.
+
+    `fetch` provides its files, given the subject's directory, and `commit` names its source.
+    Both are called only when a check needs them. `location` is its repository, if it has one.
+    """
     version, directory = manifest.version, request.directory(manifest.version)
     published = _listed_results(session, version) if session else ()
     result_log = SignedResultLog(directory, manifest, published, qualifiers(request.keys))

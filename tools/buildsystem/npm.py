@@ -37,9 +37,8 @@ def _installed() -> Path:
 
     def install(staging: Path) -> None:
         # The interpreter that runs the tests has no pip.
-        python = Path(
-            sys.executable
-        ).resolve()  # The link may be in a sandbox, which does not last.
+        # Its link may be in a sandbox, which does not last.
+        python = Path(sys.executable).resolve()
         run([python, "-m", "venv", staging], base=os.environ, timeout=_INSTALL_TIMEOUT_S)
         pip = (staging / "bin/python", "-m", "pip", "install", "-qq", "--only-binary", ":all:")
         locked = ("--require-hashes", "--no-deps", "-r", _LOCK)

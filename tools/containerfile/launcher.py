@@ -43,14 +43,14 @@ def become(uid: int, gid: int, namespaces: int = 0) -> None:
 def _change_root(config: dict[str, Any]) -> None:
     root, staging = config["root"], config["staging"]
     enter.mount("none", "/", None, enter.MS_REC | enter.MS_PRIVATE)
-    enter.bind(root, root, True)
+    enter.bind(root, root, writable=True)
     for source, target in config["binds"]:
-        enter.bind(source, f"{root}/{target}", True)
-    enter.make_dev(staging, [], False)
+        enter.bind(source, f"{root}/{target}", writable=True)
+    enter.make_dev(staging, [], terminal=False)
     enter.mount(f"{staging}/dev", f"{root}/dev", None, enter.MS_BIND | enter.MS_REC)
     enter.mount("proc", f"{root}/proc", "proc", enter.MS_NOSUID | enter.MS_NODEV | enter.MS_NOEXEC)
     for path in filter(os.path.exists, (f"{root}/{each}" for each in _READ_ONLY)):
-        enter.bind(path, path, False)
+        enter.bind(path, path, writable=False)
     if "binfmt" in config:
         enter.mount("binfmt_misc", root + _BINFMT, "binfmt_misc", enter.MS_NOSUID | enter.MS_NODEV)
     enter.pivot_root(root)

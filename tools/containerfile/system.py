@@ -26,6 +26,7 @@ _LINKED = {
     "var/home": "home",
     "var/roothome": "root",
 }
+"""Directories in /var, each with the symbolic link that leads to it."""
 _TEMPORARY = ("tmp", "run", "var/tmp", "var/cache", "var/log", "var/roothome/.cache")
 _BACKUPS = ("etc/.pwd.lock", "etc/group-", "etc/gshadow-", "etc/passwd-", "etc/shadow-")
 """What systemd-sysusers leaves behind."""
@@ -38,7 +39,7 @@ _REFUSED = {
     "usr/lib/bootc/bound-images.d/*": (_FOR_BOOTC, "add a [[container_image]] to brand.toml"),
 }
 """The problem and the remedy, by pattern of paths."""
-_COVERED = ("var", "boot", "dev", "media", "mnt", "oem", "proc", "state", "sys", "etc/selinux")
+_MOUNTED_OVER = ("var", "boot", "dev", "media", "mnt", "oem", "proc", "state", "sys", "etc/selinux")
 _ONLY_FOR_CONTAINERS = ("CMD", "ENTRYPOINT", "EXPOSE", "HEALTHCHECK", "STOPSIGNAL", "VOLUME")
 _PACKAGE_MANAGER = re.compile(
     r"""(?:^|[;&|(\n]|\b(?:then|do|else)\s)\s*(?:\["|sudo\s+|env\s+|\w+=\S*\s+)*(?:/usr/bin/)?"""
@@ -84,7 +85,7 @@ def changes(base: Mapping[str, Node], stage: Stage, log: Callable[[str], None]) 
     temporary = {path for path in added if _is_in(path, _TEMPORARY + _BACKUPS)}
     if files := sorted(p for p in temporary if stage.tree[p].kind is not Kind.DIRECTORY):
         log(f"leave out {len(files)} temporary files, such as /{_as_written(files[0])}")
-    hidden = {path for path in added - temporary if _is_in(path, _COVERED)}
+    hidden = {path for path in added - temporary if _is_in(path, _MOUNTED_OVER)}
     leaves = hidden - {path.rpartition("/")[0] for path in added}
     if lost := sorted(leaves - set(directories())):
         raise _hidden_error(stage, lost)
@@ -112,6 +113,7 @@ def _is_in(path: str, folders: tuple[str, ...]) -> bool:
 
 
 def _as_written(path: str) -> str:
+    """Return a path as its author would write it, such as opt/x for var/opt/x."""
     for target, link in _LINKED.items():
         if _is_in(path, (target,)):
             return link + path.removeprefix(target)

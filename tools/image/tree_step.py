@@ -10,6 +10,8 @@ that flavor's own overlay and tree.toml, and the optional input `modules` a bran
 The optional input `installed` holds the layer of a brand's packages (the outputs of tools.install).
 
 The base's rules of tidiness, such as that no link dangles, bind only the default brand.
+The tree maps paths to nodes, and each stage changes it in place. `state` is the files that belong
+on STATE, a machine's writable partition, and that tmpfiles.d creates there at boot.
 
 Parameters: `images` maps the names of carried container images to their inputs; the files that load
 them are in the input `carried`. `unchecked` is for the tree that a Containerfile will complete.
@@ -85,6 +87,7 @@ def build(step: guest.Step) -> None:
     policy = parse_policy(textfile.read(step.inputs["setuid.toml"]), "setuid.toml")
     tree = base.tree()
     guest.progress(f"apply the overlay to {len(tree)} paths from packages")
+    # The base, and then the flavor. Later files replace earlier ones.
     merge.drop(tree, rules.remove)
     apply.apply_tree_config(tree, rules)
     packaged = {*base.members, *tree}
@@ -93,6 +96,7 @@ def build(step: guest.Step) -> None:
     apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
     if "changes" in step.inputs:
         rules = _add_flavor(tree, base.tree(), step.inputs["changes"], rules, brand)
+    # The brand and the services.
     removals.remove(tree, removed_packages(brand), brand.removed.parts)
     packages = _add_packages(tree, step, brand)
     apply.overlay(tree, module_bundle.shipped(step.inputs))
@@ -106,6 +110,7 @@ def build(step: guest.Step) -> None:
     if layer:
         layer.apply(tree, (*PYTHON_ROOTS, PAYLOAD))
         policy = layer.narrowed(policy)
+    # What is generated from the files so far.
     _add_policy(tree, step)
     units.enable(tree, units.SYSTEM)
     units.enable(tree, units.USER)

@@ -70,6 +70,7 @@ def carry_over(old: Path, raw: Path, target: Path, programs: Programs) -> None:
         except (gpt.GptError, LookupError) as error:
             hint = "boot without --keep for a new disk"
             raise VmError(f"cannot keep the data of {old}: {error}", hint) from error
+        # Copy the data partitions behind the new image's slots, and write the merged table.
         overlay(raw, draft, programs, table.sectors * gpt.SECTOR)
         _copy(programs, _window(old, source, size - source), _window(draft, offset, size - source))
         head, tail = gpt.encode(table)
@@ -80,6 +81,7 @@ def carry_over(old: Path, raw: Path, target: Path, programs: Programs) -> None:
         ):
             (work / "part").write_bytes(data)
             _import(programs, work / "part", draft, at)
+        # Keep the old ESP, but with the new image's boot files.
         esp, new_esp = _labelled(before, _ESP), _labelled(new, _ESP)
         _export(programs, old, esp.offset, esp.bytes, work / "esp")
         _replace_boot_files(programs, work / "esp", f"{raw}@@{new_esp.offset}", work / "files")

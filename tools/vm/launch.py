@@ -145,6 +145,11 @@ def _disk(
     directory: Path,
     notify: Callable[[str], None],
 ) -> Disk:
+    """Return the machine's disk, an overlay on the image's raw disk.
+
+    With `keep`, it is the disk of the last run, whose data is first moved if the image has changed.
+    `kept.hold` keeps the raw disk in the cache for as long as the overlay exists.
+    """
     raw = raw_disk(image, base_dir / IMAGES, programs)
     target = kept.path(directory, raw)
     system = f"{image.brand}-{image.architecture}" if image.brand else ""

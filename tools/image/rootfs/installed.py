@@ -8,6 +8,10 @@ It is stored in these files:
 
 The layer goes over the base and its overlay, whose /etc the scripts have seen and may have changed.
 The brand's own overlay comes after it.
+
+A tree maps paths to nodes, and a node's `origin` is the package or overlay that it comes from.
+STATE is a machine's writable partition. The `InstallLock` has the IDs of the packages' accounts,
+and their privileged files, as `./strake lock` has recorded them.
 """
 
 from __future__ import annotations

@@ -54,6 +54,7 @@ def for_vendor(
     cache = content(tree, linker_cache.CACHE) if linker_cache.CACHE in tree else b""
     kept: list[Violation] = []
     for violation in elf_report.violations:
+        # The text of a violation of the rule "needed" has the library as its second word.
         library = violation.what.split()[1].rstrip(",") if violation.rule == "needed" else ""
         if library and (library in on_state or f"/{library}\0".encode() in cache):
             continue
