@@ -5,10 +5,11 @@ The parts, from top to bottom:
     tree_checks, unit_checks, ordering    checks of the finished tree
     excerpt                               what `./strake push` needs to know of it
     installed                             the layer that dpkg made of a brand's packages
-    first_boot, state_files               what a machine makes or gets outside the image
+    first_boot                            the keys and databases that each machine makes
     removals                              the parts that a brand leaves out
     additions                             a brand's Containerfile and carried container images
     config, apply, overlays               `tree.toml` and the overlay files
+    state_files                           the files that a machine gets outside the image
     etc_snapshot                          the copy of /etc that machines merge into theirs
     sysusers, presets, units              systemd-sysusers and `systemctl preset-all`
     bytecode, certificates, linker_cache  generated files
