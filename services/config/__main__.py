@@ -6,6 +6,9 @@ as soon as the network is up: instance metadata, and user data that refers to re
 machine's IP addresses. Its own network settings are put in force first. A config with `bootcmd`
 waits for the network too, as in cloud-init. Unit commands run last, in config order, followed by
 `runcmd`.
+
+STATE is the writable partition. It grows to fill the disk, but only once it is known that no config
+wants that space.
 """
 
 from __future__ import annotations
@@ -73,13 +76,12 @@ def main() -> int:
     record.SCRIPT_FAILED.unlink(missing_ok=True)
     current = sources.platform(system)
     metadata = _persist_user_data(sources.local(current, system), provisioner)
-    online = sources.is_online(current, system)
+    online = sources.is_online(current, system)  # whether a server is to be asked
     if metadata.user_data or not online:
         metadata = _with_default(metadata, system, provisioner)
     provisioner.apply_metadata(metadata)
-    applied = (metadata.user_data is not None or not online) and _apply_offline(
-        provisioner, metadata
-    )
+    has_final_user_data = metadata.user_data is not None or not online
+    applied = has_final_user_data and _apply_offline(provisioner, metadata)
     _reboot_if_needed(provisioner)
     if applied:
         growth.close()
@@ -91,8 +93,10 @@ def main() -> int:
     waiting = replace(provisioner.report, outcome=record.Outcome.IN_PROGRESS)
     (provisioner.report if applied else waiting).save()
     sd_notify("READY=1")
+
+    # The boot goes on from here, so the network can come up.
     if online:
-        # With `progress`, a config URL is awaited without end. It must not hold up local user data,
+        # With `on_wait`, a config URL is awaited without end. It must not hold up local user data,
         # and its server is often gone once a first-boot config has been applied.
         is_needed = metadata.user_data is None and machine.node(str(record.APPLIED)) is None
         on_wait = provisioner.show_progress if is_needed else None
@@ -102,14 +106,10 @@ def main() -> int:
             metadata = _with_default(metadata, system, provisioner)
     elif not metadata.addresses or not applied:
         metadata = metadata.merge(Metadata(addresses=_wait_for_addresses(system)))
-    if (
-        not current.metadata_urls
-    ):  # without a cloud's NAT, the private address is also the public address
-        metadata = metadata.merge(
-            Metadata(
-                addresses=nonempty_addresses(public_ipv4=metadata.addresses.get("private_ipv4"))
-            )
-        )
+    if not current.metadata_urls:
+        # Without a cloud's NAT, the private address is also the public address.
+        public = nonempty_addresses(public_ipv4=metadata.addresses.get("private_ipv4"))
+        metadata = metadata.merge(Metadata(addresses=public))
     provisioner.apply_metadata(metadata, final=True)
     if current.name == "azure":
         _report_to_azure(provisioner)
@@ -118,6 +118,8 @@ def main() -> int:
         provisioner.apply_user_data(metadata)
     _reboot_if_needed(provisioner)
     growth.close()
+
+    # `fail` reports the problems that it is given. Usually there are none.
     provisioner.fail(sources.erase_applied_config(current, system))
     provisioner.fail(State().erase_applied_config(record.is_applied))
     for line in (*provisioner.report.findings, *provisioner.report.notes):
@@ -198,6 +200,7 @@ def _persist_user_data(metadata: Metadata, provisioner: Provisioner) -> Metadata
 
 
 def _with_default(metadata: Metadata, system: sources.System, provisioner: Provisioner) -> Metadata:
+    """Add the brand's default config, if no datasource has user data."""
     try:
         return brand_default.complete(metadata, system)
     except OSError as error:

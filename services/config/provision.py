@@ -124,10 +124,14 @@ class Provisioner:
         self._publish = publish
         self._commands: list[Run] = []
         self._recurring = DesiredState()
+        """The scripts of the recurring configs, for `run_commands`."""
         self._instance = Instance()
         self._ends_adoption = False
+        """Whether to remove the marker that exempts a machine in use from `runcmd` and the like."""
         self._rescue_keys: Callable[[], object] = lambda: None
+        """Installs the SSH keys early. It is called once, if a download has to wait."""
         self._keeps_environment = True
+        """Whether the addresses must not be written to /etc/environment."""
         self.report = Report()
         self.reboot_reasons: list[str] = []
         """What the next boot does. If there is anything, the user data is applied after that."""
@@ -182,14 +186,16 @@ class Provisioner:
         was_applied = self._was_applied()
         fetch = fetch or self._download
         inputs = self._read_inputs(pending, context, fetch, keys)
-        first = self._prepare_first_boot(inputs, fetch, keys)
+        first_boot_states = self._prepare_first_boot(inputs, fetch, keys)
         if self.reboot_reasons:
             self.report = replace(self.report, outcome=Outcome.IN_PROGRESS)
             return
         is_whole = metadata.complete and all(i.parsed.desired and i.parsed.complete for i in inputs)
-        store = replace(keys, prune=keys.prune and is_whole and None not in first.values())
+        # A key that no config lists is removed only if all configs could be read.
+        may_prune = is_whole and None not in first_boot_states.values()
+        store = replace(keys, prune=keys.prune and may_prune)
         recurring = self._apply_recurring(inputs, metadata, context, fetch, store)
-        results = {item.data: self._finish(item, recurring, first) for item in inputs}
+        results = {item.data: self._finish(item, recurring, first_boot_states) for item in inputs}
         self._perform(early_network.removals(sorted(self._network_copies), self._machine))
 
         outcomes = _outcomes(metadata, results, was_applied=was_applied)
@@ -354,22 +360,28 @@ class Provisioner:
         if not (desired := item.parsed.desired):
             return True
         try:
-            is_new = desired.kernel and loader.prepare(desired.kernel, self._cmdline, self._root)
+            has_new_arguments = desired.kernel and loader.prepare(
+                desired.kernel, self._cmdline, self._root
+            )
             if encryption.State(self._root).prepare(desired, at_boot=keys != MANUAL):
                 self.reboot_reasons.append("encrypt STATE")
         except ConfigError as error:
             self.fail([error.message])
             return False
-        if is_new and keys == MANUAL:
+        if has_new_arguments and keys == MANUAL:
             self._note(["the kernel arguments take effect at the next boot"])
-        elif is_new:
+        elif has_new_arguments:
             self.reboot_reasons.append("change the kernel arguments")
         return True
 
     def _prepare_var(
         self, desired: DesiredState, data: bytes, keys: KeyStore
     ) -> DesiredState | None:
-        """Prepare the disks for a separate /var, and request it. Return None if that fails."""
+        """Prepare the disks for a separate /var, and request it.
+
+        Return `desired` if /var need not move. Otherwise return None, because the config has either
+        failed or must wait for the reboot.
+        """
         if not (filesystem := separate_var.pending(desired, self._machine)):
             return desired
         refusals = plan(first_boot.remaining(desired, self._machine), self._machine).refusals
@@ -442,7 +454,7 @@ class Provisioner:
         if desired.default_user:
             owner = User(desired.default_user, keys=metadata.keys)
             desired = replace(desired, users=(*desired.users, owner))
-        known = len(self.report.problems)
+        earlier_problems = len(self.report.problems)
         if early := scripts.plan(desired, self._machine, early=True).steps:
             self._install_keys(results, store)
             self._publish(replace(self.report, outcome=Outcome.IN_PROGRESS))
@@ -457,21 +469,24 @@ class Provisioner:
             self.fail(intent.save(desired, self._root))
         if outcome is not Outcome.FAILED:
             self._recurring = DesiredState(scripts=desired.scripts)
-        return outcome.degraded() if len(self.report.problems) > known else outcome
+        return outcome.degraded() if len(self.report.problems) > earlier_problems else outcome
 
     def _finish(
-        self, item: _Input, recurring: Outcome, first: Mapping[_Input, DesiredState | None]
+        self,
+        item: _Input,
+        recurring: Outcome,
+        first_boot_states: Mapping[_Input, DesiredState | None],
     ) -> Outcome:
         """Report an input's errors, apply it if it is a first-boot config, and judge it."""
         errors = [str(finding) for finding in item.parsed.findings if finding.level is Level.ERROR]
         self.fail(errors)
         if item.parsed.desired is None:
             return Outcome.REFUSED
-        if item not in first:
+        if item not in first_boot_states:
             return recurring.degraded() if errors else recurring
-        if (state := first[item]) is None:
+        if (state := first_boot_states[item]) is None:
             return Outcome.FAILED
-        return self._apply_first_boot(state, item.data, is_last=item is [*first][-1])
+        return self._apply_first_boot(state, item.data, is_last=item is [*first_boot_states][-1])
 
     def _apply_first_boot(self, desired: DesiredState, data: bytes, *, is_last: bool) -> Outcome:
         def with_markers(steps: Sequence[Step]) -> Sequence[Step]:

@@ -41,6 +41,7 @@ def _md_array(md: Path, path: str) -> Iterator[Problem]:
     failed = [f"/dev/{name}" for name, state in states.items() if "faulty" in state]
     details = f"sudo mdadm --detail {path}"
     array_state, missing = _text(md / "array_state"), int(_text(md / "degraded") or 0)
+    # The container of a firmware RAID is always inactive.
     is_container = re.match(r"external:[^/-]", _text(md / "metadata_version"))
     if array_state == "broken" or (array_state == "inactive" and states and not is_container):
         message = f"the RAID array {path} is not running: it lacks disks"

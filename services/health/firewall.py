@@ -67,6 +67,7 @@ def _rejected(unit: str, test: str) -> Iterator[Problem]:
 
 def _expected(root: Path) -> Iterator[tuple[str, str, str]]:
     """Yield the unit that restores some rules, their description, and a chain that has some."""
+    # A chain counts as the owner's if their files have its name and that of its table.
     own = _words_of_rule_files(root)
     for table, body in re.findall(_TABLE, _text(root / _LOADED)):
         hooked_first = sorted(re.findall(_CHAIN, body), key=lambda chain: " hook " not in chain[1])

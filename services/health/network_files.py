@@ -31,21 +31,23 @@ _RELOAD = "sudo networkctl reload"
 
 def unapplied(root: Path, networks: Mapping[str, Settings]) -> Iterator[Problem]:
     """Yield the static addresses, routes and MTUs that no interface has. `networks` is by path."""
-    users = _interfaces_by_file(root)
+    interfaces = _interfaces_by_file(root)
     for path, settings in networks.items():
         if not (path.startswith(f"/{DIRECTORY}/") and path.endswith(".network")):
             continue
-        if path not in users and _is_static(settings):
+        if path not in interfaces and _is_static(settings):
             message = f"the address in {path} is not in force: no interface uses that file"
             hint = (
                 "compare its [Match] with `networkctl status --all`, where an earlier file may"
                 f" have the interface, and run: {_RELOAD}"
             )
             yield Problem(_KIND, message, hint, "warning", path)
-        for interface in users.get(path, ()):
+        for interface in interfaces.get(path, ()):
             yield from _pending(root, interface, path, settings)
         wanted = settings.get("Link", {}).get("MTUBytes", "")
-        for interface in users.get(path, ()) if wanted.isdecimal() else ():
+        if not wanted.isdecimal():
+            continue
+        for interface in interfaces.get(path, ()):
             # A larger MTU is no problem: networkd raises it for the interface's VLANs.
             if (mtu := int((interface / "mtu").read_text())) < int(wanted):
                 message = f"{interface.name} has the MTU {mtu}, but {path} sets {wanted}"
@@ -143,8 +145,8 @@ def _is_static(settings: Settings) -> bool:
 
 def _interfaces_by_file(root: Path) -> dict[str, list[Path]]:
     """Return the interfaces' directories in /sys, by the .network file that they use."""
-    users: dict[str, list[Path]] = {}
+    interfaces: dict[str, list[Path]] = {}
     for interface in root.glob("sys/class/net/*"):
         if path := _state(root, interface).get("NETWORK_FILE"):
-            users.setdefault(path, []).append(interface)
-    return users
+            interfaces.setdefault(path, []).append(interface)
+    return interfaces

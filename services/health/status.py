@@ -27,8 +27,8 @@ def main(arguments: Sequence[str]) -> int:
         _parser().parse_args(arguments)
     manager, now = ServiceManager(), datetime.datetime.now(datetime.UTC)
     snapshot = updates.read_snapshot(manager.active_units())
-    own = list(updates.problems(snapshot))
-    found, secure_boot = report.collect(lambda: own, manager=manager), Firmware().state
+    of_updates = list(updates.problems(snapshot))
+    found, secure_boot = report.collect(lambda: of_updates, manager=manager), Firmware().state
     if arguments:
         document = updates.as_json(snapshot, now) | {"problems": report.as_json(found)}
         document["secure_boot"] = secure_boot
@@ -38,7 +38,9 @@ def main(arguments: Sequence[str]) -> int:
     if secure_boot != "unsupported":
         step = "off; for the next step: sudo strakectl secure-boot"
         print(f"{'firmware:':12}Secure Boot is {'on' if secure_boot == 'on' else step}")
-    others = [problem for problem in found if problem not in own and problem.kind != "etc-merge"]
+    others = [
+        problem for problem in found if problem not in of_updates and problem.kind != "etc-merge"
+    ]
     for label, text in report.lines(others):
         print(f"{label + ':':12}{text}")
     return 0

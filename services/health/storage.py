@@ -33,7 +33,7 @@ _CLEAN_UP = (
 
 
 def file_systems(root: Path) -> Iterator[tuple[mounts.Mounted, os.statvfs_result]]:
-    """Yield each writable local file system that is always mounted once, with its usage."""
+    """Yield each writable local file system once, with its usage. /boot and /oem are left out."""
     seen: set[str] = set()
     local = (mount for mount in _host_mounts(root) if mount.type in _LOCAL)
     for mount in sorted(local, key=_prominence):

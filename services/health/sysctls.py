@@ -67,6 +67,8 @@ def collect(root: Path) -> list[Problem]:
 
 
 def _compare(root: Path) -> Iterator[Problem]:
+    """Yield the owner's settings that are not in force. May raise PermissionError."""
+    # For each path below /proc/sys: the last setting of all, and the owner's last one.
     last: dict[str, _Setting] = {}
     owners: dict[str, _Setting] = {}
     for setting in _settings(root):
@@ -164,7 +166,9 @@ def _settings(root: Path) -> Iterator[_Setting]:
                 by_name[name] = place / name
     files = [path for _, path in sorted(by_name.items()) if path.is_file()]
     own = [path for path in files if _is_owners(root, path)]
-    for path in files if own else ():
+    if not own:
+        return
+    for path in files:
         shown = f"/{path.resolve().relative_to(root.resolve())}"
         for line in path.read_text("utf-8-sig", "replace").splitlines():
             name, equals, value = (part.strip() for part in line.partition("="))

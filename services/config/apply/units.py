@@ -53,12 +53,16 @@ class UnitPlan:
 def plan(
     desired: DesiredState, machine: MachineView, before: Iterable[Step], refusals: list[str]
 ) -> UnitPlan:
-    """Plan the units. `before` are the earlier steps, which may also write unit files."""
+    """Plan the units. `before` are the earlier steps, which may also write unit files.
+
+    Invalid unit names are appended to `refusals`.
+    """
     before = tuple(before)
     desired = replace(desired, units=tuple(_with_ssh_socket(map(_corrected, desired.units))))
     steps = list(_all_files(desired, machine, refusals))
     paths = [step.path for step in (*before, *steps) if isinstance(step, Write | MakeLink | Remove)]
     services = _services(desired, (*before, *steps), machine)
+    # Quadlet generates these units, and systemctl cannot enable them.
     generated = {_quadlet_unit(file) for file in desired.files}
     provided = generated | _unit_names(paths)
     existing = {unit.name for unit in services if _will_exist(unit, machine, provided)}
@@ -66,13 +70,13 @@ def plan(
     absent = [unit for unit in services if unit.name not in existing and _is_wanted(unit)]
     enablement = list(_enablement([u for u in usable if u.name not in generated], machine))
     steps += (*enablement, *_user_presets(before, machine))
+    # Enabling a unit changes links in the unit directory, which needs a reload too.
     changed = [*paths, UNIT_DIRECTORIES[0]] if enablement else paths
     if _adds_extension(before):
         steps += _reloads_with_enablement(changed, absent, machine)
-        usable, absent = (
-            [unit for unit in services if unit.name in existing or _is_wanted(unit)],
-            [],
-        )
+        # The extension may bring the absent units.
+        usable = [unit for unit in services if unit.name in existing or _is_wanted(unit)]
+        absent = []
     else:
         steps += reloads.steps(changed)
     steps += _restarts(usable, machine, paths)

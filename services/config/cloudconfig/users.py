@@ -61,25 +61,27 @@ def read(config: Record, top_level_keys: tuple[str, ...], report: Report) -> Acc
             if not user.keys_only:
                 changes += passwords.of_user(user.name, record, report)
     changes += passwords.top_level(config, default, report)
-    entries = [user for user in users if user.name == default]
-    is_valid = bool(entries) and not any(user.keys_only for user in entries)
-    if is_valid and default not in (DEFAULT_USER, "root"):
-        users.append(_administrator(entries))
-    holders = [DEFAULT_USER]
-    if is_valid:
-        holders.append(default)
+    default_entries = [user for user in users if user.name == default]
+    # `keys_only` marks an entry that was skipped.
+    has_default_user = bool(default_entries) and not any(user.keys_only for user in default_entries)
+    if has_default_user and default not in (DEFAULT_USER, "root"):
+        users.append(_administrator(default_entries))
+    key_recipients = [DEFAULT_USER]
+    if has_default_user:
+        key_recipients.append(default)
     if config.values.get("disable_root") is False:
-        holders.append("root")
+        key_recipients.append("root")
     key_urls = tuple(_imported(config, report))
     if top_level_keys or key_urls:
         users += [
-            User(name, keys=top_level_keys, key_urls=key_urls) for name in dict.fromkeys(holders)
+            User(name, keys=top_level_keys, key_urls=key_urls)
+            for name in dict.fromkeys(key_recipients)
         ]
     return Accounts(
         tuple(users),
         tuple(group for node in config.nodes("groups") for group in _groups(node, report)),
         tuple(changes),
-        default if is_valid and default != DEFAULT_USER else None,
+        default if has_default_user and default != DEFAULT_USER else None,
     )
 
 
@@ -198,6 +200,7 @@ def _administrator(entries: Sequence[User]) -> User:
 
 
 def _user(name: str, record: Record, report: Report) -> User | None:
+    """Return an entry's user. Of a skipped entry, return at most its SSH keys."""
     line = record.line_of("name")
     if not name:
         report.skip(line, "a user without a name")
@@ -209,8 +212,9 @@ def _user(name: str, record: Record, report: Report) -> User | None:
     key_urls = tuple(_key_urls(record, report))
     if problem := _problem(name, record, has_keys=bool(own_keys or key_urls)):
         report.skip(line, f"the user {name}", problem)
-        is_own = "name" not in record.duplicates and not record.flag("ssh_redirect_user")
-        return User(name, keys=own_keys, key_urls=key_urls, keys_only=True) if is_own else None
+        if "name" in record.duplicates or record.flag("ssh_redirect_user"):
+            return None  # The keys may be meant for somebody else.
+        return User(name, keys=own_keys, key_urls=key_urls, keys_only=True)
     for key, reason in _WITHOUT_EFFECT.items():
         if key in record.values:
             report.remark(record.line_of(key), f'"{key}" has no effect: {reason}')
@@ -241,7 +245,7 @@ def _user(name: str, record: Record, report: Report) -> User | None:
 def _problem(name: str, record: Record, *, has_keys: bool) -> str:
     """Return why an entry cannot be carried out as it was meant, or ""."""
     for doubt in record.doubts.values():
-        if doubt.intended:
+        if doubt.intended:  # The dropped key is, or resembles, a known one.
             return doubt.reason
     if "name" in record.duplicates:
         return '"name" is given twice: is a "-" missing before the second one?'

@@ -60,6 +60,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _dispatch(options: argparse.Namespace, host: Host) -> tuple[object, list[str]]:
+    """Run a command. Return its result for --json, and as lines of text."""
     match options.command:
         case "list":
             layout = host.layout()

@@ -83,7 +83,7 @@ def parse(rows: Iterable[Row], system_nodes: Iterable[str] = ()) -> list[Device]
         if any(d.node in nodes or _SYSTEM_MOUNTS.intersection(d.mounts) for d in disk.walk())
     ]
     names = {disk.wwn for disk in own if disk.wwn}
-    return [_marked(d) if d in own or d.wwn in names else d for d in disks if d.size]
+    return [_as_system(d) if d in own or d.wwn in names else d for d in disks if d.size]
 
 
 def updated(rows: Iterable[Row], columns: Mapping[str, Row]) -> list[Row]:
@@ -105,12 +105,15 @@ def walk(disks: Iterable[Device]) -> Iterator[Device]:
 
 
 def _prominence(path: str) -> tuple[bool, bool, int]:
-    """/mnt and /media only repeat directories of /var, and /var is a part of STATE."""
+    """Rank the mount points of one device, to show the most telling one first.
+
+    /mnt and /media only repeat directories of /var, and /var is a part of /state.
+    """
     return path != "/state", f"{path}/".startswith(("/mnt/", "/media/")), len(path)
 
 
-def _marked(device: Device) -> Device:
-    return replace(device, system=True, children=tuple(map(_marked, device.children)))
+def _as_system(device: Device) -> Device:
+    return replace(device, system=True, children=tuple(map(_as_system, device.children)))
 
 
 def _device(row: Row) -> Device:

@@ -6,7 +6,8 @@ units, `runcmd`. Before each change, the *undo record* on disk says how to take 
 
 A path that a config sets is *held*. The store keeps three copies of such a path: the `originals` as
 they were without any config, the `wanted` content, and the content `before` this transaction. When
-no config holds a path any more, its original comes back.
+no config holds a path any more, its original comes back. `live` is the real file system, and
+`slot(path)` is where one of these four keeps a path.
 
 For example, the config of role=web changes /etc/app.conf, which app.service names. The transaction
 saves the old file, writes the new one, and restarts app.service. If the unit fails, or the machine
@@ -101,6 +102,7 @@ class _Transaction:
         self._new = State(os.urandom(8).hex(), request.serial, request.layers)
         self._undo = Undo(self._new.id, request.serial)
         self._base = Diversion(system.machine, store, self._old.held)
+        """The machine as it would be without the cluster's configs."""
         self._wanted = store.wanted(self._new)
         self._renderer = Renderer(store, system, self._wanted)
         self._fetch = layers.downloader(LONG_TIMEOUT_S)
@@ -123,12 +125,12 @@ class _Transaction:
         desired = layers.merge([layer.desired for layer in parsed])
         templates = self._read_templates(desired)
         scripts = self._due_scripts(parsed)
-        before = self._begin()
+        before = self._begin()  # what was running and failing before any change
         self._run_scripts(script for script in scripts if script.early)
         desired = self._download(desired)
-        created = self._change_accounts(parsed, desired)
+        created_users = self._change_accounts(parsed, desired)
         wanted = draft.build(
-            desired, self._base, created, [template.dest for template in templates]
+            desired, self._base, created_users, [template.dest for template in templates]
         )
         templates = [replace(t, dest=wanted.resolve(t.dest, follow=False)) for t in templates]
         changes = self._stage(wanted, templates)
@@ -180,6 +182,7 @@ class _Transaction:
         revert.finish(self._store, self._system, reason=reason)
 
     def _parse(self) -> list[_Layer]:
+        """Parse the requested layers, and note in `_new` the addresses that they use."""
         known = self._system.addresses()
         cmdline = self._store.live.text("/proc/cmdline")
         macs, generated = sources.System().renamed_macs, foreign_networks.with_generated_macs()
@@ -197,9 +200,10 @@ class _Transaction:
                 )
                 raise ConfigError(f"{layer['group']} is refused at line {first.line}: {how}")
             decoded = userdata.decode(data)
-            for name in () if parsed.desired.first_boot_only else addresses.NAMES:
-                if any(f"${name}" in part.text for part in (decoded, *decoded.parts)):
-                    self._new.addresses[name] = known.get(name, "")
+            if not parsed.desired.first_boot_only:
+                for name in addresses.NAMES:
+                    if any(f"${name}" in part.text for part in (decoded, *decoded.parts)):
+                        self._new.addresses[name] = known.get(name, "")
             is_new = (layer["group"], layer["digest"]) not in running
             result.append(_Layer(layer["group"], parsed.desired, is_new))
             self._new.notes += (remark.text for remark in rules.remarks(parsed.desired) if is_new)
@@ -218,7 +222,10 @@ class _Transaction:
         return templates
 
     def _due_scripts(self, parsed: Sequence[_Layer]) -> list[Script]:
-        """Return the scripts whose commands differ from those of the config in effect."""
+        """Return the scripts whose commands differ from those of the config in effect.
+
+        All scripts are noted in `_new`, so that the next transaction can compare them.
+        """
         instance = Instance(addresses=tuple(filter(None, self._new.addresses.values())))
         due = []
         for layer in parsed:
@@ -230,13 +237,13 @@ class _Transaction:
                 if script.early:
                     self._new.bootcmd.append([asdict(command) for command in script.commands])
                 else:
-                    self._new.keeps_edits = True
+                    self._new.keeps_edits = True  # `runcmd` may edit the config's files.
         return due
 
     def _begin(self) -> health.Baseline:
         """Examine the machine, and start the undo record."""
         before = health.Baseline(health.failing_checks(self._system))
-        self._watch((*health.ESSENTIAL_UNITS, *self._old.running), before)
+        self._add_to_baseline((*health.ESSENTIAL_UNITS, *self._old.running), before)
         self._undo.firewall = kernel.firewall(self._system)
         self._undo.reachable = health.working_paths(self._system) if self._in_cluster else []
         self._store.save_undo(self._undo)
@@ -244,8 +251,8 @@ class _Transaction:
         self._new.notes += filter(None, [etc.snapshot("config", self._store.root)])
         return before
 
-    def _watch(self, names: Iterable[str], before: health.Baseline) -> None:
-        """Add units to the baseline."""
+    def _add_to_baseline(self, names: Iterable[str], before: health.Baseline) -> None:
+        """Note the present state of units in `before`, and the running ones in the undo record."""
         states = self._system.units(name for name in names if name not in before.units)
         before.units.update(states)
         before.failing_units.update(health.failing_units(states, self._system.now()))
@@ -297,34 +304,37 @@ class _Transaction:
         wanted.save(self._wanted)
         for path in wanted.held.difference(self._old.held):
             file_copies.copy(store.live.slot(path), store.originals.slot(path))
+        # A template that stays keeps its last output until it is rendered again.
         for path in {old["dest"] for old in self._old.templates} & {t.dest for t in templates}:
             if previous.slot(path).exists():
                 file_copies.copy(previous.slot(path), self._wanted.slot(path))
+        # A path gets its original back, unless the new configs hold it too.
         sources = dict.fromkeys(self._old.held, store.originals)
         for path in wanted.held:
             sources[path] = self._wanted
             slot = self._wanted.slot(path)
-            is_settled = path in self._old.held and file_copies.same(previous.slot(path), slot)
-            if is_settled and file_copies.may_differ(
-                slot, store.live.slot(path), self._new.keeps_edits
-            ):
-                del sources[path]
+            is_unchanged = path in self._old.held and file_copies.same(previous.slot(path), slot)
+            live = store.live.slot(path)
+            if is_unchanged and file_copies.may_differ(slot, live, self._new.keeps_edits):
+                del sources[path]  # What has changed on the machine since is left alone.
         return {
-            p: s for p, s in sources.items() if not file_copies.same(s.slot(p), store.live.slot(p))
+            path: source
+            for path, source in sources.items()
+            if not file_copies.same(source.slot(path), store.live.slot(path))
         }
 
     def _may_set_metadata(self, desired: DesiredState) -> bool:
         """Return whether a script, or a file of a new or old config, may set fleet metadata."""
         commands = (command.text for script in desired.scripts for command in script.commands)
-        held = ((self._wanted, self._new), (self._store.wanted(self._old), self._old))
-        return any(map(_NAMES_METADATA.search, commands)) or any(
-            path == str(fleet_conf.PATH)
-            or (_IN_DROP_IN if "/fleet.service" in path else _NAMES_METADATA).search(
-                copies.text(path)
-            )
-            for copies, state in held
-            for path in state.held
-        )
+        if any(map(_NAMES_METADATA.search, commands)):
+            return True
+        configs = ((self._wanted, self._new), (self._store.wanted(self._old), self._old))
+        for copies, state in configs:
+            for path in state.held:
+                pattern = _IN_DROP_IN if "/fleet.service" in path else _NAMES_METADATA
+                if path == str(fleet_conf.PATH) or pattern.search(copies.text(path)):
+                    return True
+        return False
 
     def _plan_units(
         self,
@@ -334,7 +344,11 @@ class _Transaction:
         changes: Collection[str],
         before: health.Baseline,
     ) -> tuple[units.Actions, list[str]]:
-        """Return what to do with units, and which of them to watch afterwards."""
+        """Return what to do with units, and which of them to watch afterwards.
+
+        Each unit that may be affected is added to the baseline `before`. `_new` notes what the
+        configs want of each unit, and whether it ran before any config named it.
+        """
         old, new, files = self._old, self._new, UnitFiles(wanted)
         wanted_units = units.wanted_units(desired, wanted, self._system)
         edited = {path for path in changes if not file_copies.is_directory(self._wanted.slot(path))}
@@ -342,9 +356,11 @@ class _Transaction:
             edited, wanted_units.running, wanted, self._store.live, self._system
         )
         named = (*wanted_units.running, *wanted_units.stopped)
-        self._watch((*named, *wanted_units.commands, *changed, *old.original_units), before)
+        self._add_to_baseline(
+            (*named, *wanted_units.commands, *changed, *old.original_units), before
+        )
         triggered = (state.get("Triggers", "").split() for state in list(before.units.values()))
-        self._watch([name for names in triggered for name in names], before)
+        self._add_to_baseline([name for names in triggered for name in names], before)
         gone = [name for name in changed if not files.exists(name) or files.is_masked(name)]
         fresh = (unit for layer in parsed if layer.is_new for unit in layer.desired.units)
         commanded = {files.real_name(unit.name) for unit in fresh if unit.command}
@@ -372,6 +388,7 @@ class _Transaction:
         self._back_up((*changes, *others))
 
     def _back_up(self, paths: Iterable[str]) -> None:
+        """Copy paths to `before`, and reserve the disk space that a revert would need."""
         store = self._store
         for path in sorted(set(paths).difference(self._undo.paths)):
             file_copies.copy(store.live.slot(path), store.before.slot(path))
@@ -381,6 +398,7 @@ class _Transaction:
         store.save_undo(self._undo)
 
     def _restore_kernel_parameters(self) -> None:
+        """Give the kernel parameters that no config sets any more their original values."""
         originals, kept = self._old.original_kernel, self._new.original_kernel
         released = {name: value for name, value in originals.items() if name not in kept}
         self._new.notes += kernel.write(released, self._store.live)

@@ -81,7 +81,7 @@ def wanted_units(desired: DesiredState, draft: Draft, system: System) -> WantedU
     An enabled unit runs if what wants it is active: one for shutdown.target must not start now.
     """
     files, result = UnitFiles(draft), WantedUnits()
-    decided: dict[str, bool] = {}
+    should_run: dict[str, bool] = {}
     enabled = set()
     for unit in desired.units:
         name = files.real_name(MISSPELLED.get(unit.name, unit.name))
@@ -90,24 +90,24 @@ def wanted_units(desired: DesiredState, draft: Draft, system: System) -> WantedU
         if unit.enabled:
             enabled.add(name)
         if unit.masked or unit.command == "stop" or (unit.enabled is False and not unit.command):
-            decided[name] = False
+            should_run[name] = False
             result.commands.pop(name, None)
         elif unit.command in _STARTING:
-            decided[name] = True
+            should_run[name] = True
         if unit.command and not unit.masked:
             result.commands[name] = unit.command
     wanted = [pair for pair in _dependencies(draft, enabled) if all(map(_is_concrete, pair))]
-    owners = system.units(owner for owner, _ in wanted)
-    for owner, name in wanted:
+    states = system.units(wanted_by for wanted_by, _ in wanted)
+    for wanted_by, name in wanted:
         # A machine that gets its config early has not reached its boot targets yet.
-        is_due = owner in ("multi-user.target", "default.target") or is_running(owners[owner])
-        if is_due or decided.get(owner):
-            decided.setdefault(files.real_name(name), True)
-    for owner, name in wanted:
-        if name not in decided:
-            result.notes.append(f"{name} is not started now: it starts with {owner}")
-    result.running = [name for name, runs in decided.items() if runs]
-    result.stopped = [name for name, runs in decided.items() if not runs]
+        is_boot_target = wanted_by in ("multi-user.target", "default.target")
+        if is_boot_target or is_running(states[wanted_by]) or should_run.get(wanted_by):
+            should_run.setdefault(files.real_name(name), True)
+    for wanted_by, name in wanted:
+        if name not in should_run:
+            result.notes.append(f"{name} is not started now: it starts with {wanted_by}")
+    result.running = [name for name, runs in should_run.items() if runs]
+    result.stopped = [name for name, runs in should_run.items() if not runs]
     return result
 
 
@@ -121,7 +121,7 @@ def _dependencies(draft: Draft, enabled: Collection[str]) -> Iterator[tuple[str,
         for entry in unit_file.entries(text):
             if entry.section == "Install" and entry.key in ("WantedBy", "RequiredBy"):
                 yield from (
-                    (owner, quadlets.unit_name(path, text)) for owner in entry.value.split()
+                    (wanted_by, quadlets.unit_name(path, text)) for wanted_by in entry.value.split()
                 )
 
 
@@ -149,6 +149,7 @@ def affected(
 
 
 def _defined_by(path: str, draft: Draft, live: Tree) -> Iterator[str]:
+    """Yield the units that a unit file, a drop-in or a Quadlet file defines."""
     if match := _UNIT_FILE.fullmatch(path):
         yield from filter(is_valid_name, [match[1]])
     elif path.startswith(quadlets.DIRECTORIES):
@@ -175,9 +176,9 @@ def actions(
         states: the present properties of each unit, from `systemctl show`.
     """
     result = Actions()
-    released = {
-        n: ran for n, ran in old.original_units.items() if n not in (*new.running, *new.stopped)
-    }
+    # The units that the config no longer mentions, and whether each ran before it first did.
+    mentioned = (*new.running, *new.stopped)
+    released = {name: ran for name, ran in old.original_units.items() if name not in mentioned}
     unwanted = [*new.stopped, *gone, *(name for name, ran in released.items() if not ran)]
     result.stop = [n for n in dict.fromkeys(unwanted) if states[n]["ActiveState"] != "inactive"]
     verbs: dict[str, str] = {}

@@ -139,10 +139,10 @@ class _Parser:
         if not report.failed:
             self._check(config, report, standalone=True)
         if not report.failed:
-            rendered = self._render(config, report)
-            if rendered is not config and not report.failed:
-                self._check_merged(rendered, report)
-            config = rendered
+            resolved = self._resolve_references(config, report)
+            if resolved is not config and not report.failed:
+                self._check_merged(resolved, report)
+            config = resolved
         tree = config.tree
         if report.failed:
             return ParseResult(None, report.findings, core_keys(tree), remainder=remainder)
@@ -220,7 +220,7 @@ class _Parser:
         rules.check(tree, config.version, report)
         unsupported.check(tree, self._context.cmdline, report)
 
-    def _render(self, config: _Config, report: Report) -> _Config:
+    def _resolve_references(self, config: _Config, report: Report) -> _Config:
         """Fetch the referenced configs, and merge them into the config or replace it."""
         if not self._context.is_offline:
             self._fetcher.set_transport(config.tree.get("ignition", {}), report)
@@ -249,6 +249,7 @@ class _Parser:
         return result
 
     def _is_left_out(self, reference: Object) -> bool:
+        """Return whether a reference would need a download, and the caller wants none."""
         return self._context.is_offline and not reference["source"].startswith("data:")
 
     def _check_merged(self, config: _Config, report: Report) -> None:
@@ -268,7 +269,7 @@ class _Parser:
     def _load_reference(
         self, reference: Object, path: Path, parent: _Config, report: Report
     ) -> _Config | None:
-        """Fetch, validate and render a referenced config. Return None on error."""
+        """Fetch, validate and resolve a referenced config. Return None on error."""
         source = reference["source"]
         name = "the embedded config" if source.startswith("data:") else redact_url(source)
         if source in self._sources:
@@ -314,7 +315,7 @@ class _Parser:
     def _load_child(
         self, document: jsontext.Document, version: Version, report: Report
     ) -> _Config | None:
-        """Validate and render a child config whose parent has `version`. Return None on error."""
+        """Validate and resolve a child config whose parent has `version`. Return None on error."""
         config = self._config(document, report)
         if config and config.version[0] != version[0]:
             report.error(
@@ -324,7 +325,7 @@ class _Parser:
         if config and not report.failed:
             self._check(config, report, standalone=False)
         if config and not report.failed:
-            config = self._render(config, report)
+            config = self._resolve_references(config, report)
         return None if report.failed else config
 
 

@@ -1,4 +1,8 @@
-"""The rules for added kernel arguments."""
+"""The rules for the kernel arguments that a config adds.
+
+The signed arguments come first on the command line, and cannot be changed. Added ones come from a
+UKI add-on. `is_metal` means the metal flavor, whose kernel is Debian's.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +73,10 @@ def fixed(cmdline: str) -> list[str]:
 
 
 def to_add(config: KernelArguments, stored: Sequence[str], present: Sequence[str]) -> list[str]:
-    """Return the arguments to store in place of `stored`. `present` need not be stored."""
+    """Return the arguments to store in place of `stored`.
+
+    `present` are the arguments that the kernel gets anyway, and that need not be stored.
+    """
     kept = [word for word in stored if word not in config.unwanted]
     new = [word for word in config.wanted if word not in present]
     return list(dict.fromkeys((*kept, *new)))

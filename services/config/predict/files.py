@@ -4,11 +4,13 @@ For example, /etc/cron.d/backup has no effect, because the image has no cron, an
 /etc/sysctl.d/tuning has none, because its name does not end in .conf.
 
 In the checks, `setup` is the machine after provisioning, real or simulated. `setup.intent` has the
-paths that the config sets, and `setup.texts` has the contents of its files.
+paths that the config sets, and `setup.texts` has the contents of its files. `setup.words` has the
+words in the config's units and scripts, so a path among them may be read by the owner's programs.
 """
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterator
 from itertools import islice
@@ -144,10 +146,11 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 def _why_unread(path: str, setup: ProvisionedMachine) -> str:
     """Return why nothing on the machine reads a file, or "" if something may."""
     machine = setup.machine
+    # The path and its parents, without the top-level directory and /.
     places = [path, *map(str, PurePosixPath(path).parents)][:-2]
     for prefix, name in _DAEMON_USERS.items():
         user = machine.accounts.users.get(name)
-        if user and path.startswith(prefix) and (obstacle := machine.obstacle(user, path, 4)):
+        if user and path.startswith(prefix) and (obstacle := machine.obstacle(user, path, os.R_OK)):
             return f"the user {name} may not read {obstacle}: use mode 0644, or the group {name}"
     directory, _, name = path.rpartition("/")
     if setup.words.intersection((*places, f"./{name}")):
@@ -212,15 +215,16 @@ def _homes(setup: ProvisionedMachine) -> Iterator[Notice]:
     for path in (*setup.intent.paths, *setup.intent.directories):
         node = machine.node(path)
         real = machine.resolve(path, follow=False)
+        # The directories from this path up to /, innermost first.
         chain = [(real, node)] if node and node.kind == "directory" else []
         chain += machine.walk_up(path, follow=False)
         home = next((name for name, _ in chain if name in homes), "")
         if node is None or not home:
             continue
         user = homes[home]
-        below = [name for name, each in chain if name.startswith(f"{home}/") and each.uid == 0]
-        if below and (node.uid == user.uid or below[-1].endswith(_USER_DIRECTORIES)):
-            found.setdefault(user.home + below[-1].removeprefix(home), (user.name, path))
+        root_owned = [name for name, each in chain if name.startswith(f"{home}/") and each.uid == 0]
+        if root_owned and (node.uid == user.uid or root_owned[-1].endswith(_USER_DIRECTORIES)):
+            found.setdefault(user.home + root_owned[-1].removeprefix(home), (user.name, path))
     for directory, (name, path) in found.items():
         text = (
             f"{directory} belongs to root, so {name} cannot write to it, which breaks programs "

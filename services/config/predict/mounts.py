@@ -1,4 +1,8 @@
-"""Finds mount units and fstab lines that cannot be mounted."""
+"""Finds mount units and fstab lines that cannot be mounted.
+
+`setup` is the machine after provisioning, real or simulated. `setup.texts` has the contents of the
+config's files, and `setup.lacks` says whether a path is known to be missing.
+"""
 
 from __future__ import annotations
 
@@ -50,6 +54,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _type_problem(kind: str, what: str, options: str, setup: ProvisionedMachine) -> str:
+    """Return why the machine cannot mount this type of file system, or "" if it may."""
     if kind in ("", "auto"):  # mount(8) recognizes network shares by their form
         kind = "cifs" if what.startswith("//") else "nfs" if re.match(r"[\w.-]+:/", what) else kind
     known = set(setup.machine.text("/proc/filesystems").split()) - {"nodev"}

@@ -1,7 +1,12 @@
-"""Finds names that no interface has, unknown settings, unreadable keys, and unmonitored bonds."""
+"""Finds names that no interface has, unknown settings, unreadable keys, and unmonitored bonds.
+
+`setup` is the machine after provisioning, real or simulated, and `setup.texts` has the contents of
+the config's files. A *positional* name is one such as eth0, which most machines do not have.
+"""
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterator
 
@@ -41,17 +46,24 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
             yield from _key_files(path, text, setup)
             yield from _unmonitored_bond(path, setup)
     yield from _tunnels(setup)
-    if "net.ifnames=0" in setup.kernel_arguments or "eth0" in names:
-        return
+    if "net.ifnames=0" not in setup.kernel_arguments and "eth0" not in names:
+        yield from _positional_names(setup, names, has_interfaces=bool(present))
+
+
+def _positional_names(
+    setup: ProvisionedMachine, names: set[str], *, has_interfaces: bool
+) -> Iterator[Notice]:
+    """Yield each file or script that uses a name such as eth0, which is not among `names`."""
     for path, text in (*setup.texts.items(), ("", setup.scripts)):
         if path.startswith(KEY_FILES) or path.endswith((".link", ".rules")):
             continue
+        # Ignore comments, descriptions, and a Name= that also has the pattern e* or en*.
         code = re.sub(r"(?m)^[ \t]*(?:#|Description=|Name=.*\ben?\*).*", "", text)
         name = next((name for name in _POSITIONAL.findall(code) if name not in names), "")
         if not name:
             continue
         is_network = path.startswith(_NETWORKD) and path.endswith(".network")
-        if is_network and not present and (rule := foreign_networks.positional_match(text)):
+        if is_network and not has_interfaces and (rule := foreign_networks.positional_match(text)):
             message = (
                 f"{path}: the machine replaces Name={rule.value} with a MAC address, counting its "
                 "interfaces in the kernel's order; if it has several, give the address yourself"
@@ -102,6 +114,7 @@ def _unmonitored_bond(path: str, setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _key_files(path: str, text: str, setup: ProvisionedMachine) -> Iterator[Notice]:
+    """Yield the private and preshared keys that systemd-networkd cannot read."""
     machine = setup.machine
     user = machine.accounts.users.get("systemd-network")
     for entry in unit_file.entries(text):
@@ -109,7 +122,7 @@ def _key_files(path: str, text: str, setup: ProvisionedMachine) -> Iterator[Noti
             continue
         if setup.lacks(entry.value):
             reason = f"{entry.value} does not exist"
-        elif obstacle := machine.obstacle(user, entry.value, 4):
+        elif obstacle := machine.obstacle(user, entry.value, os.R_OK):
             reason = f"it may not read {obstacle}: give the group {user.name} access"
         else:
             continue

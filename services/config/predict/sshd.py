@@ -1,4 +1,9 @@
-"""Finds what keeps the SSH server from starting or from being reached."""
+"""Finds what keeps the SSH server from starting or from being reached.
+
+`setup` is the machine after provisioning, real or simulated, and `setup.intent` lists the units
+that the config starts or stops. sshd is socket-activated: ssh.socket decides the addresses and
+ports, so `Port` and `ListenAddress` in sshd_config change nothing by themselves.
+"""
 
 from __future__ import annotations
 
@@ -158,6 +163,7 @@ def allows(algorithms: Setting, *names: str) -> bool:
 
 
 def _listener(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]:
+    """Yield the ways in which the units listen for SSH otherwise than the config means."""
     units = setup.units
     sockets = [name for name in ("ssh.socket", "sshd.socket") if _is_listening(name, setup)]
     standalone = not units.is_masked("ssh.service") and any(
@@ -165,22 +171,23 @@ def _listener(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]
         for name in ("ssh.service", "sshd.service")
     )
     listens = [value for name in sockets for value in units.values(name, "Socket", "ListenStream")]
-    clues = tuple(name for name in setup.intent.stopped if name.startswith("ssh"))
+    # These also locate a notice's line in the config.
+    stopped = tuple(name for name in setup.intent.stopped if name.startswith("ssh"))
     if not sockets and not standalone:
-        yield Notice(f"{_NO_SSH}: ssh.socket is masked, disabled or stopped", clues)
+        yield Notice(f"{_NO_SSH}: ssh.socket is masked, disabled or stopped", stopped)
     elif sockets and not listens:
         text = f"{_NO_SSH}: {sockets[0]} has an empty ListenStream= and no port after it"
         yield Notice(text, ("ListenStream",))
     elif sockets[:1] == ["ssh.socket"] and units.is_masked("ssh.service"):
-        yield Notice(f"{_NO_SSH}: ssh.service is masked", clues)
+        yield Notice(f"{_NO_SSH}: ssh.service is masked", stopped)
     elif sockets and units.is_masked("sshd.service"):
         text = "masking sshd.service does not turn SSH off: mask sshd.socket, which listens for it"
-        yield Notice(text, clues)
-    elif sockets and {"ssh.service", "sshd.service"}.intersection(clues):
+        yield Notice(text, stopped)
+    elif sockets and {"ssh.service", "sshd.service"}.intersection(stopped):
         text = "disabling sshd.service does not turn SSH off: mask sshd.socket, which starts it"
-        yield Notice(text, clues)
+        yield Notice(text, stopped)
     if listens:
-        yield from _unheard_addresses(config, sockets[0], listens)
+        yield from _ineffective_addresses(config, sockets[0], listens)
         yield from _other_ports(config, sockets[0], listens)
 
 
@@ -202,7 +209,10 @@ def _other_ports(config: SshdConfig, socket: str, listens: Sequence[str]) -> Ite
         yield about_file(setting.path, text, setting.keyword)
 
 
-def _unheard_addresses(config: SshdConfig, socket: str, listens: Sequence[str]) -> Iterator[Notice]:
+def _ineffective_addresses(
+    config: SshdConfig, socket: str, listens: Sequence[str]
+) -> Iterator[Notice]:
+    """Yield each `Port` and `ListenAddress` on which the socket does not listen."""
     ports = {value.rpartition(":")[2] for value in listens}
     for setting in (*config.all("port"), *config.all("listenaddress")):
         if setting.key == "port":

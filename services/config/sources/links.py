@@ -151,7 +151,7 @@ def assign_macs(links: Iterable[Link], macs: Sequence[str]) -> Iterator[Link]:
         pattern = link.name_pattern or ("" if link.driver else link.name)
         found = [mac for index, mac in enumerate(macs) if fnmatchcase(f"eth{index}", pattern)]
         own_mac = link.options.get("Link.MACAddress", "")
-        if link.kind or link.mac:
+        if link.kind or link.mac:  # virtual, or already selected by MAC address
             yield link
         elif own_mac in macs and not (link.name_pattern or link.driver):
             yield replace(link, mac=own_mac)

@@ -41,9 +41,9 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
         ValueError: a link has an invalid name, or is a member of several bonds or bridges.
     """
     result = []
-    says_nothing = not any(link.has_addresses or link.is_manual for link in links)
+    configures_no_address = not any(link.has_addresses or link.is_manual for link in links)
     # The default sorts last, so it would lose an interface to any pattern that also matches it.
-    broad = [link for link in links if link.name_pattern or link.driver or " " in link.mac]
+    with_patterns = [link for link in links if link.name_pattern or link.driver or " " in link.mac]
     for link in links:
         uppers = [upper for upper in links if link.name in upper.members]
         if sum(upper.kind != "vlan" for upper in uppers) > 1:
@@ -66,9 +66,9 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
                 f"{link.name}: {ignored} ignored: match the interface by macaddress or driver only"
             )
         # A config that gives no interface an address leaves the addresses to DHCP.
-        uses_dhcp = link.dhcp4 or (says_nothing and not uppers and not link.kind)
-        is_contested = any(other is not link for other in broad)
-        if uppers or not uses_dhcp or is_contested or _has_settings(link):
+        uses_dhcp = link.dhcp4 or (configures_no_address and not uppers and not link.kind)
+        other_may_match = any(other is not link for other in with_patterns)
+        if uppers or not uses_dhcp or other_may_match or _has_settings(link):
             groups = _network(_with_bond_mtu(link, links), uppers, notes, dhcp4=uses_dhcp)
             result.append(File(f"{path}.network", _text(*groups)))
     return tuple(result)
