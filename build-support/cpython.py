@@ -134,8 +134,9 @@ def relinked(program, libraries, loader=""):
     appended to the file, and a PT_NOTE program header is turned into a PT_LOAD that maps them.
     """
     data = bytearray(program + b"\0" * (-len(program) % PAGE))
-    (start,) = struct.unpack_from("<Q", data, 32)
-    size, count = struct.unpack_from("<HH", data, 54)
+    (start,) = struct.unpack_from("<Q", data, 32)  # e_phoff
+    size, count = struct.unpack_from("<HH", data, 54)  # e_phentsize, e_phnum
+    # Find the program headers by type, and the first page after the loaded segments.
     headers, end = {}, 0
     for position in range(start, start + size * count, size):
         kind, _, offset, address, _, _, memory = struct.unpack_from("<IIQQQQQ", data, position)
@@ -155,15 +156,16 @@ def relinked(program, libraries, loader=""):
     note = (PT_LOAD, PF_R, strings_offset, end, end, length, length, PAGE)
     struct.pack_into("<IIQQQQQQ", data, headers[PT_NOTE][0], *note)
 
+    # Add DT_RPATH to the dynamic section. Its value is an offset from the string table.
     position = headers[PT_DYNAMIC][1]
-    names = None
+    string_table = None
     while True:
         tag, value = struct.unpack_from("<QQ", data, position)
         if tag == DT_STRTAB:
-            names = value
+            string_table = value
         if tag == DT_NULL:
             # Linkers leave spare DT_NULL entries, so a later one still terminates the table.
-            struct.pack_into("<QQ", data, position, DT_RPATH, end - names)
+            struct.pack_into("<QQ", data, position, DT_RPATH, end - string_table)
             return bytes(data)
         position += 16
 

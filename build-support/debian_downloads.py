@@ -150,6 +150,7 @@ def public_mirrors(deb):
 
 
 def _by_content(base):
+    """Return a mirror that has each package under its hash."""
     return lambda package: "{}/sha256/{}/{}".format(base, package["sha256"][:2], package["sha256"])
 
 
@@ -163,6 +164,8 @@ def _archive_urls(value):
 
 
 def _by_name(urls):
+    """Return a mirror that has Debian's layout, from its main and its security archive."""
+
     def url(package):
         archive, _, path = package["pool"].partition("/")
         return "{}/{}".format(urls[archive == "debian-security"], urllib.parse.quote(path))
@@ -192,6 +195,7 @@ def _user_config(env):
 
 
 def _recorded(store):
+    """Return the mirror settings that ./pants has recorded in the store."""
     return json.loads(read_text(os.path.join(store, "mirror.json")) or "{}")
 
 
@@ -330,6 +334,7 @@ class Downloader:
         )
 
     def _down_last(self, mirrors):
+        """Yield the mirrors. Those that have been down come last."""
         postponed = []
         for mirror in mirrors:
             if mirror in self._down:
@@ -381,7 +386,7 @@ class SnapshotClient:
 
     def __init__(self, opener):
         self._opener = opener
-        self._turn = threading.Lock()
+        self._one_at_a_time = threading.Lock()
         self._announced = threading.Lock()
         self._outage = ""
 
@@ -393,7 +398,7 @@ class SnapshotClient:
 
     def download(self, base, package, part, target):
         """Download a package to `target`. Return why that failed, or an empty string."""
-        with self._turn:
+        with self._one_at_a_time:
             return self._outage or self._with_retries(base, package, part, target)
 
     def _with_retries(self, base, package, part, target):
@@ -418,7 +423,7 @@ class SnapshotClient:
             if attempt >= attempts or pause > LONGEST_PAUSE_S:
                 break
             time.sleep(pause)
-        if attempts > 1:
+        if attempts > 1:  # The failure was not a refusal of just this file.
             self._outage = problem
         return problem
 

@@ -3,6 +3,11 @@
 `brand_image` defines all targets in a brand's directory. The default brand does not use it: its
 targets are defined next to their inputs, in os/ and release/sbom.
 
+A `strake_step` is a hermetic build step. It runs the module `program` in a sandbox made of the
+package set `tools`, reads `dependencies` and the package sets in `debs`, and writes `outputs`. The
+*base* is Debian's packages, unpacked. The *tree* is the root file system that is built on it. Names
+that this file does not define come from the Pants plugin, or from the other macro files here.
+
 `image_formats` defines one target per entry of os/image/formats/formats.toml.
 tools/formats/table_test.py checks that the two lists match.
 """
@@ -354,6 +359,7 @@ def brand_image(
     files(name="look", sources=["*.toml"])  # noqa: F821
     manual_step("manual", ":brand", ":look")
     debs, base, own_kernel = list(debs), "os/image:base", "os/kernel:kernel"
+    # What the tree step gets in any case: further inputs, and the parts to leave out.
     additions = {"inputs": [], "without": tuple(without)}
     own_payload_step("payload", "x86_64", without)  # noqa: F821
     if packages and dpkg:
@@ -488,7 +494,7 @@ def container_steps(base, containerfile, images, inputs=(), without=()):
         tree_step("base-tree", base, ["root.tar"], inputs, {**params, "unchecked": True})
     inputs, carried = list(inputs), {}
     for image in images:
-        if ":" not in image:
+        if ":" not in image:  # a directory in images/, and not a target's address
             folder = f"images/{image}"
             container_image(  # noqa: F821
                 name=f"image-{image}",

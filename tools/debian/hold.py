@@ -3,6 +3,11 @@
 apt is shown only the locked version of a held package, even if Debian has since removed it. Before
 that, `with_required` works out which other packages must move too, because apt's solver would only
 report that it cannot install the set.
+
+`locked` has the control fields (a `Stanza`) of each locked package, by name. A *family* is a source
+package, or all sources of the kernel: its binary packages move together. A relation such as
+`libc6 (>= 2.41) | other` is a list of *options*. Each is a match of `_RELATION`, whose groups are
+the name, the operator and the version.
 """
 
 from __future__ import annotations
@@ -62,13 +67,14 @@ def with_required(
     while True:
         state = _after_update(reasons, locked, newest)
         held = {name for name in locked if name not in reasons and newest(name)}
-        forced = {
-            name: f"{fields['package']} {fields['version']} {text}"
-            for fields in state.values()
-            for other, text in _unmet(fields, state)
-            for name in [other if other in held else fields["package"]]
-            if name in held and not held.issuperset((other, fields["package"]))
-        }
+        # If an unmet relation has exactly one held side, that side must be updated too.
+        forced = {}
+        for fields in state.values():
+            package = fields["package"]
+            for other, text in _unmet(fields, state):
+                if (other in held) != (package in held):
+                    held_side = other if other in held else package
+                    forced[held_side] = f"{package} {fields['version']} {text}"
         if not forced:
             return {name: reason for name, reason in reasons.items() if name not in names}
         for name, reason in sorted(forced.items()):
@@ -96,6 +102,7 @@ def kept_back(
     updated = (
         fields if name in kept else newest(name) or fields for name, fields in locked.items()
     )
+    # The kept packages that nothing would depend on after the update, and that apt would drop.
     orphans = kept.keys() - {name for fields in updated for name in _dependencies(fields)}
     for packages in outdated.values():
         dropped = orphans & {
@@ -150,6 +157,7 @@ def _family(source: str) -> frozenset[str]:
 
 
 def _linked(fields: Stanza, names: Collection[str]) -> list[origins.Source]:
+    """Return those of the named sources whose code is statically linked into a package."""
     return [each for each in origins.embedded(fields) if each.name in names]
 
 

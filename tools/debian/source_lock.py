@@ -51,16 +51,16 @@ class Gaps:
 
 
 def update(directory: Path, packages: Iterable[LockedPackage], catalogue: Catalogue) -> Gaps:
-    """Bring both files in `directory` up to date. What they already know is kept.
+    """Bring both files in `directory` up to date. Their entries are kept.
 
-    The files of another architecture are in a subdirectory, and reuse what its parent's know.
+    The files of another architecture are in a subdirectory, and reuse the entries of its parent's.
 
     Raises:
         DebianError: the mirror is unreachable, or an index or a file is invalid.
     """
     controls = catalogue.controls(filter(sources.has_source, packages))
-    known = [directory] if catalogue.architecture == NATIVE else [directory.parent, directory]
-    before = (row for each in known for row in sources.load(each / sources.FILE).sources)
+    directories = [directory] if catalogue.architecture == NATIVE else [directory.parent, directory]
+    before = (row for each in directories for row in sources.load(each / sources.FILE).sources)
     lock = resolve(controls, SourceLock(sources=tuple(before)), catalogue)
     boot = {
         origins.source(control)
@@ -68,7 +68,9 @@ def update(directory: Path, packages: Iterable[LockedPackage], catalogue: Catalo
         if package.name.startswith(_BOOT_CODE)
     }
     wanted = boot.union(*map(origins.embedded, controls.values()))
-    kept = {name: text for each in known for name, text in _load_texts(each / NOTICES).items()}
+    kept = {
+        name: text for each in directories for name, text in _load_texts(each / NOTICES).items()
+    }
     texts = _texts(wanted, kept, lock, catalogue)
     document = {"version": 1, "boot": sorted(map(str, boot)), "texts": texts}
     with as_store_error(directory / sources.FILE):
@@ -130,6 +132,7 @@ def _texts(
         if not texts[source] and not catalogue.fetch_available([package]):
             path = blob_path(catalogue.store, package.sha256)
             texts[source] = copyrights.from_binary(path, package.name)
+    # As a last resort, use the notice of another version of the same source.
     others = {source.name: (source.version, text) for source, text in texts.items() if text}
     for source in (each for each in texts if not texts[each] and each.name in others):
         version, text = others[source.name]
