@@ -541,8 +541,10 @@ def loader_release(brand: Brand, version: Version) -> str:
 
 def _unquoted(value: str) -> str:
     plain = _UNESCAPE.sub(r"\1", value[1:-1])
-    needed = plain == value[1:-1] or "\\" in plain or plain[:1] in "\"'" or plain != plain.strip()
-    return value if needed else plain
+    needs_quotes = (
+        plain == value[1:-1] or "\\" in plain or plain[:1] in "\"'" or plain != plain.strip()
+    )
+    return value if needs_quotes else plain
 
 
 _UNESCAPE = re.compile(r"\\(.)")

@@ -8,11 +8,17 @@ from services.lib.disk import verity
 from services.lib.disk.verity import BLOCK, DIGEST
 
 Run = tuple[int | None, int]
-"""The first of some blocks in the running slot, or None for blocks that are sent; their number."""
+"""Consecutive blocks: the first one's index in the running slot, and their count.
+
+The index is None for blocks that the machine lacks, which are sent.
+"""
 
 
 def compare(slot: Path, salt: bytes, leaves: bytes) -> tuple[list[Run], bytes]:
-    """Return the runs of a slot, and the blocks to send. The others are the running slot's tree."""
+    """Return the runs of a new slot, and the blocks to send.
+
+    `salt` and `leaves` are from the running slot's dm-verity tree, which has one digest per block.
+    """
     known = {leaves[at : at + DIGEST]: at // DIGEST for at in range(0, len(leaves), DIGEST)}
     data, missing = memoryview(slot.read_bytes()), bytearray()
     runs: list[Run] = []
@@ -21,7 +27,8 @@ def compare(slot: Path, salt: bytes, leaves: bytes) -> tuple[list[Run], bytes]:
         if source is None:
             missing += data[number * BLOCK : (number + 1) * BLOCK]
         start, count = runs[-1] if runs else (0, 0)
-        if count and source == (None if start is None else start + count):
+        continues_run = source == (None if start is None else start + count)
+        if count and continues_run:
             runs[-1] = (start, count + 1)
         else:
             runs.append((source, 1))

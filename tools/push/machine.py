@@ -1,4 +1,9 @@
-"""The three operations on a development machine: push files, push an image, and go back."""
+"""The three operations on a development machine: push files, push an image, and go back.
+
+`session.call("MODULE:FUNCTION")` runs a function of `services.update.push` on the machine. `Facts`
+is what the machine says about itself, and `facts.pushed` has a digest for each path that earlier
+pushes have changed. The *baseline* records the sources and the files of the running image.
+"""
 
 from __future__ import annotations
 
@@ -63,11 +68,12 @@ class DevelopmentMachine:
             self.say(f"{self.session.name} has the files of the work tree already")
             self._restart(also, {})
             return
+        # The paths that the image has after the push.
         tree = {path for path in {*baseline.rows, *digests} if wanted.changes.get(path, True)}
         running = [Unit(*fields) for fields in self.session.call("facts:units")]
         graph = ImportGraph(now, sources.read)
         actions = restarts.decide(changed, tree, running, _scripts(sources, now), graph)
-        merged = self.session.call(
+        etc_merge_output = self.session.call(
             "layer:apply",
             wanted.blobs,
             entries=[entry._asdict() for entry in wanted.entries],
@@ -80,7 +86,7 @@ class DevelopmentMachine:
             self.say(f"{verb if path in tree else 'removed'} /{path}")
         if len(changed) > _MAX_LISTED:
             self.say(f"and {counted(len(changed) - _MAX_LISTED, 'more file')}")
-        for line in merged:
+        for line in etc_merge_output:
             if not line.startswith(("updated ", "removed ")):
                 self.say(f"note: {printable(line)}")
         if wanted.is_interpreted and "etcd.service" in actions.restart:

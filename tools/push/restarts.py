@@ -21,9 +21,15 @@ from tools.image.payload_step import PAYLOAD
 from tools.push.facts import Unit
 from tools.push.imports import ImportGraph
 
-_UNIT_FILE = re.compile(r"(?:usr/lib|etc)/systemd/system/([^/]+?)(\.d/[^/]+\.conf)?")
-_ENABLING = re.compile(r"etc/systemd/system/([^/]+)\.(?:wants|requires|upholds)/([^/]+)")
-_QUADLET = re.compile(r"(?:usr/share|etc)/containers/systemd/([^/]+)\.(container|kube)(\.d/.+)?")
+_UNIT_FILE = re.compile(
+    r"(?:usr/lib|etc)/systemd/system/(?P<unit>[^/]+?)(?P<drop_in>\.d/[^/]+\.conf)?"
+)
+_ENABLING = re.compile(
+    r"etc/systemd/system/(?P<wanted_by>[^/]+)\.(?:wants|requires|upholds)/(?P<unit>[^/]+)"
+)
+_QUADLET = re.compile(
+    r"(?:usr/share|etc)/containers/systemd/(?P<stem>[^/]+)\.(container|kube)(?P<drop_in>\.d/.+)?"
+)
 _RELOADS = re.compile(r"(usr/lib|etc)/systemd/system.*|.*/containers/systemd/.*")
 _OWN_DIRECTORY = re.compile(
     r"(?:etc|usr/(?:lib|libexec|share))/(?!(?:strake|systemd|containers|udev|[^/]*\.d)/)([^/]+)/"
@@ -78,14 +84,15 @@ def decide(
     """
     names = {unit.name for unit in running}
     actions = Actions(commands=list(_commands(changed, tree)))
-    enabled = {found[2] for path in tree if (found := _ENABLING.fullmatch(path))}
+    enabled = {found["unit"] for path in tree if (found := _ENABLING.fullmatch(path))}
     gone = set()
     for path in changed:
         if found := _ENABLING.fullmatch(path):
-            if path in tree and found[1] in names and found[2] not in names:
-                actions.start[f"/{path}"] = found[2]
-            elif found[2] not in enabled:
-                gone.add(found[2])
+            name = found["unit"]
+            if path in tree and found["wanted_by"] in names and name not in names:
+                actions.start[f"/{path}"] = name
+            elif name not in enabled:
+                gone.add(name)
         elif (name := _defined_by(path)) and path not in tree:
             gone.add(name)
         elif name and _QUADLET.fullmatch(path) and name not in names:
@@ -113,9 +120,11 @@ def _commands(changed: Collection[str], tree: Collection[str]) -> Iterator[tuple
 
 def _defined_by(path: str) -> str:
     """Return the unit that a unit file or a Quadlet file defines, or ""."""
-    if (found := _UNIT_FILE.fullmatch(path)) and not found[2]:
-        return found[1]
-    return f"{found[1]}.service" if (found := _QUADLET.fullmatch(path)) and not found[3] else ""
+    if (found := _UNIT_FILE.fullmatch(path)) and not found["drop_in"]:
+        return found["unit"]
+    if (found := _QUADLET.fullmatch(path)) and not found["drop_in"]:
+        return f"{found['stem']}.service"
+    return ""
 
 
 def _unhidden(path: str, tree: Collection[str]) -> str:
@@ -153,14 +162,16 @@ def _with_scripts(named: set[str], text: str, script: Callable[[str], str]) -> t
 
 
 def _is_used(path: str, unit: str, named: set[str]) -> bool:
+    """Return whether a unit uses a path. `named` are the paths that it names or imports."""
     if found := _UNIT_FILE.fullmatch(path):
-        directories = unit_path.drop_in_directories(unit, ("",))
-        return f"/{found[1]}.d" in directories if found[2] else found[1] in unit_path.names(unit)
+        if found["drop_in"]:
+            return f"/{found['unit']}.d" in unit_path.drop_in_directories(unit, ("",))
+        return found["unit"] in unit_path.names(unit)
     if found := _QUADLET.fullmatch(path):
-        return unit == f"{found[1]}.service"
+        return unit == f"{found['stem']}.service"
     if path in named or any(fnmatchcase(path, key) for key in _READERS if _READERS[key] == unit):
         return True
-    if path.startswith(f"{PAYLOAD}/") and not path.endswith(".py"):
+    if path.startswith(f"{PAYLOAD}/") and not path.endswith(".py"):  # a Python package's data
         return any(f"{path.rsplit('/', depth)[0]}/__init__.py" in named for depth in (1, 2))
     if (found := _OWN_DIRECTORY.match(path)) and any(f"{n}/".startswith(found[0]) for n in named):
         return True

@@ -94,12 +94,12 @@ class Sources:
 
     def paths(self) -> Iterator[str]:
         """Yield the path of each source."""
-        other = "os/kernel/" if self.variant.flavor == flavors.METAL else "os/metal/"
+        other_flavor = "os/kernel/" if self.variant.flavor == flavors.METAL else "os/metal/"
         yield _VERSION
         for top in (*_TOPS, self.brand_path):
             for path in _walk(self.root, top):
                 is_input = "/overlay/" in path or not _NOT_BUILT.fullmatch(path)
-                if is_input and not path.startswith(other):
+                if is_input and not path.startswith(other_flavor):
                     yield path
 
 

@@ -130,7 +130,8 @@ def secure_boot(selected: Brand, service: str | None, uri: str | None, replace: 
         raise click.UsageError("choose one of --service and --uri")
     if service is not None or uri is not None:
         place = service_uri(service or uri or "", selected.directory)
-        _use_service(selected, place.named(KEY_NAME) if service else place, bool(service), replace)
+        key = place.named(KEY_NAME) if service else place
+        _use_service(selected, key, create=bool(service), replace=replace)
         return
     if replace:
         raise click.UsageError("--replace needs --service or --uri")
@@ -142,7 +143,7 @@ def secure_boot(selected: Brand, service: str | None, uri: str | None, replace: 
     click.echo(_commit_hint(selected, f"Add a Secure Boot key for {selected.name}"))
 
 
-def _use_service(selected: Brand, uri: ServiceUri, create: bool, replace: bool) -> None:
+def _use_service(selected: Brand, uri: ServiceUri, *, create: bool, replace: bool) -> None:
     move = use_service_key(selected, uri, now(), create=create, replace=replace)
     click.echo(f"{'created the' if move.is_new_key else 'adopted the existing'} key {move.uri}")
     path = load_brand(selected.directory).keys.secure_boot_certificate.relative_to(repo_root())
@@ -175,7 +176,7 @@ def lock(selected: Brand, keep_versions: bool) -> None:
     lock_brand(selected, keep_versions=keep_versions)
 
 
-def lock_brand(selected: Brand, as_json: bool = False, keep_versions: bool = False) -> None:
+def lock_brand(selected: Brand, *, as_json: bool = False, keep_versions: bool = False) -> None:
     """Resolve and lock a brand's packages, and print the changes."""
     before, modules_before = load_brand_lock(selected), module_lock.load(selected)
     hold_check = HoldCheck(repo_root(), log, assembled_product(), selected.directory.name)
@@ -184,6 +185,7 @@ def lock_brand(selected: Brand, as_json: bool = False, keep_versions: bool = Fal
         click.echo(f"note: {hold}", err=True)
 
     def held(catalogue: Catalogue) -> Iterable[LockedPackage]:
+        """Return those packages for the kernel modules that keep their versions."""
         locked = modules_before.packages
         return locked if keep_versions else holds.kept(all_holds, locked, catalogue)
 
@@ -228,9 +230,10 @@ def check(selected: Brand) -> None:
     built = artifact_set(root, selected, load(root).version)
     clean = allow_internal_names(selected.clean, root)
     traces: set[str] = set()
-    for names in ((each.role("tree"), each.image_role) for each in selected.variants):
-        tree, image = (built.addresses[name] for name in names)
+    for variant in selected.variants:
+        tree, image = built.addresses[variant.role("tree")], built.addresses[variant.image_role]
         run_build(tree, image)
+        # root.tar is scanned in place of the slot, in which paths are not stored whole.
         outputs = set(_output_dir(root, image).iterdir()) - {_output_dir(root, image) / "root.slot"}
         found = find_traces(clean, _output_dir(root, tree) / "root.tar", outputs)
         for note in found.notes():

@@ -74,7 +74,8 @@ def lock(
             raise click.UsageError(
                 "these locks belong to the base; a product locks only its own packages"
             )
-        lock_brand(load_brand(brand_dir(os.environ["STRAKE_BRAND"])), as_json, keep_versions)
+        brand = load_brand(brand_dir(os.environ["STRAKE_BRAND"]))
+        lock_brand(brand, as_json=as_json, keep_versions=keep_versions)
     elif python:
         _lock_python()
     elif check:
@@ -120,6 +121,7 @@ def _write_locks(
             holds.kept, all_holds, load_lock(old_lock_file).packages if has_holds else ()
         )
         if has_holds and arch != NATIVE:
+            # A hold may name an x86-64 package. It then applies to that source here too.
             is_used = any(arch in debian_architectures(brand) for brand in _brands())
             held = partial(
                 held, native=load_lock(commands.lock_path(root)).packages, is_used=is_used

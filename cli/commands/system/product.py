@@ -139,9 +139,8 @@ def _first_base(bases: BaseCache, sources: str | None) -> tuple[Base, str]:
     if sources and resolve_from_caller(Path(sources)).exists():
         sources = str(resolve_from_caller(Path(sources)).resolve())
     if (root / ".git").exists():
-        return bases.from_git(str(root), "HEAD"), sources or WorkTree(
-            root
-        ).origin_if_pushed() or str(root)
+        head = bases.from_git(str(root), "HEAD")
+        return head, sources or WorkTree(root).origin_if_pushed() or str(root)
     if sources:
         return bases.from_git(sources, "HEAD"), sources
     if installed := os.environ.get("STRAKE_SOURCES"):
@@ -189,6 +188,7 @@ def update(requested: str) -> None:
         _from_package(bases, requested) if packaged else bases.from_git(found.sources, requested)
     )
     newer = parse_version(selected.version) > parse_version(found.base.version)
+    # A package may have other contents under the same version.
     rebuilt = packaged and selected.version == found.base.version
     if selected == found.base or not (requested or newer or rebuilt):
         where = "installed; install a newer strake first" if packaged else f"in {found.sources}"
@@ -288,6 +288,7 @@ def run_in_assembled_tree(root: Path, args: Sequence[str]) -> int:
     environment = {**os.environ, "STRAKE_BRAND": layout.settings.name, ASSEMBLED_FOR_ENV: str(root)}
     program = [str(layout.merged.root / "strake"), *args]
     if launcher.forwards(root, args):
+        # A hotfix's release commands run with the current tools, and not its old base's.
         environment[HOTFIX_TREE_ENV] = str(layout.merged.root)
         program[0] = str(code_root() / "strake")
     where = os.environ.get("STRAKE_CALLER_DIR", ".")

@@ -1,4 +1,9 @@
-"""`./strake push`: bring the work tree to a running machine, and keep the machine's data."""
+"""`./strake push`: bring the work tree to a running machine, and keep the machine's data.
+
+`Facts` is what the machine says about itself. A *baseline* is the cached record of the sources from
+which its running image was built. With one, the changed files alone may be enough. `Sources` are
+the work tree's files for the machine's brand, flavor and architecture.
+"""
 
 from __future__ import annotations
 

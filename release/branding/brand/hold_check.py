@@ -78,7 +78,7 @@ class HoldCheck:
         """Raise HoldError if the locks have a newer version than a later commit's holds allow."""
         brands = self._brands(self.root)
         for brand in brands:
-            for hold in _holds_at(self._own, commit, self._file(brand.name)):
+            for hold in _holds_at(self._repository, commit, self._file(brand.name)):
                 versions = _versions(self.root, [brand, *brands])
                 if not hold.expired and hold.package in versions:
                     _require_version(hold, versions, "this release", may_be_older=True)
@@ -91,7 +91,7 @@ class HoldCheck:
         """Raise HoldError if this is a hotfix branch that never got a hold of the main branch."""
         if not self.is_hotfix:
             return
-        tree = self._own
+        tree = self._repository
         if tree.origin() and not tree.try_fetch_origin():
             self.log("warning: cannot reach origin, which may have newer holds")
         for brand in self._brands(self.root):
@@ -126,7 +126,7 @@ class HoldCheck:
 
     def require_base(self, bases: WorkTree, old: str, new: str) -> None:
         """Raise HoldError if the product's move from one base commit to another breaks a hold."""
-        product = self._own.root
+        product = self._repository.root
         before, old_packages = _base_at(bases, old, product)
         after, new_packages = _base_at(bases, new, product)
         for hold in _in_force(product):
@@ -145,10 +145,11 @@ class HoldCheck:
     @property
     def is_hotfix(self) -> bool:
         """Whether the user is on a hotfix branch."""
-        return self._own.branch().startswith("hotfix/")
+        return self._repository.branch().startswith("hotfix/")
 
     @property
-    def _own(self) -> WorkTree:
+    def _repository(self) -> WorkTree:
+        """The user's git repository: the product's, or else the source tree's."""
         return WorkTree(self.product or self.root)
 
     def _require(self, hold: PackageHold, versions: _Versions, where: str) -> None:
@@ -158,7 +159,7 @@ class HoldCheck:
             _require_version(hold, versions, where, may_be_older=self.is_hotfix)
 
     def _is_known_on_main(self, hold: PackageHold) -> bool:
-        tree, path = self._own, self._file(hold.brand)
+        tree, path = self._repository, self._file(hold.brand)
         if not (main := _main_branch(tree, path.parent)):
             return False
         if self.product:  # Its repository does not have the base's locks.
@@ -266,6 +267,7 @@ def _missed(tree: WorkTree, path: Path) -> list[PackageHold]:
     """Return the main branch's holds that HEAD lacks, but for those that its own commits lifted."""
     if not (main := _main_branch(tree, path.parent)):
         return []
+    # A hold counts if HEAD has it, or had it before one of the branch's own edits.
     seen: set[PackageHold] = set()
     for commit in ("HEAD", *(f"{edit.id}^" for edit in tree.log(f"{main}..HEAD", path))):
         with suppress(HoldError):

@@ -112,6 +112,7 @@ def refuse_moved(
     holds: Iterable[PackageHold], before: Sequence[LockedPackage], after: Sequence[LockedPackage]
 ) -> None:
     """Raise HoldError if a new base's lock has another version of a held package."""
+    # The directory of a package in the pool is named after its source.
     fields = {
         old.name: {"package": old.name, "version": old.version, "source": old.pool.split("/")[-2]}
         for old in before

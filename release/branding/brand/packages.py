@@ -39,6 +39,7 @@ _PLAIN_CALL = re.compile(
     r"|(?:extensions|flavors|architectures|without)=\[[^\]]*\]|images=\[[^\]:]*\]),?)*\s*\)",
     re.MULTILINE,
 )
+"""A call that has only the arguments which `update_build_file` writes."""
 
 
 def lock_packages(
@@ -153,7 +154,9 @@ def lock_is_stale(root: Path, brand: Brand) -> bool:
     paths = [lock_path(brand, name) for name in debian_architectures(brand)]
     if not all(map(Path.is_file, paths)) or not brand.packages:
         return True
-    current = [wanted := resolution.digests(root, brand)]
+    # A lock's `wanted` has digests of the settings that it was made for.
+    wanted = resolution.digests(root, brand)
+    current = [wanted]
     has_own_packages = brand.archives or any(map(package_settings.is_file, brand.packages))
     if not has_own_packages and not brand.removed.packages:
         current.append({BRAND: wanted[BRAND]})  # The lock of an earlier base.

@@ -60,6 +60,7 @@ def resolve_packages(
         BrandPackagesError: the packages cannot be installed.
         DebianError: a download failed, or a .deb file or an archive's index is invalid.
     """
+    # `own` are the brand's .deb files, which always keep their versions.
     own = _local_packages(brand, catalogue)
     kept = {package.name: package for package in held if _can_be_kept(package, brand)} | own
     solver = _Solver(root, brand, base, catalogue)
@@ -164,6 +165,7 @@ class _Solver:
         controls = catalogue.controls(
             package for package in held.values() if package.name not in self._image
         )
+        # apt sees only the locked version of a held package, and cannot update the base's.
         indices = hold.indices_without(hold.indices_holding(self._indices, controls), self._image)
         candidates = resolve.Candidates(indices)
         wanted = sorted(
@@ -188,6 +190,7 @@ class _Solver:
         return Resolved(lock, tuple(sorted(shipped.removed)))
 
     def _extend(self, names: Sequence[str], candidates: resolve.Candidates) -> resolve.Extension:
+        """Return what apt adds to the base's packages, and removes, to install `names`."""
         if not names:
             return resolve.Extension((), ())
         present = [
@@ -208,6 +211,7 @@ class _Solver:
                 ) from error
 
     def _entry(self, candidate: resolve.Candidate) -> LockedPackage:
+        """Return a lock entry. One from a brand's archive gets its URL, and a made-up pool path."""
         package = candidate.locked(())
         if candidate.archive != VENDOR:
             return package
@@ -235,6 +239,7 @@ class _Solver:
                 )
 
     def _check_replaced(self, removed: Iterable[str]) -> None:
+        """Raise BrandPackagesError unless the brand can do without these packages of the base."""
         for name in removed:
             entry = optional_parts.PACKAGES.get(name)
             if entry is None or set(entry.needed_by) - set(self._brand.removed.parts):

@@ -65,10 +65,11 @@ def use_service_key(
         if brand.keys.test:
             raise SecureBootKeyError(f"{key.uri} is the public test key", "choose another key")
         settings.rewrite(path, with_own_key(path, str(key.uri), old.relative_to(brand.directory)))
-        return Move(str(key.uri), is_new, False)
+        return Move(str(key.uri), is_new_key=is_new, is_new_certificate=False)
     if not may_change:
         raise _changes_certificate(brand)
     certificate = _certificate(brand, key, now)
+    # The new certificate gets the first free file name, so that none is overwritten.
     names = (CERTIFICATE.with_stem(f"{CERTIFICATE.stem}-{n}") for n in itertools.count(2))
     new = next(
         each
@@ -81,7 +82,8 @@ def use_service_key(
     if brand.keys.test:
         for each in filter(None, (brand.keys.secure_boot_key, old)):
             each.unlink()
-    return Move(str(key.uri), is_new, True, None if brand.keys.test else old)
+    replaced = None if brand.keys.test else old
+    return Move(str(key.uri), is_new_key=is_new, is_new_certificate=True, replaced=replaced)
 
 
 def _changes_certificate(brand: Brand) -> SecureBootKeyError:

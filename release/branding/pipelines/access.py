@@ -1,4 +1,8 @@
-"""A shell script that gives each identity a role in Vault and in AWS, with only its own keys."""
+"""A shell script that gives each identity a role in Vault and in AWS, with only its own keys.
+
+An *identity*, such as `acme-cut-alpha`, is the deployment environment of some CI jobs, with the
+signing keys that they need. A job assumes the role of that name with its OpenID Connect token.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Write pipelines as workflows of GitHub Actions, one file for each."""
+"""Write pipelines as workflows of GitHub Actions, one file for each.
+
+A job with an `identity` runs in the deployment environment of that name, and gets its secrets. Only
+the test job has none. `job.logins` are the services to which it shows its OpenID Connect token.
+"""
 
 from __future__ import annotations
 

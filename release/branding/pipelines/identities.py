@@ -1,4 +1,9 @@
-"""Which keys an identity needs, and how a job gets to each of them."""
+"""Which keys an identity needs, and how a job gets to each of them.
+
+An *identity*, such as `acme-cut-alpha`, is the deployment environment of some CI jobs, and their
+role in Vault or AWS. The *keyring* lists a brand's signing keys, each with its TUF roles and a URI.
+*Keyless* means that the job signs artifacts through Sigstore, and needs no key for that.
+"""
 
 from __future__ import annotations
 
@@ -63,7 +68,8 @@ class BrandKeys:
     key_directory: str
     brand_directory: str
     secure_boot: str = ""
-    _found: dict[str, JobKey] = field(default_factory=dict)
+    _by_secret: dict[str, JobKey] = field(default_factory=dict)
+    """The key files so far, to notice two whose secrets would have the same name."""
 
     def identity(self, name: str, roles: Iterable[str], *, writes: bool = True) -> Identity:
         """Return an identity with the keys of some roles. Raises PipelineError."""
@@ -101,7 +107,7 @@ class BrandKeys:
                     f"the variable {secret!r} of the key {name} cannot be a CI secret",
                     "use capitals, digits and _, and do not begin with GITHUB_ or CI_",
                 )
-        if key.file and self._found.setdefault(key.secrets[0], key).file != key.file:
+        if key.file and self._by_secret.setdefault(key.secrets[0], key).file != key.file:
             raise PipelineError(f"two keys would share the secret {key.secrets[0]}", "rename one")
         return key
 

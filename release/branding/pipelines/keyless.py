@@ -15,6 +15,7 @@ _HOTFIXES = "hotfix/*"
 def missing_identities(keyless: Keyless, platform: str, brand: str) -> list[str]:
     """Return what a keyring must add, so that it accepts cuts of all release branches."""
     file = f"/{github.DIRECTORY}/{brand}-cut.yml" if platform == "github" else f"//{gitlab.FILE}"
+    # Split each trusted identity of that file into the project's URL and the branch.
     end = f"{file}@refs/heads/"
     listed = [name.partition(end) for name in keyless.identities if end in name]
     project = listed[0][0] if listed else f"https://{platform}.com/PROJECT"

@@ -1,4 +1,10 @@
-"""The pipelines of a brand, in terms that both platforms have. This module does no I/O."""
+"""The pipelines of a brand, in terms that both platforms have. This module does no I/O.
+
+The platforms are GitHub Actions and GitLab CI/CD. A pipeline such as `cut` has one job for each
+channel, because each channel has its own key. A job's *identity*, such as `acme-cut-alpha`, is its
+deployment environment, with the keys of the TUF roles that it signs for. A channel is *gated* if a
+release must pass checks to enter it.
+"""
 
 from __future__ import annotations
 
@@ -147,8 +153,8 @@ class Pipeline:
 TEST = "test"
 HOTFIX = "hotfix"
 ALL_CHANNELS = "all"
-_WIDENING = (inputs.BARRIER, inputs.WAIVE, inputs.WHY, inputs.ALLOW_REGRESSIONS)
-_ADMISSION = (inputs.ROLLOUT, *_WIDENING, inputs.DROP_ARCHITECTURE, inputs.DROP_FLAVOR)
+_ROLLOUT_OPTIONS = (inputs.BARRIER, inputs.WAIVE, inputs.WHY, inputs.ALLOW_REGRESSIONS)
+_ADMISSION = (inputs.ROLLOUT, *_ROLLOUT_OPTIONS, inputs.DROP_ARCHITECTURE, inputs.DROP_FLAVOR)
 _CUT = (*_ADMISSION, inputs.VERSION, inputs.NEW_REPOSITORY)
 _PROMOTE = (*_ADMISSION, inputs.MOVE_LINE)
 _QUALIFY = (inputs.ONLY, inputs.RETRY)
@@ -183,7 +189,7 @@ def make_plan(settings: Settings, keys: BrandKeys) -> tuple[Pipeline, ...]:
         Pipeline(
             "rollout",
             tuple(map(maker.rollout, stable_first)),
-            (version, inputs.ROLLOUT.required(), *_WIDENING),
+            (version, inputs.ROLLOUT.required(), *_ROLLOUT_OPTIONS),
         ),
         Pipeline(
             "withdraw",
@@ -206,6 +212,8 @@ def jobs_of(pipelines: Sequence[Pipeline]) -> list[Job]:
 
 @dataclass(frozen=True, slots=True)
 class _Jobs:
+    """Makes the jobs. Each public method returns the job of the pipeline with its name."""
+
     settings: Settings
     keys: BrandKeys
 
@@ -274,7 +282,7 @@ class _Jobs:
 
     def rollout(self, channel: str) -> Job:
         command = f'./strake rollout "$@" -- "$INPUT_VERSION" {channel} "$INPUT_ROLLOUT"'
-        return self._approved("rollout", channel, _WIDENING, command)
+        return self._approved("rollout", channel, _ROLLOUT_OPTIONS, command)
 
     def pause(self, channel: str) -> Job:
         """It must not wait for an approval, so it has the identity of the scheduled jobs."""

@@ -114,6 +114,10 @@ class History:
         return frozenset(base for each in new if (base := self.base(each)))
 
     def _merge(self, commit: str) -> str | None:
+        """Write the merged commit for a product commit. Return None if that has no strake.toml.
+
+        Where the product begins or changes its base, that base becomes a further parent.
+        """
         found = Commit.parse(self.git.read_object("commit", commit))
         base = self._base(found.tree)
         if base is None:

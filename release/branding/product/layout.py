@@ -1,5 +1,9 @@
 """Sync a product into its merged tree before a command runs there, and sync changes back after.
 
+A *product* is a vendor's brand in its own git repository, and its *base* is the commit of Strake
+that it pins. The *merged tree* is a checkout of the base in the cache, with the product's files in
+os/brands/NAME. Each product commit has a corresponding *merged commit* there.
+
 The state of the last sync is stored in a JSON file next to the merged tree, because commands may
 run concurrently or be killed.
 """
@@ -127,7 +131,9 @@ class MergedTree:
                 found = (own for own, each in record.commits.items() if each == merged)
                 return next(filter(self.product.has_commit, found), "")
 
-            for tip in () if self.merged.has_commit(merged) and known() else self.product.tips():
+            if self.merged.has_commit(merged) and (own := known()):
+                return own
+            for tip in self.product.tips():
                 if tip not in record.commits and self.product.has_path(tip, Path(settings.FILE)):
                     with suppress(ProductError, GitError):  # Another branch's base may be gone.
                         self._translate(record, tip)
@@ -176,13 +182,13 @@ class MergedTree:
         record.head, record.whole = translated[-1], end
 
     def _sync_file_back(self, record: SyncRecord, name: str, in_merged: Path | None) -> None:
+        """Copy a file to the product, or remove it there, if a command has changed it."""
         in_product = self.product.root / name
         product_stat, merged_stat = record.files.get(name, (None, None))
         if _stat(in_merged) == merged_stat:
             return
-        if _stat(in_product) != product_stat and (
-            in_merged is None or not _same(in_product, in_merged)
-        ):
+        product_has_changed = _stat(in_product) != product_stat
+        if product_has_changed and (in_merged is None or not _same(in_product, in_merged)):
             raise ProductError(
                 f"{name} was changed both in the product and by a running command",
                 f"compare with the command's version: {in_merged or 'it removed the file'}",

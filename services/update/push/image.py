@@ -31,7 +31,10 @@ from services.update.push import facts
 from services.update.push.server import Read
 
 Runs = Sequence[tuple[int | None, int]]
-"""The new slot, as `tools.push.blocks` describes it."""
+"""The new slot, as runs of blocks: the first block to copy from the running slot, and the count.
+
+The first is None for blocks that the host sends.
+"""
 
 _SERIAL = re.compile(r"push(\d{6})$")
 _COPY_BLOCKS = 1024
@@ -98,12 +101,14 @@ def stage(machine: BootDisk, kernel: Path, name: str, runs: Runs, sent: Iterator
     if len(entries) == 1 and entries[0].boot_unconfirmed:
         # An unhealthy first image is never marked good, and has nothing to fall back to.
         machine.apply(slots.Rename(entries[0].file, f"{entries[0].stem}.efi"), kernel, write)
+    # Selecting the running image takes back whatever is staged. Then the new one is staged.
     select(slots.SlotRelease(machine.version, machine.running.partition, ""))
     serial = max((int(m[1]) for entry in entries if (m := _SERIAL.search(entry.stem))), default=0)
     stem, size = f"{name}push{serial + 1:06}", kernel.stat().st_size
     select(slots.SlotRelease(version, verity.partition, stem, size, verity.end))
     staged = machine.read_disk_state().entry(verity.partition)
     assert staged is not None
+    # With the boot counter +1, the boot loader tries it once before it falls back.
     machine.apply(slots.Rename(staged.file, f"{staged.stem}+1.efi"), kernel, write)
 
 

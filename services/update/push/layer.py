@@ -56,6 +56,7 @@ def apply(
         before = facts.pushed()
         changed = [path for path in {*before, *digests} if before.get(path) != digests.get(path)]
         draft = assemble(read, entries)
+        # An empty digest marks a path as unfinished, in case a later step fails.
         _record({**before, **dict.fromkeys(changed, "")})
         if stop:
             systemctl.run("stop", "--", *stop, check=False)

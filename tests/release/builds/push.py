@@ -1,7 +1,7 @@
-"""A vendor's afternoon on one machine, which holds a database row throughout.
+"""Tests `./strake push` against one machine, which must keep a database row throughout.
 
 The product is created, cut, booted and pushed to with the commands of the manual. The machine can
-reach only the product's repository. Some pushes take it for a machine on the bench.
+reach only the product's repository. Some pushes address it by `--host`, like real hardware.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from tools.workspace import repo_root
 
 NAME = "acme"
 _MACHINE = f"try-push-{os.getpid()}"
-_LOCAL, _BENCH = ("--name", _MACHINE), ("--host", "core@127.0.0.1")
+_BY_NAME, _BY_HOST = ("--name", _MACHINE), ("--host", "core@127.0.0.1")
 _TIMEOUT_S = 1800.0
 _UNIT = "overlay/usr/lib/systemd/system/acme.service"
 _PREINIT = "overlay/usr/lib/strake/preinit"
@@ -122,7 +122,10 @@ class Vendor:
         return self.sh(shlex.join(["python3", "-c", _SQL, _DATABASE, statement]))
 
     def expect_state(self, modified: str | None, command: str, output: str) -> None:
-        """Check the row, what the machine says about itself, and a command's output."""
+        """Check the row, what the machine says about itself, and a command's output.
+
+        `modified` is what has been pushed to it: "files", "image" or None.
+        """
         expect_equal(self.sql("SELECT * FROM orders"), "(42,)", "the row")
         expect_equal(self.sh(command), output, command)
         status = json.loads(self.sh("strakectl status --json"))
@@ -144,7 +147,7 @@ def run(context: Context) -> None:
             _push_files(vendor)
             _watch(vendor)
             _push_images(vendor)
-            vendor.strake("push", *_BENCH, "--reset")
+            vendor.strake("push", *_BY_HOST, "--reset")
             files = "cat /run/acme /etc/acme.conf /usr/share/tools/edition; ! command -v sqlite3"
             vendor.expect_state(None, files, "released released released")
         with _booted(vendor, port, "--keep"):
@@ -169,14 +172,14 @@ def _release(vendor: Vendor) -> None:
 def _booted(vendor: Vendor, port: int, *options: str) -> Iterator[None]:
     forward = shlex.join((sys.executable, "-I", "-S", relay.__file__, str(port))).replace(",", ",,")
     network = f"user,id=net0,restrict=on,guestfwd=tcp:{HostServer.ADDRESS}:80-cmd:{forward}"
-    words = ("boot", *_LOCAL, "--accel", vendor.context.accel, "--netdev", network, *options)
+    words = ("boot", *_BY_NAME, "--accel", vendor.context.accel, "--netdev", network, *options)
     with vendor.in_background(*words) as (process, log):
         wait_until(
             lambda: process.poll() is not None or b"login:" in log.read_bytes(),
             "the machine has booted",
             _TIMEOUT_S,
         )
-        vendor.strake("ssh", *_LOCAL, "systemctl is-system-running --wait")
+        vendor.strake("ssh", *_BY_NAME, "systemctl is-system-running --wait")
         yield
         with suppress(proc.ProgramFailed):
             vendor.sh("systemctl poweroff")
@@ -202,8 +205,8 @@ def _push_files(vendor: Vendor) -> None:
     vendor.write(_UNIT, _unit("pushed"))
     vendor.write("overlay/etc/acme.conf", "pushed\n")
     (vendor.directory / "overlay/usr/share/acme/obsolete").unlink()
-    expect_in("add --enable", vendor.strake("push", *_BENCH, status=1))
-    said = vendor.strake("push", *_BENCH, "--enable")
+    expect_in("add --enable", vendor.strake("push", *_BY_HOST, status=1))
+    said = vendor.strake("push", *_BY_HOST, "--enable")
     expect("restarted acme.service" in said and "building" not in said, "only files were pushed")
     vendor.expect_state(
         "files",
@@ -214,7 +217,7 @@ def _push_files(vendor: Vendor) -> None:
 
 
 def _watch(vendor: Vendor) -> None:
-    with vendor.in_background("push", *_LOCAL, "--watch") as (_, log):
+    with vendor.in_background("push", *_BY_NAME, "--watch") as (_, log):
 
         def wait_for_push(count: int) -> None:
             what = f"push {count} has ended"
@@ -235,13 +238,13 @@ def _push_images(vendor: Vendor) -> None:
     vendor.change_settings("packages = []", 'packages = ["sqlite3"]')
     vendor.write("extensions/tools/overlay/usr/share/tools/edition", "pushed\n")
     vendor.strake("lock")
-    vendor.strake("push", *_LOCAL)
+    vendor.strake("push", *_BY_NAME)
     check = f"sqlite3 {_DATABASE} 'SELECT * FROM orders'; cat /run/acme /usr/share/tools/edition"
     vendor.expect_state("image", check, "42 saved pushed")
 
     vendor.write(_PREINIT, "#!/bin/sh\nexit 1\n")
     (vendor.directory / _PREINIT).chmod(0o755)
     vendor.write("extensions/tools/overlay/usr/share/tools/edition", "broken\n")
-    expect_in("has fallen back", vendor.strake("push", *_BENCH, status=1))
+    expect_in("has fallen back", vendor.strake("push", *_BY_HOST, status=1))
     vendor.expect_state("image", check, "42 saved pushed")
     (vendor.directory / _PREINIT).unlink()

@@ -1,4 +1,9 @@
-"""The steps of the scenario. The vendor works with the commands of the manual."""
+"""The steps of the hotfix scenario: a vendor fixes a CVE in stable, while alpha and beta are ahead.
+
+The vendor works with the commands of the manual. `vendor.on_bucket` runs ./strake against its
+release repository, which is in a mock of a bucket. `vendor.vault` is a mock key service that
+records which keys have signed. `vendor.facts` keeps versions and progress between steps and runs.
+"""
 
 from __future__ import annotations
 
