@@ -20,6 +20,7 @@ from itertools import chain
 from pathlib import Path
 
 from services.lib.runtime.retry import Backoff
+from services.lib.text.redaction import shown_location
 from tools.debian import debootstrap, mirrors, settings, snapshot
 from tools.debian import store as stores
 from tools.debian.errors import (
@@ -419,7 +420,7 @@ class _Download:
             except MissingError:
                 return _package_error(
                     f"{self._label}: the mirror no longer has it, expected sha256"
-                    f" {self._package.sha256}, found nothing at {url}",
+                    f" {self._package.sha256}, found nothing at {shown_location(url)}",
                     _PackageGone,
                 )
             except RefusedError as refusal:
@@ -432,7 +433,7 @@ class _Download:
             if found is None:
                 stores.publish(file, self._target)
                 return None
-            error = _package_error(f"{self._label}: {found} at {url}")
+            error = _package_error(f"{self._label}: {found} at {shown_location(url)}")
             # Keep a short file: the connection may have dropped, and the retry resumes it.
             if self._size(file) >= self._package.size:
                 self._truncate(file)

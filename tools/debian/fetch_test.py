@@ -221,3 +221,15 @@ def test_a_damaged_file_in_the_store_is_replaced(bad: bytes, tmp_path: Path) -> 
 def test_no_packages_need_no_mirror(tmp_path: Path) -> None:
     none: tuple[LockedPackage, ...] = ()
     assert fetch.ensure(none, tmp_path, env={}) == {}
+
+
+@pytest.mark.parametrize("files", [{}, {f"/{PACKAGES[1].pool}": b"other"}], ids=["gone", "wrong"])
+def test_errors_do_not_show_the_password_of_a_mirror(
+    files: dict[str, bytes], tmp_path: Path
+) -> None:
+    with testkit.http_server(testkit.FakeMirror(files)) as url:
+        choice = _debian(url.replace("://", "://builder:dummy-password@"))
+        with pytest.raises(PackageError) as raised:
+            fetch.ensure(PACKAGES[1:], tmp_path / "store", choice=choice)
+    assert f" at {url}/debian/" in raised.value.message
+    assert "dummy-password" not in raised.value.render()

@@ -20,7 +20,7 @@ from services.lib.http.client import Client
 from services.lib.http.errors import BUSY_STATUSES, HttpError, StatusError
 from services.lib.http.route import Response
 from services.lib.http.tls import client_context
-from services.lib.text.redaction import without_secrets
+from services.lib.text.redaction import shown_location, without_secrets
 from tools.debian.errors import MirrorBusyError, MirrorError, MissingError, RefusedError
 from tools.debian.settings import Network
 
@@ -119,7 +119,8 @@ class Transport:
             for chunk in body.chunks():
                 data += chunk
                 if len(data) > limit:
-                    raise MirrorError(f"{url} is larger than {limit} bytes", MIRROR_HINT)
+                    message = f"{shown_location(url)} is larger than {limit} bytes"
+                    raise MirrorError(message, MIRROR_HINT)
         return bytes(data)
 
     @contextmanager
