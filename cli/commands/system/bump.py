@@ -31,6 +31,7 @@ from release.workflows.bump import run as bumps
 from release.workflows.bump.errors import BumpError
 from release.workflows.bump.report import Report
 from release.workflows.cut.boot import boot_problems
+from release.workflows.hotfix.checkout import Checkout
 from services.lib.proc import run
 from services.lib.release import flavors
 from services.lib.text.plural import counted
@@ -123,16 +124,21 @@ def bump(
             show=show,
         )
         result = bumps.bump(request, effects)
-    _print_result(result, names, open_checkout(root, brand).hotfix_channel() or "alpha", as_json)
+    print_result(result, names, open_checkout(root, brand), as_json=as_json)
 
 
-def _print_result(result: bumps.Result, names: Sequence[str], channel: str, as_json: bool) -> None:
+def print_result(
+    result: bumps.Result, names: Sequence[str], checkout: Checkout, *, as_json: bool
+) -> None:
+    """Print the outcome. In a product, the commit is the one in the product's repository."""
+    channel = checkout.hotfix_channel() or "alpha"
+    if result.commit and checkout.product:
+        result = dataclasses.replace(result, commit=checkout.product.product_commit(result.commit))
     if as_json:
         report = dataclasses.asdict(result.report)
         facts = {"commit": result.commit or None, "compiles_kernel": result.report.compiles_kernel}
         click.echo(json.dumps(facts | report, indent=2))
     if result.commit:
-        # In a product, the commit gets another hash when it is copied back.
         log(f"committed: {result.report.subject()}")
         suggest("release it", command=f"./strake cut {channel}", err=True)
     elif result.report.changes:
