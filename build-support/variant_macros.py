@@ -21,12 +21,27 @@ def install_step(architecture=None):
     else:
         optional_files(name="package-files", sources=["install.lock", "packages/*.deb"])
     strake_step(
+        name=f"{prefix}script-inputs",
+        program="tools.install.select_step",
+        on_host=True,
+        tools=f":{prefix}install-tools",
+        debs=[f":{prefix}added-packages"],
+        dependencies=[":brand", ":package-files", "os/packages:install"],
+        params={"architecture": architecture} if architecture else {},
+        outputs=["files.tar", "files.json", "paths.json"],
+    )
+    strake_step(
         name=f"{prefix}installed",
         program="tools.install.step",
         on_host=True,
         tools=f":{prefix}install-tools",
         debs=debs,
-        dependencies=[":package-files", "os/packages:install", "os/rootfs:base-config"],
+        dependencies=[
+            ":package-files",
+            f":{prefix}script-inputs",
+            "os/packages:install",
+            "os/rootfs:base-config",
+        ],
         outputs=["layer.tar", "layer.json", "report.json"],
     )
     return f":{prefix}installed"

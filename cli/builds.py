@@ -21,7 +21,7 @@ from services.lib.files import sha256
 from services.lib.release import architectures, flavors, variants
 from services.lib.release.architectures import Architecture
 from services.lib.text.plural import counted
-from tools.brand import BrandError, load_brand
+from tools.brand import Brand, BrandError, load_brand
 from tools.buildsystem import pants
 from tools.sandbox import output_cache
 from tools.workspace import cache_dir, repo_root, store_dir
@@ -49,7 +49,7 @@ def image_target(
     """Return the target of a brand's disk image, by default that of its first flavor.
 
     Raises:
-        BrandError: the brand has no such image, or lists a package that is not locked.
+        BrandError: the brand has no such image, a package that is not locked, or a symlink.
     """
     variant = variants.of(architecture, flavor or main_flavor(brand))
     if brand == "strake":
@@ -66,6 +66,7 @@ def image_target(
             "lock the brand's packages",
             command=f"./strake brand lock {brand} --keep-versions",
         )
+    _check_overlay(selected)
     for line in find_inconsistencies(repo_root(), selected):
         click.echo(f"warning: {line}", err=True)
     if selected.packages and lock_path(selected).exists() and not uses_dpkg(selected):
@@ -85,6 +86,23 @@ def image_target(
         )
     name = "image" if variant == selected.variants[0] else variant.image_role
     return f"os/brands/{brand}:{name}"
+
+
+def check_target(address: str) -> None:
+    """Check the overlay of the brand that has this target, if any. Raises BrandError."""
+    found = re.match(r"(?://)?(os/brands/[^/:]+):", product_target(address))
+    if found and (repo_root() / found[1]).is_dir():
+        _check_overlay(load_brand(repo_root() / found[1]))
+
+
+def _check_overlay(brand: Brand) -> None:
+    # Imported lazily: booting the default brand does not need the release code.
+    from release.branding.brand.consistency import exposed_files, symlinks
+
+    if links := symlinks(brand):
+        raise BrandError("\n".join(links))
+    for line in exposed_files(brand):
+        click.echo(f"warning: {line}", err=True)
 
 
 def product_target(address: str) -> str:

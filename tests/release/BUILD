@@ -96,6 +96,16 @@ python_tests(
     timeout=1800,
 )
 
+# Has dpkg install real packages, which it downloads.
+python_tests(
+    name="install",
+    sources=["install_test.py"],
+    tags=["slow"],
+    dependencies=["//:tree"],
+    extra_env_vars=["HOME", "XDG_CACHE_HOME", "STRAKE_MIRROR", "STRAKE_DEBIAN_MIRROR"],
+    timeout=1800,
+)
+
 # Cuts a new brand in a copy of the source tree. The steps that all brands share are built first,
 # so that the copy finds them in the cache.
 python_tests(

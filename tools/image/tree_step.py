@@ -57,6 +57,7 @@ from tools.image.rootfs import (
     installed,
     licences,
     linker_cache,
+    overlay_rules,
     overlays,
     removals,
     state_files,
@@ -138,7 +139,11 @@ def build(step: guest.Step) -> None:
         )
     guest.progress(f"write {len(tree)} paths")
     stack.write(tree, base, step.out, step.epoch)
-    excerpt.write(tree, packaged, packages.nodes if packages else {}, step.out, step.epoch)
+    read = [
+        *overlay_rules.of(node for node in tree.values() if node.origin == "brand"),
+        *(packages.report.read if packages else ()),
+    ]
+    excerpt.write(tree, packaged, packages.nodes if packages else {}, step.out, step.epoch, read)
 
 
 def _check(
@@ -208,7 +213,10 @@ def _add_brand(
     own = overlays.through_links(own, tree)
     if packages:
         own = [installed.with_access(node, packages) for node in own]
+    rules = [rule for found in overlay_rules.of(own).values() for rule in found]
+    own = [overlay_rules.with_access(node, rules) for node in own]
     apply.overlay(tree, [node for node in own if not state_files.on_state(node.path)])
+    apply.overlay(tree, list(overlay_rules.links(rules, tree)))
     brand, version = load_for_image(brand.directory, step.inputs["version"])
     files = render_files(brand, version, flavor.of(step))
     apply.overlay(tree, [file(path, data, "brand") for path, data in sorted(files.items())])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import shutil
 import tarfile
 from collections.abc import Mapping
 from dataclasses import replace
@@ -110,6 +111,28 @@ def test_the_layer_has_only_what_differs_from_the_base(tmp_path):
     assert kept.path not in names
     assert read(build, kept.path) == "same"
     assert removed.path not in members(build)
+
+
+def test_a_brand_states_modes_and_links_in_tmpfiles(tmp_path: Path) -> None:
+    build = step(tmp_path)
+    brand = Path(shutil.copytree(build.inputs["brand"], tmp_path / "strake"))
+    settings = brand / "brand.toml"
+    settings.write_text(settings.read_text().replace("[add]\n", '[add]\noverlay = ["overlay"]\n'))
+    links = {
+        "etc/systemd/system/m.target.wants/a.service": "/usr/lib/systemd/system/a.service",
+        "etc/systemd/system/n.target.wants/a.service": "/usr/lib/systemd/system/a.service",
+        "usr/bin/tool": "../lib/key",
+    }
+    lines = [f"L /{path} - - - - {target}\n" for path, target in links.items()]
+    (brand / "overlay/usr/lib/tmpfiles.d").mkdir(parents=True)
+    (brand / "overlay/usr/lib/tmpfiles.d/a.conf").write_text(
+        "".join(["z /usr/lib/key 0640 root bus\n", *lines])
+    )
+    (brand / "overlay/usr/lib/key").write_text("secret")
+    tree_step.build(replace(build, inputs={**build.inputs, "brand": brand}))
+    found = members(build)
+    assert (found["usr/lib/key"].mode, found["usr/lib/key"].gid) == (0o640, 9)
+    assert {path: found[path].linkname for path in links} == links
 
 
 def test_tree_is_reproducible(tmp_path: Path) -> None:

@@ -7,9 +7,11 @@ a network and without root, and what it changes there becomes a layer of the roo
 
 The parts, from top to bottom:
 
-    step     the build step, which `./strake brand lock` also runs as a trial
-    layer    turns the scratch root after dpkg into the layer
-    scratch  writes the scratch root, and runs dpkg in it
-    choice   which packages of the base the scratch root needs, and the order of the others
-    rules    the parser of os/packages/install/install.toml
+    select_step    the build step that selects the script inputs
+    step           the build step that installs, which `./strake brand lock` also runs as a trial
+    layer          turns the scratch root after dpkg into the layer
+    scratch        writes the scratch root, and runs dpkg in it
+    script_inputs  the files of the brand's overlay that scripts and triggers read
+    choice         which packages of the base the scratch root needs, and the order of the others
+    rules          the parser of os/packages/install/install.toml
 """

@@ -8,13 +8,16 @@
     [needs_port_53]  DNS servers for which systemd-resolved gives up its own port
     [leave_out]      files that never go into the layer
 
+`[reads]` maps a file of a brand's overlay to the package whose script reads it.
+
 `[[first_boot]]` lists the files of a package that each machine makes for itself. It has the keys
 `name` (the package), `files` and `before`. Its command is the script first-boot/NAME.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from services.lib.text import textfile, toml
@@ -39,6 +42,7 @@ class InstallRules:
     needs_port_53: tuple[str, ...] = ()
     leave_out: tuple[str, ...] = ()
     first_boot: tuple[FirstBoot, ...] = ()
+    reads: Mapping[str, str] = field(default_factory=dict)
 
 
 def load(directory: Path) -> InstallRules:
@@ -56,6 +60,7 @@ def load(directory: Path) -> InstallRules:
             restore=names("restore"),
             needs_port_53=names("needs_port_53"),
             leave_out=names("leave_out"),
+            reads=top.table("reads").mapping(),
             first_boot=tuple(
                 FirstBoot(
                     name=row.string("name"),

@@ -28,6 +28,7 @@ from tools.debian.unpack import clean_path
 from tools.elf.capability import encode_capabilities
 from tools.elf.tree import CAPABILITY_XATTR
 from tools.image.errors import ImageError
+from tools.image.rootfs.installed import is_below
 from tools.image.tree.merge import Package
 from tools.image.tree.nodes import Blob, Kind, Node, content
 from tools.install_lock import InstallLock
@@ -53,11 +54,13 @@ class Emulator:
 
 
 class ScratchRoot:
-    """A scratch root in the directory `work`. Call `write`, `register` and `install` in turn."""
+    """A scratch root in the directory `work`. Call its methods in their order."""
 
-    def __init__(self, work: Path, epoch: int, time_zone: str = "UTC") -> None:
+    def __init__(
+        self, work: Path, epoch: int, time_zone: str = "UTC", hostname: str = "localhost"
+    ) -> None:
         self._work, self._root, self._epoch = work, work / "root", epoch
-        self._time_zone = time_zone
+        self._time_zone, self._hostname = time_zone, hostname
         self._exchange = self._root / _EXCHANGE
 
     def write(self, tree: Mapping[str, Node], scripts: Path) -> None:
@@ -97,6 +100,18 @@ class ScratchRoot:
             listed = "".join(f"/{node.path}\n" for node in package.nodes)
             (database / f"info/{stem}.list").write_bytes(os.fsencode(listed))
         (database / "status").write_text("\n".join(stanzas), "utf-8")
+
+    def trigger(self, files: Mapping[str, Node], interests: Sequence[str]) -> None:
+        """Have `install` add files after the packages, and run the triggers that watch them."""
+        for path, node in files.items():
+            place = self._exchange / "overlay" / path
+            place.parent.mkdir(parents=True, exist_ok=True)
+            place.write_bytes(content(files, path))
+            place.chmod(node.mode)
+        for folder in (self._exchange / "overlay").rglob("*/"):
+            folder.chmod(0o755)  # whatever the umask is
+        active = [name for name in interests if any(is_below(path, [name]) for path in files)]
+        (self._exchange / "triggers").write_text("".join(f"/{name}\n" for name in active))
 
     def install(
         self,
@@ -172,6 +187,7 @@ class ScratchRoot:
                 "DEBIAN_FRONTEND": "noninteractive",
                 "DEBCONF_NONINTERACTIVE_SEEN": "true",
                 "FAKEROOTDONTTRYCHOWN": "1",
+                "INSTALL_HOSTNAME": self._hostname,
                 "PERL_HASH_SEED": "0",
                 "PYTHONDONTWRITEBYTECODE": "1",
                 "PYTHONHASHSEED": "0",

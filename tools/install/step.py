@@ -10,8 +10,9 @@ cannot start another. The packages' scripts run only in the scratch root, which 
 
 Tools: the brand's set `brand-tools`. Debs: the sets `image` and `brand`, and for arm64 also
 `brand-emulator`. Inputs: `install` (os/packages/install), `package-files` (the brand's install.lock
-and .deb files) and `base-config` (tree.toml, and the overlay's /etc and sysusers.d). The parameter
-`vary` gives scripts other IDs and another date, which shows `lock` the files that depend on them.
+and .deb files), `base-config` (tree.toml, and the overlay's /etc and sysusers.d) and
+`script-inputs` (see that module). The parameter `vary` gives scripts other IDs, another date and
+another host name, which shows `lock` the files that depend on them.
 
 Outputs: layer.tar and its index layer.json, and report.json with the new accounts and the units
 that the scripts have enabled.
@@ -38,11 +39,13 @@ from tools.image.rootfs import apply, config, first_boot, installed, licences, s
 from tools.image.rootfs.installed import Installed
 from tools.image.tree import debs, merge
 from tools.image.tree.nodes import Kind, Node, content, directory, file, from_directory, symlink
-from tools.install import choice, layer, rules
+from tools.install import choice, layer, rules, script_inputs
 from tools.install.scratch import Emulator, ScratchRoot
 from tools.sandbox.step import StepSpec, reporter
 
 IMAGE, BRAND, TOOLS, EMULATOR = "image", "brand", "brand-tools", "brand-emulator"
+OTHER_HOST = "host-of-the-build"
+"""The host name with `vary`. Otherwise it is localhost."""
 _DIRECTORIES = (
     *("dev", "opt", "proc", "run/lock", "srv", "var/mail", "var/opt"),
     *(f"usr/local/{name}" for name in ("bin", "etc", "lib", "sbin", "share")),
@@ -118,9 +121,18 @@ def _install(
     static = _configure_base(before, spec)
     # dpkg and the other tools must work before dpkg has installed them.
     early = merge.merge(packages.read(set(tools) & set(shipped), work / "debs"), {})
-    root = ScratchRoot(work, spec.epoch, _TOMORROW if spec.params.get("vary") else "UTC")
+    (selected,) = (path for name, path in spec.inputs.items() if name.endswith(script_inputs.INPUT))
+    inputs = script_inputs.load(selected)
+    apply.overlay(before, [node for path, node in inputs.files.items() if path in settings.reads])
+    root = ScratchRoot(work, spec.epoch)
+    if spec.params.get("vary"):
+        root = ScratchRoot(work, spec.epoch, _TOMORROW, OTHER_HOST)
     root.write(early | before, source / "scratch")
     root.register(present, controls)
+    root.trigger(
+        {path: node for path, node in inputs.files.items() if path not in settings.reads},
+        inputs.paths,
+    )
     root.install(
         {name: packages.paths[name] for name in needed if name in shipped},
         ids=ids,
@@ -142,7 +154,11 @@ def _install(
             program = file(rule.command.lstrip("/"), script, first_boot.ORIGIN, 0o755)
             apply.overlay(nodes, [program, *first_boot.units(rule, at_every_boot=True)])
     report = replace(
-        result.report, packages=shipped, own_packages=tuple(sorted(packages.own)), static=static
+        result.report,
+        packages=shipped,
+        own_packages=tuple(sorted(packages.own)),
+        static=static,
+        read=inputs.paths,
     )
     return Installed(nodes, report)
 
@@ -202,8 +218,8 @@ def _emulator(packages: _Packages, work: Path) -> Emulator | None:
     return Emulator(content(tree, "usr/bin/qemu-aarch64"), content(tree, registration).decode())
 
 
-def main() -> int:
-    """Run the command line, and return the exit status."""
+def main(run: Callable[[StepSpec, Path, Callable[[str], None]], None] = build) -> int:
+    """Run a step of this package from the command line, and return the exit status."""
     parser = argparse.ArgumentParser(prog="tools.install.step", description=__doc__)
     parser.add_argument("--store", type=Path, required=True, help="the package store")
     parser.add_argument("--spec", type=Path, required=True, help="the step's spec (JSON)")
@@ -213,7 +229,7 @@ def main() -> int:
         log = reporter(spec.name, options.store)
         started = time.monotonic()
         log(f"run {spec.program}")
-        build(spec, options.store.resolve(), log)
+        run(spec, options.store.resolve(), log)
         log(f"done in {time.monotonic() - started:.1f} s")
     except StrakeError as error:
         print(error.render(), file=sys.stderr)

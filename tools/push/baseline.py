@@ -26,7 +26,7 @@ class Baseline:
 
     Attributes:
         rows: the row of tree.json for each path.
-        excerpt, covered, installed: see `tools.image.rootfs.excerpt`.
+        excerpt, covered, installed, read: see `tools.image.rootfs.excerpt`.
     """
 
     sources: Digests
@@ -34,6 +34,7 @@ class Baseline:
     excerpt: Mapping[str, Node]
     covered: frozenset[str] = frozenset()
     installed: frozenset[str] = frozenset()
+    read: frozenset[str] = frozenset()
 
 
 def record(cache: Path, root_hash: str, sources: Digests, layer: Path) -> None:

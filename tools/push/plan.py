@@ -21,7 +21,7 @@ from typing import NamedTuple
 from services.lib.machine import label_table
 from services.lib.release import development
 from tools.image.payload_step import PAYLOAD
-from tools.image.rootfs import etc_snapshot, excerpt, installed, units
+from tools.image.rootfs import etc_snapshot, excerpt, installed, overlay_rules, units
 from tools.image.tree.nodes import Kind, Node, content, file, parents
 from tools.push.baseline import Baseline
 from tools.push.errors import NeedsImage
@@ -144,19 +144,23 @@ def _overlay_changes(
     for path in sorted({*old, *new}):
         was, digest = baseline.sources.get(old.get(path, ""), ""), now.get(new.get(path, ""), "")
         row, source = baseline.rows.get(path), new.get(path) or old[path]
-        if was == digest or (was and row is None and not was.endswith(LINK)):
-            continue  # The brand has removed the part that this file belongs to.
+        is_own = source.startswith(sources.brand_path)
+        is_of_removed_part = was and row is None and not is_own and not was.endswith(LINK)
+        if was == digest or is_of_removed_part:
+            continue
+        if is_own and _is_more_than_copied(path, sources, new, baseline):
+            raise NeedsImage(f"{source} takes effect only in a build")
         is_link = was.endswith(LINK) or digest.endswith(LINK)
         if is_link or _NEEDS_BUILD_OR_BOOT.fullmatch(path) or not _is_copied(path, was, baseline):
             raise NeedsImage(f"{source} takes effect only in a build or a boot")
         if not digest and path in baseline.covered:
             raise NeedsImage(f"{source} is gone, so a package provides /{path} again")
         node = file(path, sources.read(source), "overlay", _mode(digest)) if digest else None
-        if node and row and path in baseline.installed and source.startswith(sources.brand_path):
+        if node and row and path in baseline.installed and is_own:
             old_file = replace(node, mode=int(row["mode"], 8), uid=row["uid"], gid=row["gid"])
             node = installed.in_place_of(old_file, node)
         elif node and row and was:
-            has_own_mode = int(row["mode"], 8) != _mode(was)  # from tree.toml
+            has_own_mode = int(row["mode"], 8) != _mode(was)  # from tree.toml or tmpfiles.d
             mode = int(row["mode"], 8) if has_own_mode else node.mode
             node = replace(node, mode=mode, uid=row["uid"], gid=row["gid"])
         yield path, node
@@ -170,6 +174,22 @@ def _by_image_path(sources: Sources, digests: Digests) -> dict[str, str]:
         for path in digests
         if path.startswith(overlay)
     }
+
+
+def _is_more_than_copied(
+    path: str, sources: Sources, overlay: Mapping[str, str], baseline: Baseline
+) -> bool:
+    """Return whether the build reads a brand's file, or sets the mode of a new one."""
+    rules = {
+        name: list(overlay_rules.parse(sources.read(source).decode("utf-8", "replace")))
+        for name, source in overlay.items()
+        if overlay_rules.FILES.fullmatch(name) and source.startswith(sources.brand_path)
+    }
+    if rules.get(path) or installed.is_below(path, baseline.read):
+        return True
+    is_new = baseline.rows.get(path, {}).get("origin") != "brand"
+    is_adjusted = any(rule.adjusts(path) for found in rules.values() for rule in found)
+    return is_new and (is_adjusted or overlay_rules.is_private(path))
 
 
 def _is_copied(path: str, was: str, baseline: Baseline) -> bool:

@@ -260,3 +260,29 @@ def test_a_file_keeps_the_owner_and_mode_that_the_brands_package_gave_it(world: 
 @pytest.mark.parametrize("name", ["#app.conf#", ".#app.conf", ".app.conf.swp", "app.conf~"])
 def test_an_editors_files_are_no_change(world: World, name: str) -> None:
     assert world.plan({f"{OWN}/etc/{name}": "", f"os/packages/{name}": ""}).changes == {}
+
+
+@pytest.mark.parametrize(
+    "path", ["var/www/a", "opt/a", "usr/local/bin/a", "lib/a", "usr/share/fonts/a"]
+)
+def test_an_edit_of_a_file_that_the_build_moves_or_reads_needs_an_image(
+    world: World, path: str
+) -> None:
+    world.write(f"{OWN}/{path}", "one\n")
+    known = baseline.load(world.root / "cache", "hash")
+    assert known is not None
+    known = replace(known, read=frozenset(["usr/share/fonts"]))
+    if not path.startswith("usr/share/"):
+        known = replace(known, sources=world.sources.digests())
+    world.write(f"{OWN}/{path}", "two\n")
+    with pytest.raises(NeedsImage, match=path):
+        plan.make(world.sources, world.sources.digests(), known, ())
+
+
+@pytest.mark.parametrize(
+    ("path", "text"),
+    [("usr/lib/tmpfiles.d/a.conf", "z /usr/bin/app 0700\n"), ("etc/wireguard/wg0.conf", "key\n")],
+)
+def test_a_mode_that_the_build_sets_needs_an_image(world: World, path: str, text: str) -> None:
+    with pytest.raises(NeedsImage, match=path):
+        world.plan({f"{OWN}/{path}": text})

@@ -6,7 +6,7 @@ import json
 
 import click
 
-from cli.builds import artifacts, image_target, run_build
+from cli.builds import artifacts, check_target, image_target, run_build
 from cli.options.completers import complete_targets
 from cli.options.image_variant import (
     architecture_option,
@@ -52,6 +52,8 @@ def build(
             "os/image:arm64-iso"
         )
     require_flavor_of(architecture, flavor)
+    if target:
+        check_target(target)
     target = target or image_target(brand, flavor_of(brand, flavor), architecture)
     found = artifacts(run_build(target))
     root = repo_root()

@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from pathlib import Path
 
+import click
 import pytest
 
 from cli.builds import product_target
-from cli.commands.system import product
+from cli.commands.system import bump, product
 from cli.hints import shell_path
 from cli.paths import ASSEMBLED_FOR_ENV, with_product_paths
 from cli.testkit import call, small_tree, stub_slow_operations
+from release.branding.product import MergedTree
 from release.source_tree.git import WorkTree
+from release.workflows.bump.report import Report
+from release.workflows.bump.run import Result
 from release.workflows.cut.testkit import FakeTree
+from release.workflows.hotfix.checkout import Checkout
 
 VERSION = "release/version.toml"
 
@@ -39,6 +45,27 @@ def test_new_refuses_a_non_empty_directory(tmp_path: Path, base: FakeTree) -> No
     done = call("new", str(tmp_path / "acme"))
     assert "already exists" in str(done.exception)
     assert [path.name for path in (tmp_path / "acme").iterdir()] == ["notes"]
+
+
+def test_bump_reports_the_commit_of_the_product(
+    tmp_path: Path, base: FakeTree, acme: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    layout = MergedTree.of(acme, tmp_path / "merged")
+    layout.sync(base.root)
+    lock = Path("os/brands/acme/packages.lock")
+    (layout.merged.root / lock).write_text("{}")
+    layout.merged.commit("Update a package", lock)
+    result = Result(Report(), layout.merged.head())
+    with click.Context(bump.bump):
+        bump.print_result(result, (), Checkout(layout.merged, "acme", layout), as_json=True)
+    assert json.loads(capsys.readouterr().out)["commit"] == WorkTree(acme).head() != result.commit
+
+
+@pytest.mark.parametrize("chosen", [("--brand", "acme"), ("os/brands/acme:iso",)])
+def test_a_symlink_stops_a_build_before_pants(base: FakeTree, chosen: tuple[str, ...]) -> None:
+    assert call("brand", "new", "acme").exit_code == 0
+    (base.root / "os/brands/acme/overlay/link").symlink_to("/absent")
+    assert "L /link - - - - /absent" in str(call("build", *chosen).exception)
 
 
 def test_new_from_a_brand_name(tmp_path: Path, base: FakeTree) -> None:

@@ -25,7 +25,7 @@ from release.branding.brand import (
     internal_names,
     replace_test_key,
 )
-from release.branding.brand.consistency import find_inconsistencies
+from release.branding.brand.consistency import exposed_files, find_inconsistencies
 from release.branding.brand.packages import lock_is_stale, lock_packages
 from release.branding.brand.secureboot import PRIVATE
 from release.errors import ReleaseError
@@ -414,6 +414,30 @@ def test_the_build_file_is_read_as_python(tmp_path, text, problems):
     (brand.directory / "BUILD").write_text(text)
     found = find_inconsistencies(tmp_path, brand)
     assert all(line.startswith(start) for line, start in zip(found, problems, strict=True))
+
+
+def test_a_symlink_in_the_overlay_is_reported_with_the_line_that_replaces_it(tmp_path):
+    brand = create(tmp_path, "acme")
+    (brand.overlay / "etc").mkdir(exist_ok=True)
+    (brand.overlay / "etc/localtime").symlink_to("/usr/share/zoneinfo/Asia/Tokyo")
+    (problem,) = find_inconsistencies(tmp_path, brand)
+    assert problem.endswith("acme.conf: L /etc/localtime - - - - /usr/share/zoneinfo/Asia/Tokyo")
+
+
+@pytest.mark.parametrize(("umask", "warnings"), [(0o022, 1), (0o077, 0)])
+def test_a_private_file_is_named_unless_the_umask_made_it_so(tmp_path, umask, warnings):
+    before = os.umask(umask)
+    try:
+        brand = create(tmp_path, "acme")
+        (brand.overlay / "usr/lib/token").touch(0o600)
+        found = exposed_files(brand)
+        assert len(found) == warnings
+        (brand.overlay / "usr/lib/tmpfiles.d").mkdir(exist_ok=True)
+        lines = "".join(f"{line.rpartition(': ')[2]}\n" for line in found)
+        (brand.overlay / "usr/lib/tmpfiles.d/acme.conf").write_text(lines)
+        assert exposed_files(brand) == []
+    finally:
+        os.umask(before)
 
 
 def test_a_symlink_in_an_extension_gets_advice_that_works_there(tmp_path):

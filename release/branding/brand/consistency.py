@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import ast
 import json
+import os
+import shlex
+import stat
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -14,6 +17,7 @@ from services.config import addresses
 from services.config.desired import Context, Level, Remote
 from services.config.read import read
 from tools.brand import Brand
+from tools.image.rootfs import overlay_rules
 
 _FRAGMENTS = "kernel.d"
 _EXTENSIONS = "extensions"
@@ -46,7 +50,7 @@ def find_inconsistencies(root: Path, brand: Brand) -> list[str]:
         *_check_metal_only(brand, call),
         *modules.inconsistencies(brand, arguments),
         *_check_architectures(brand),
-        *_check_symlinks(brand),
+        *symlinks(brand),
         *_check_default_config(brand),
     ]
 
@@ -201,15 +205,60 @@ def _check_default_config(brand: Brand) -> list[str]:
     return [f"{name}: {finding}" for finding in findings if finding.level is Level.ERROR]
 
 
-def _check_symlinks(brand: Brand) -> list[str]:
-    """Report symlinks in overlays: the build copies their targets and drops dangling links."""
-    overlays = [brand.directory / name / "overlay" for name in brand.architectures]
-    ways = dict.fromkeys([*filter(None, [brand.overlay]), *overlays], "a preset")
-    ways[brand.directory / _EXTENSIONS] = "Upholds= in a drop-in file of multi-user.target"
-    return [
-        f"{path.relative_to(brand.directory)} is a symlink, which overlays do not support; "
-        f"mask a unit with an empty file, and enable a unit with {way}"
-        for directory, way in ways.items()
-        for path in sorted(directory.rglob("*"))
+def symlinks(brand: Brand) -> list[str]:
+    """Report the symlinks in overlays, which Pants does not carry, each with its replacement."""
+    found = [
+        f"{path.relative_to(brand.directory)} is a symlink, which an overlay cannot have; "
+        f"replace it with this line in {_tmpfiles(brand, overlay)}: "
+        f"L {shlex.quote(f'/{path.relative_to(overlay)}')} - - - - {path.readlink()}"
+        for overlay in _overlays(brand)
+        for path in sorted(overlay.rglob("*"))
         if path.is_symlink()
     ]
+    return found + [
+        f"{path.relative_to(brand.directory)} is a symlink, which an extension cannot have; copy "
+        "the file, or enable a unit with Upholds= in a drop-in file of multi-user.target"
+        for path in sorted((brand.directory / _EXTENSIONS).rglob("*"))
+        if path.is_symlink()
+    ]
+
+
+def exposed_files(brand: Brand) -> list[str]:
+    """Report the files that somebody has made private, but that all users of a machine can read.
+
+    If the umask or brand.toml is private too, a private file shows no intention.
+    """
+    umask = os.umask(0o077)
+    os.umask(umask)
+    if umask & stat.S_IROTH or not (brand.directory / "brand.toml").stat().st_mode & stat.S_IROTH:
+        return []
+    files = [
+        (overlay, path, path.relative_to(overlay).as_posix())
+        for overlay in _overlays(brand)
+        for path in sorted(overlay.rglob("*"))
+        if path.is_file() and not path.name.startswith(".#") and path.suffix != ".swp"
+    ]
+    rules = [
+        rule
+        for _, path, name in files
+        if overlay_rules.FILES.fullmatch(name)
+        for rule in overlay_rules.parse(path.read_text("utf-8", "replace"))
+    ]
+    return [
+        f"git does not keep the mode of {path.relative_to(brand.directory)}; to keep the file "
+        f"private, add this line to {_tmpfiles(brand, overlay)}, or else run chmod a+r on it: "
+        f"z {shlex.quote(f'/{name}')} {stat.S_IMODE(path.stat().st_mode):04o} root root"
+        for overlay, path, name in files
+        if not path.stat().st_mode & stat.S_IROTH
+        and not overlay_rules.is_private(name)
+        and not any(rule.adjusts(name) for rule in rules)
+    ]
+
+
+def _overlays(brand: Brand) -> list[Path]:
+    others = (brand.directory / name / "overlay" for name in brand.architectures)
+    return [*filter(None, [brand.overlay]), *others]
+
+
+def _tmpfiles(brand: Brand, overlay: Path) -> Path:
+    return overlay.relative_to(brand.directory) / f"usr/lib/tmpfiles.d/{brand.id}.conf"

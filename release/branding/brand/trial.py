@@ -7,6 +7,8 @@ other IDs. A file that differs is usually a key or an identity, which all machin
 For example, dropbear makes /etc/dropbear/dropbear_rsa_host_key. `lock` fails and names that file,
 until a `[[first_boot]]` table of brand.toml lists it.
 
+The second installation also has another host name, and `lock` names the files that contain it.
+
 The results are kept in the store, so locking the same packages again takes no time.
 """
 
@@ -16,7 +18,7 @@ import hashlib
 import re
 import shutil
 import tempfile
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -36,7 +38,7 @@ from tools.image.rootfs.installed import Installed
 from tools.image.rootfs.units import SYSTEM
 from tools.image.tree import layers
 from tools.image.tree.nodes import Node
-from tools.install import rules, step
+from tools.install import rules, script_inputs, select_step, step
 from tools.install_lock import InstallLock
 from tools.sandbox.step import StepSpec
 
@@ -51,6 +53,7 @@ _HELPERS = {
     "etc/unbound": ("dns-root-data", "{} has no trust anchor, and does not start"),
 }
 """The directories whose files need a package that Debian installs by default."""
+_HOST = step.OTHER_HOST.encode()
 _SYSTEMD_TEST = b"/run/systemd/system"
 """A cron job that mentions this directory leaves its work to a timer."""
 
@@ -74,10 +77,11 @@ def record(
     privileged: set[str] = set()
     notes: list[str] = []
     for architecture in resolved:
-        trial = _Trial(root, store, brand, resolved, architecture)
+        trial = Trial(root, store, brand, resolved, architecture)
         layer, ids = trial.run(ids)
         privileged.update(layer.privileged)
         notes += _notes(root, brand, layer)
+        notes += with_hostname(layer, trial.replaced)
     ids = replace(ids, privileged=tuple(sorted(privileged)))
     if ids != before:
         files.write(path, install_lock.dump(ids).encode())
@@ -85,7 +89,7 @@ def record(
 
 
 @dataclass(frozen=True, slots=True)
-class _Trial:
+class Trial:
     """The installation for one architecture."""
 
     root: Path
@@ -118,16 +122,19 @@ class _Trial:
             raise _unrepeatable(different)
         return second, with_new
 
-    def _differences(self, first: Installed, second: Installed) -> list[str]:
+    @property
+    def replaced(self) -> set[str]:
+        """The files that the overlay has, whatever the scripts put there."""
+        return {node.path for node in self._overlay() if node.blob}
+
+    def _overlay(self) -> list[Node]:
         architecture = architectures.DEFAULT if self.architecture == NATIVE else architectures.ARM64
-        own = overlays.read(self.brand.directory, self.brand.overlay, architecture, "brand")
-        paths = (first.nodes.keys() | second.nodes.keys()) - {
-            node.path for node in own if node.blob
-        }
+        return overlays.read(self.brand.directory, self.brand.overlay, architecture, "brand")
+
+    def _differences(self, first: Installed, second: Installed) -> list[str]:
+        paths = (first.nodes.keys() | second.nodes.keys()) - self.replaced
         return sorted(
-            path
-            for path in paths
-            if _signature(first.nodes.get(path)) != _signature(second.nodes.get(path))
+            path for path in paths if differs(first.nodes.get(path), second.nodes.get(path))
         )
 
     def _install(self, ids: InstallLock, *, vary: bool) -> Installed:
@@ -175,6 +182,11 @@ class _Trial:
         inputs[local_files.INPUT].mkdir()
         text = install_lock.dump(replace(ids, privileged=()))
         (inputs[local_files.INPUT] / install_lock.FILE).write_text(text)
+        shipped = own.subset(step.BRAND)
+        local_files.add_to_store(shipped, self.brand.directory, self.store)
+        inputs[script_inputs.INPUT] = work / script_inputs.INPUT
+        selected = select_step.select(self._overlay(), shipped, inputs["install"], self.store)
+        script_inputs.write(selected, inputs[script_inputs.INPUT])
         tools, *debs = (work / f"{name}.json" for name in sets)
         return StepSpec(
             name="trial",
@@ -207,6 +219,32 @@ def _holds_new_id(layer: Installed, path: str, old: InstallLock, new: InstallLoc
     node = layer.nodes.get(path)
     data = node.blob.read() if node and node.blob else b""
     return any(b"%d" % number in data for number in numbers)
+
+
+def differs(first: Node | None, second: Node | None) -> bool:
+    """Return whether the two installations made a file differently, apart from the host name."""
+    if first and first.blob and second and second.blob and _has_hostname(second):
+        lines = {line for line in second.blob.read().splitlines() if _HOST not in line}
+        return not lines <= set(first.blob.read().splitlines())
+    return _signature(first) != _signature(second)
+
+
+def with_hostname(second: Installed, replaced: Collection[str]) -> Iterator[str]:
+    """Yield a note if the image would have files with the host name of the build."""
+    if found := [
+        f"/{path}"
+        for path, node in sorted(second.nodes.items())
+        if path not in replaced and _has_hostname(node)
+    ]:
+        yield (
+            f"these files call every machine localhost: {', '.join(found)}; put your own into the"
+            " overlay, or list them in a [[first_boot]] table of brand.toml"
+        )
+
+
+def _has_hostname(node: Node) -> bool:
+    is_generated = node.origin == installed.SCRIPTS or node.path.startswith(("etc/", "var/"))
+    return is_generated and node.blob is not None and _HOST in node.blob.read()
 
 
 def _signature(node: Node | None) -> tuple[object, ...]:

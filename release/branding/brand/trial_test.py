@@ -1,6 +1,7 @@
-from release.branding.brand.trial import missing_helpers
-from tools.image.rootfs.installed import Installed, Report
+from release.branding.brand.trial import differs, missing_helpers, with_hostname
+from tools.image.rootfs.installed import SCRIPTS, Installed, Report
 from tools.image.tree.nodes import file
+from tools.install.step import OTHER_HOST
 
 
 def notes(*nodes, others=()):
@@ -20,3 +21,16 @@ def test_unbound_needs_the_root_key_that_it_only_recommends():
         "without the package dns-root-data, unbound has no trust anchor, and does not start"
     ]
     assert notes(config, others=["dns-root-data"]) == []
+
+
+def test_a_file_with_the_host_name_of_the_build_is_named_but_a_key_is_refused():
+    def made(host, key):
+        return file("etc/a.conf", f"host={host}\nkey={key}\n".encode(), SCRIPTS)
+
+    first, second = made("localhost", 1), made(OTHER_HOST, 1)
+    assert not differs(first, second)
+    assert differs(first, made(OTHER_HOST, 2))
+    layer = Installed({second.path: second}, Report())
+    (note,) = with_hostname(layer, ())
+    assert "/etc/a.conf" in note
+    assert list(with_hostname(layer, [second.path])) == []

@@ -9,6 +9,7 @@ The parts, from top to bottom:
     removals                              the parts that a brand leaves out
     additions                             a brand's Containerfile and carried container images
     config, apply, overlays               `tree.toml` and the overlay files
+    overlay_rules                         the owners, modes and symlinks of a brand's overlay
     state_files                           the files that a machine gets outside the image
     etc_snapshot                          the copy of /etc that machines merge into theirs
     sysusers, presets, units              systemd-sysusers and `systemctl preset-all`

@@ -1,8 +1,8 @@
 """What `tools.push` must know of a root tree to change its files without a build.
 
 excerpt.tar, excerpt.json   the units and presets, /etc, and two tables
-covered.json                the paths at which an overlay hides another file, and the files of the
-                            brand's packages
+covered.json                the paths at which an overlay hides another file, the files of the
+                            brand's packages, and the paths from which the build derives others
 """
 
 from __future__ import annotations
@@ -28,12 +28,14 @@ def write(
     installed: Mapping[str, Node],
     directory: Path,
     epoch: int,
+    read: Iterable[str] = (),
 ) -> None:
     """Write the excerpt of a tree.
 
     Args:
         base: the paths that it has from the base's packages.
         installed: the layer of the brand's packages.
+        read: the files and directories from which the build derives other files.
     """
     nodes = {
         path: replace(tree[node.target], path=path) if node.kind is Kind.HARDLINK else node
@@ -45,12 +47,15 @@ def write(
     packaged = {*base, *installed}
     covered = {path for path in packaged if path in tree and tree[path].origin in units.OWN_ORIGINS}
     files = [path for path, node in installed.items() if node.kind is Kind.FILE]
-    paths = {"covered": sorted(covered), "installed": sorted(files)}
+    paths = {"covered": sorted(covered), "installed": sorted(files), "read": sorted(read)}
     (directory / "covered.json").write_text(json.dumps(paths))
 
 
-def load(directory: Path) -> tuple[dict[str, Node], frozenset[str], frozenset[str]]:
-    """Return the nodes, the covered paths and the installed files that `write` has stored."""
+def load(directory: Path) -> tuple[dict[str, Node], frozenset[str], frozenset[str], frozenset[str]]:
+    """Return the nodes, and the covered, installed and read paths that `write` has stored."""
     archive = tarball.load_index(directory / "excerpt.json", directory / "excerpt.tar")
     paths = json.loads((directory / "covered.json").read_bytes())
-    return archive.tree(), frozenset(paths["covered"]), frozenset(paths["installed"])
+    covered, installed, read = (
+        frozenset(paths.get(key, ())) for key in ("covered", "installed", "read")
+    )
+    return archive.tree(), covered, installed, read

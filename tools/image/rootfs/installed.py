@@ -70,6 +70,7 @@ class Report:
         removed: the paths of the base that are gone.
         own_packages: those of `packages` that do not come from Debian.
         static: the accounts that every Debian system has, as the text of a sysusers.d file.
+        read: the files and directories of the brand's overlay that scripts and triggers read.
     """
 
     users: tuple[tuple[User, str], ...] = ()
@@ -80,6 +81,7 @@ class Report:
     packages: tuple[str, ...] = ()
     own_packages: tuple[str, ...] = ()
     static: str = ""
+    read: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +108,11 @@ class Installed:
     def privileged(self) -> list[str]:
         """The absolute paths of the files that are setuid or setgid, or have capabilities."""
         return sorted(f"/{path}" for path, node in self.nodes.items() if _is_privileged(node))
+
+
+def is_below(path: str, places: Iterable[str]) -> bool:
+    """Return whether a path is one of these files, or is in one of these directories."""
+    return any(f"{path}/".startswith(f"{place.rstrip('/')}/") for place in places)
 
 
 def write(layer: Installed, directory: Path, epoch: int) -> None:

@@ -74,5 +74,6 @@ def state(nodes: Iterable[Node], packaged: Mapping[str, Node]) -> dict[str, Node
     for node in nodes:
         place = on_state(node.path)
         if place and not (node.kind is Kind.DIRECTORY and place in found):
-            found[place] = node if all(node.owner) else replace(node, owner=("root", "root"))
+            has_owner = all(node.owner) or node.uid or node.gid
+            found[place] = node if has_owner else replace(node, owner=("root", "root"))
     return found

@@ -44,7 +44,11 @@ def nodes(
     """
     declared, lines = _declared(tree), []
     places = {on_state(node.path): node for node in state}
+    files = [path for path, node in places.items() if node.blob]
     for path, node in sorted(places.items()):
+        is_private = node.kind is Kind.DIRECTORY and not node.mode & 0o001
+        if is_private and any(other.startswith(f"{path}/") for other in files):
+            yield replace(node, path=f"{FACTORY}/{path}")  # It hides the image's copies too.
         if path == "var" or path in declared:
             continue
         user, group = node.owner if all(node.owner) else (str(node.uid), str(node.gid))

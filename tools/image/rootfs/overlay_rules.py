@@ -1,0 +1,159 @@
+"""The owners, modes and symlinks of a brand's overlay, which git and Pants do not carry.
+
+A brand states them in its own tmpfiles.d(5) files:
+
+    z /etc/acme/token 0640 root acme
+    Z /etc/acme/keys ~0750 root acme
+    L /etc/localtime - - - - ../usr/share/zoneinfo/Europe/Berlin
+
+The build carries out these three types of lines, so that they work in the read-only /usr, hold from
+the start of a boot, and do not count as the owner's changes of /etc. A machine then finds nothing
+left to do. Lines with modifiers or specifiers are left to the machine.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
+from pathlib import PurePosixPath
+
+from tools.image.errors import ImageError
+from tools.image.rootfs.state_files import FACTORY, on_state
+from tools.image.tree.nodes import Kind, Node, real_path, symlink
+
+FILES = re.compile(r"(usr/lib|lib|etc)/tmpfiles\.d/[^/]+\.conf")
+
+_PRIVATE = (
+    "etc/NetworkManager/system-connections/*",
+    "etc/credstore/*",
+    "etc/credstore.encrypted/*",
+    "etc/cryptsetup-keys.d/*",
+    "etc/krb5.keytab",
+    "etc/ppp/*-secrets",
+    "etc/ssh/ssh_host_*_key",
+    "etc/wireguard/*",
+    "etc/wpa_supplicant/*.conf",
+    "var/roothome/*",
+    "var/home/core/.ssh*",
+    "var/spool/cron/crontabs/*",
+)
+"""The paths that only their owner may read."""
+_OWNED = re.compile(r"var/spool/cron/crontabs/([^/]+)|var/home/(core)(?:/.*)?")
+"""The paths that belong to the user whom they name."""
+_MODE = re.compile(r"-|~?[0-7]{1,4}")
+
+
+@dataclass(frozen=True, slots=True)
+class Rule:
+    """A line of type `z`, `Z` or `L`. `path` is relative to the root, and `-` changes nothing."""
+
+    type: str
+    path: str
+    mode: str = "-"
+    user: str = "-"
+    group: str = "-"
+    target: str = "-"
+
+    def adjusts(self, path: str) -> bool:
+        """Return whether the line sets the mode or the owner of a path."""
+        wanted, parts = (PurePosixPath(_real(each)).parts for each in (self.path, path))
+        is_deep_enough = (
+            len(parts) >= len(wanted) if self.type == "Z" else len(parts) == len(wanted)
+        )
+        return self.type != "L" and is_deep_enough and all(map(fnmatchcase, parts, wanted))
+
+
+def parse(text: str) -> Iterator[Rule]:
+    """Yield the lines of a tmpfiles.d file that the build carries out."""
+    for line in text.splitlines():
+        try:
+            kind, path, *rest = shlex.split(line)
+        except ValueError:
+            continue
+        if kind in ("z", "Z", "L", "L+") and "%" not in line:
+            fields = [field.lstrip(":") or "-" for field in rest]
+            yield Rule(kind[0], path.strip("/"), *fields[:3], *fields[4:5])
+
+
+def of(nodes: Iterable[Node]) -> dict[str, list[Rule]]:
+    """Return the rules of an overlay, by the path of the file that has them."""
+    found = {
+        node.path: list(parse(node.blob.read().decode("utf-8", "replace")))
+        for node in nodes
+        if node.blob and FILES.fullmatch(node.path)
+    }
+    return {path: rules for path, rules in sorted(found.items()) if rules}
+
+
+def is_private(path: str) -> bool:
+    """Return whether a path is private without a rule, as a crontab is."""
+    return any(fnmatchcase(_real(path), pattern) for pattern in _PRIVATE)
+
+
+def with_access(node: Node, rules: Iterable[Rule]) -> Node:
+    """Return a node of the overlay with the owner and mode that its path and the rules give it.
+
+    Raises:
+        ImageError: a rule for it is invalid.
+    """
+    if is_private(node.path):
+        node = replace(node, mode=node.mode & 0o700)
+    if owned := _OWNED.fullmatch(_real(node.path)):
+        node = replace(node, owner=(owned[1] or owned[2], owned[2] or "root"))
+    for rule in rules:
+        if rule.adjusts(node.path):
+            node = _with_owner(replace(node, mode=_mode(node, rule)), rule)
+    return node
+
+
+def links(rules: Iterable[Rule], tree: Mapping[str, Node]) -> Iterator[Node]:
+    """Yield the symlinks in /usr and /etc. A link replaces a file, but never a directory."""
+    for rule in rules:
+        folder, _, name = rule.path.rpartition("/")
+        path = f"{real_path(tree, folder)}/{name}"
+        is_directory = path in tree and tree[path].kind is Kind.DIRECTORY
+        is_in_image = path.startswith(("usr/", "etc/")) and not on_state(path)
+        if rule.type == "L" and is_in_image and not is_directory:
+            target = f"/{FACTORY}/{rule.path}" if rule.target == "-" else rule.target
+            yield symlink(path, target, "brand")
+
+
+def _real(path: str) -> str:
+    """Return a path without the base's links to /usr and to STATE."""
+    path = re.sub(r"^root(?=/|$)", "var/roothome", path)
+    return on_state(path) or re.sub(r"^(?=(s?bin|lib)/)", "usr/", path)
+
+
+def _mode(node: Node, rule: Rule) -> int:
+    if not _MODE.fullmatch(rule.mode):
+        raise ImageError(
+            f"the overlay's tmpfiles.d line for /{rule.path} has the invalid mode {rule.mode}",
+            "write an octal mode, such as 0640",
+        )
+    if rule.mode == "-":
+        return node.mode
+    mode = int(rule.mode.removeprefix("~"), 8)
+    if rule.mode.startswith("~") and node.kind is not Kind.DIRECTORY:
+        mode &= 0o777 if node.mode & 0o111 else 0o666
+    return mode
+
+
+def _with_owner(node: Node, rule: Rule) -> Node:
+    old = node.owner if all(node.owner) else (str(node.uid), str(node.gid))
+    stated = [
+        before if new == "-" else new
+        for before, new in zip(old, (rule.user, rule.group), strict=True)
+    ]
+    user, group = ("root" if name == "0" else name for name in stated)
+    if not (user.isdecimal() or group.isdecimal()):
+        return replace(node, owner=(user, group))
+    uid, gid = ("0" if name == "root" else name for name in stated)
+    if not (uid.isdecimal() and gid.isdecimal()):
+        raise ImageError(
+            f"the overlay's tmpfiles.d gives /{node.path} to {user}:{group}, a name and a number",
+            "give both the user and the group by name, or both by number",
+        )
+    return replace(node, uid=int(uid), gid=int(gid), owner=("", ""))
