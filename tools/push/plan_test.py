@@ -257,7 +257,9 @@ def test_a_file_keeps_the_owner_and_mode_that_the_brands_package_gave_it(world: 
     assert (config.mode, config.gid) == (0o640, 300)
 
 
-@pytest.mark.parametrize("name", ["#app.conf#", ".#app.conf", ".app.conf.swp", "app.conf~"])
+@pytest.mark.parametrize(
+    "name", ["#app.conf#", ".#app.conf", ".app.conf.swp", "app.conf~", "app.orig", "app.rej"]
+)
 def test_an_editors_files_are_no_change(world: World, name: str) -> None:
     assert world.plan({f"{OWN}/etc/{name}": "", f"os/packages/{name}": ""}).changes == {}
 

@@ -30,7 +30,7 @@ _NO_INPUTS = re.compile(
     r"|(.*/)?(\.[^/]*|__pycache__|node_modules)"
 )
 """The directories to skip. A brand's own is searched apart from the others."""
-_SCRATCH_FILES = re.compile(r".*~|\..*\.sw.|\.#.*|#.*#|\.DS_Store|\.gitkeep")
+_SCRATCH_FILES = re.compile(r".*~|.*\.(orig|rej)|\..*\.sw.|\.#.*|#.*#|\.DS_Store|\.gitkeep")
 """What Pants or the image leave out, wherever it is."""
 _NOT_BUILT = re.compile(
     r".*(_test\.py|/conftest\.py|/testkit\w*\.py|\.md|/\.git\w+)"

@@ -55,7 +55,8 @@ def create_product(
         VERSION: bases.git.read(base.commit, versions.FILE),
         ".gitattributes": "* -text -ident !filter !working-tree-encoding\n"
         "secure-boot.json merge=union\n",
-        ".gitignore": "/dist\n/trust/private\n__pycache__/\n*~\n.*.sw?\n.#*\n\\#*#\n.DS_Store\n",
+        ".gitignore": "/dist\n/trust/private\n__pycache__/\n*~\n*.orig\n*.rej\n"
+        ".*.sw?\n.#*\n\\#*#\n.DS_Store\n",
         LAUNCHER: _LAUNCHER_SCRIPT,
     }.items():
         (target / file).write_text(text, "utf-8")
