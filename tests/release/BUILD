@@ -101,7 +101,7 @@ python_tests(
     name="install",
     sources=["install_test.py"],
     tags=["slow"],
-    dependencies=["//:tree"],
+    dependencies=["os/metal:changes", "os/packages:data", "os/packages:install", "os/rootfs:data"],
     extra_env_vars=["HOME", "XDG_CACHE_HOME", "STRAKE_MIRROR", "STRAKE_DEBIAN_MIRROR"],
     timeout=1800,
 )
