@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+
 import click
 
 from cli.progress.builds import spinner
@@ -20,7 +22,7 @@ _KEEPALIVE = ("-oConnectTimeout=30", "-oServerAliveInterval=10", "-oServerAliveC
 
 def vm_programs(guest: Architecture = architectures.DEFAULT, *, quiet: bool = False) -> Programs:
     """Return QEMU and the other VM programs from the locked tools tree."""
-    if quiet:
+    if quiet or not sys.stderr.isatty():  # A line would stay in the output of every command.
         return Programs(materialised(guest))
     with spinner("preparing QEMU and its tools"):
         return Programs(materialised(guest))
