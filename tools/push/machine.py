@@ -64,14 +64,15 @@ class DevelopmentMachine:
         changed = sorted(
             path for path in {*before, *digests} if before.get(path) != digests.get(path)
         )
+        running = [Unit(*fields) for fields in self.session.call("facts:units")]
+        graph = ImportGraph(now, sources.read)
         if not changed:
             self.say(f"{self.session.name} has the files of the work tree already")
-            self._restart(also, {})
+            failed = restarts.still_failed(digests, running, _scripts(sources, now), graph)
+            self._restart(sorted({*failed, *also}), {})
             return
         # The paths that the image has after the push.
         tree = {path for path in {*baseline.rows, *digests} if wanted.changes.get(path, True)}
-        running = [Unit(*fields) for fields in self.session.call("facts:units")]
-        graph = ImportGraph(now, sources.read)
         actions = restarts.decide(changed, tree, running, _scripts(sources, now), graph)
         etc_merge_output = self.session.call(
             "layer:apply",

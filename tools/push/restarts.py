@@ -109,6 +109,22 @@ def decide(
     return actions
 
 
+def still_failed(
+    pushed: Collection[str],
+    running: Sequence[Unit],
+    script: Callable[[str], str],
+    graph: ImportGraph,
+) -> list[str]:
+    """Return the failed units that use the files of earlier pushes, to try them again."""
+    return [
+        unit.name
+        for unit in running
+        if unit.state in ("failed", "auto-restart")
+        and not _NEVER.fullmatch(unit.name)
+        and _uses(unit, pushed, script, graph)
+    ]
+
+
 def _commands(changed: Collection[str], tree: Collection[str]) -> Iterator[tuple[str, ...]]:
     if rules := [f"/{path}" for path in sorted(changed) if "/tmpfiles.d/" in path and path in tree]:
         yield ("systemd-tmpfiles", "--create", *rules)

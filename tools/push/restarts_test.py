@@ -5,7 +5,7 @@ import pytest
 from tools.image.payload_step import PAYLOAD
 from tools.push.facts import Unit
 from tools.push.imports import ImportGraph
-from tools.push.restarts import Actions, decide
+from tools.push.restarts import Actions, decide, still_failed
 
 UNITS, WANTS = "usr/lib/systemd/system", "etc/systemd/system/multi-user.target.wants"
 MODULES = {
@@ -79,3 +79,15 @@ def test_a_unit_whose_copy_in_etc_is_deleted_runs_from_usr() -> None:
 def test_a_new_unit_starts_only_if_an_active_unit_wants_it() -> None:
     links = [f"{WANTS}/new.service", "etc/systemd/system/shutdown.target.wants/wipe.service"]
     assert actions(links, links).start == {f"/{WANTS}/new.service": "new.service"}
+
+
+def test_a_push_without_changes_tries_the_failed_users_of_pushed_files_again() -> None:
+    units = [
+        Unit("broken.service", "failed", "ExecStart=/usr/lib/acme/run"),
+        Unit("looping.service", "auto-restart", "ExecStart=/usr/lib/acme/run"),
+        Unit("well.service", "running", "ExecStart=/usr/lib/acme/run"),
+        Unit("other.service", "failed", "ExecStart=/usr/lib/other/run"),
+    ]
+    graph = ImportGraph({}, lambda path: b"")
+    failed = still_failed(["usr/lib/acme/run"], units, lambda path: "", graph)
+    assert failed == ["broken.service", "looping.service"]
