@@ -50,6 +50,25 @@ class DevelopmentMachine:
         """Ask the machine about itself."""
         return Facts(**self.session.call("facts:machine"))
 
+    def facts_after_any_reboot(self) -> Facts:
+        """Ask the machine about itself. If the connection has ended, wait until it has booted."""
+        if not self.session.has_ended:
+            with suppress(Disconnected):
+                return self.facts()
+            return self.facts()  # A power cut shows only when the connection is used.
+        self.say(f"the connection has ended; waiting for {self.session.name}")
+        deadline = time.monotonic() + _REBOOT_S
+        while True:
+            self.session.close()
+            time.sleep(_RETRY_S)
+            try:
+                self.await_ssh()
+                self.session.call("facts:finish_boot")
+                return self.facts()
+            except Disconnected:
+                if time.monotonic() > deadline:
+                    raise
+
     def push_files(
         self, facts: Facts, sources: Sources, baseline: Baseline, also: Sequence[str] = ()
     ) -> None:

@@ -42,6 +42,11 @@ class Session:
         self._process: subprocess.Popen[bytes] | None = None
         self._errors = tempfile.TemporaryFile()  # It lasts as long as the session.
 
+    @property
+    def has_ended(self) -> bool:
+        """Whether an open connection has ended between two calls, as it does at a reboot."""
+        return self._process is not None and self._process.poll() is not None
+
     def call(self, function: str, blobs: Blobs | None = None, **arguments: object) -> Any:
         """Call a function such as `facts:machine`, and return its result.
 

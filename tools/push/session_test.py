@@ -41,3 +41,14 @@ def test_a_refusal_of_sudo_is_explained(session: Session, tmp_path: Path) -> Non
     with pytest.raises(Disconnected, match="a password is required") as caught:
         session.call("facts:machine")
     assert "without a password" in caught.value.hint
+
+
+def test_a_connection_that_ends_between_two_calls_is_noticed(session: Session) -> None:
+    assert not session.has_ended
+    session.call("layer:restart", units=[], links={})
+    assert not session.has_ended
+    session._process.stdin.close()
+    session._process.wait(10)
+    assert session.has_ended
+    session.close()
+    assert not session.has_ended

@@ -27,3 +27,7 @@ class QmpError(VmError):
 
 class NoSuchVm(VmError):
     """No machine of that name is running."""
+
+
+class VmStarting(NoSuchVm):
+    """The machine's image is being built, or its QEMU is about to start."""

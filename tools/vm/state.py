@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
@@ -16,7 +17,7 @@ from pathlib import Path
 
 from services.lib import files
 from services.lib.runtime import locks
-from tools.vm.errors import NoSuchVm, VmError
+from tools.vm.errors import NoSuchVm, VmError, VmStarting
 from tools.vm.ssh import Login
 
 DEFAULT_NAME = "strake"
@@ -24,6 +25,9 @@ IMAGES = "images"
 """The directory of cached disks. It is next to the machines' directories, so it is reserved."""
 
 _NAME = re.compile(r"[a-z0-9][a-z0-9.-]{0,62}")
+_POLL_S = 0.3
+_HANDOVER_S = 3.0
+"""`./strake boot` claims a name for the build, releases it, and claims it again for the machine."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +76,8 @@ def running(base: Path, name: str = DEFAULT_NAME) -> VmState:
     """Return the state of the running machine with this name.
 
     Raises:
-        NoSuchVm: no such machine is running, or it is still starting.
+        NoSuchVm: no such machine is running.
+        VmStarting: its name is claimed, but it does not run yet.
     """
     directory = _directory(base, name)
     if not locks.is_held(directory / "lock"):
@@ -85,8 +90,26 @@ def running(base: Path, name: str = DEFAULT_NAME) -> VmState:
     try:
         values = json.loads((directory / "state.json").read_text(encoding="utf-8"))
     except (FileNotFoundError, ValueError):
-        raise NoSuchVm(f"the machine {name} is still starting", "try again in a moment") from None
+        raise VmStarting(f"the machine {name} is still starting", "try again in a moment") from None
     return VmState(**values)
+
+
+def wait_running(base: Path, name: str) -> VmState:
+    """Return a machine's state, and wait for it as long as another process is starting it.
+
+    Raises:
+        NoSuchVm: nothing is starting that machine, or its start has failed.
+    """
+    give_up = 0.0
+    while True:
+        try:
+            return running(base, name)
+        except VmStarting:
+            give_up = time.monotonic() + _HANDOVER_S
+        except NoSuchVm:
+            if time.monotonic() >= give_up:
+                raise
+        time.sleep(_POLL_S)
 
 
 def names(base: Path) -> tuple[str, ...]:

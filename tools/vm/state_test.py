@@ -1,9 +1,11 @@
 from __future__ import annotations
 
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
+from tools.vm import state
 from tools.vm.errors import NoSuchVm, VmError
 from tools.vm.state import IMAGES, VmState, claim, names, publish, running
 
@@ -72,3 +74,24 @@ def test_hint_lists_the_running_machines(tmp_path: Path) -> None:
 def test_bad_names(tmp_path: Path, name: str) -> None:
     with pytest.raises(VmError, match="not a valid machine name"), claim(tmp_path, name):
         pass
+
+
+def test_a_machine_is_waited_for_through_its_build(tmp_path: Path, monkeypatch) -> None:
+    with ExitStack() as boot:
+        boot.enter_context(claim(tmp_path, "one"))
+        steps = [
+            lambda: None,
+            boot.close,
+            lambda: publish(boot.enter_context(claim(tmp_path, "one")), STATE),
+        ]
+        monkeypatch.setattr(state.time, "sleep", lambda _: steps.pop(0)())
+        assert state.wait_running(tmp_path, "one") == STATE
+
+
+def test_the_wait_ends_if_the_build_fails(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(state, "_HANDOVER_S", 0)
+    with ExitStack() as boot:
+        boot.enter_context(claim(tmp_path, "one"))
+        monkeypatch.setattr(state.time, "sleep", lambda _: boot.close())
+        with pytest.raises(NoSuchVm, match="no machine named one"):
+            state.wait_running(tmp_path, "one")

@@ -11,7 +11,7 @@ from pathlib import Path
 import click
 
 from cli import remote
-from cli.machines import vm_programs, wait_for_ssh
+from cli.machines import find_machine, vm_programs, wait_for_ssh
 from cli.options.image_variant import (
     architecture_option,
     brand_option,
@@ -38,7 +38,7 @@ from tools.vm.image import Image
 from tools.vm.launch import Options, check_arm64, launched, vm_dir
 from tools.vm.programs import Programs
 from tools.vm.spec import Credential
-from tools.vm.state import DEFAULT_NAME, claim, running
+from tools.vm.state import DEFAULT_NAME, claim
 from tools.vm.tree import diagnose_corruption
 
 _MEMORY, _CHECK_MEMORY = 1024, 512
@@ -147,8 +147,6 @@ def boot(
     if image and is_given("architecture"):
         raise click.UsageError("--image and --arch exclude each other; an image knows its own")
     require_flavor_of(architecture, flavor)
-    with claim(vm_dir(), name):
-        pass  # Fail before the build if the name is invalid or in use.
     options = Options(
         name=name,
         memory=memory or (_CHECK_MEMORY if check else _MEMORY),
@@ -165,11 +163,13 @@ def boot(
     )
     if architecture == architectures.ARM64:
         check_arm64(options)
-    if image is None:
-        variant = variants.of(architecture, flavor_of(brand, flavor))
-        with head_start.unpacking(() if remote.configured() else _TOOLS):
-            image = build_disk(brand, variant)
-    directory, programs = image, vm_programs(architecture)
+    # A name that is in use fails before the build, and `ssh` and `push` know that they can wait.
+    with claim(vm_dir(), name):
+        if image is None:
+            variant = variants.of(architecture, flavor_of(brand, flavor))
+            with head_start.unpacking(() if remote.configured() else _TOOLS):
+                image = build_disk(brand, variant)
+        directory, programs = image, vm_programs(architecture)
     with contextlib.ExitStack() as stack:
         if cloud:
             cloud_data = Instance(user_data=config.read_bytes() if config else b"")
@@ -196,7 +196,7 @@ def ssh(name: str, command: tuple[str, ...]) -> None:
 
     Waits if the machine is still booting. Exits with the status of COMMAND.
     """
-    machine = running(vm_dir(), name)
+    machine = find_machine(name)
     programs = vm_programs()
     wait_for_ssh(machine)
     terminal = not command and os.isatty(0)

@@ -15,7 +15,7 @@ from pathlib import Path
 import click
 
 from cli.builds import IMAGE, image_target, run_build
-from cli.machines import ssh_destination, vm_programs, wait_for_ssh
+from cli.machines import find_machine, ssh_destination, vm_programs, wait_for_ssh
 from cli.options.image_variant import brand_option
 from cli.progress.builds import spinner
 from services.console.tunnel import NotEnabledError, SshTarget, Tunnel, TunnelError, connected
@@ -107,7 +107,7 @@ def _remote(host: str) -> SshTarget:
 
 
 def _local(name: str) -> SshTarget:
-    state, programs = running(vm_dir(), name), vm_programs()
+    state, programs = find_machine(name), vm_programs()
     wait_for_ssh(state)
     return SshTarget(name, programs.argv("ssh"), state.login.arguments(), programs.env)
 

@@ -14,7 +14,7 @@ from contextlib import closing, suppress
 
 import click
 
-from cli.machines import ssh_destination, vm_programs, wait_for_ssh
+from cli.machines import find_machine, ssh_destination, vm_programs, wait_for_ssh
 from cli.paths import assembled_product, with_product_paths
 from cli.work_tree_images import baselines_dir, build_development
 from release.source_tree.git import WorkTree
@@ -37,7 +37,7 @@ _BANNER_S = 20.0
 @click.command()
 @click.option(
     "--host",
-    metavar="[USER@]ADDRESS",
+    metavar="[USER@]ADDRESS[:PORT]",
     help="Connect to this machine with your ssh, instead of the one from ./strake boot.",
 )
 @click.option("--name", help=f"Name of the machine from ./strake boot.  [default: {DEFAULT_NAME}]")
@@ -94,7 +94,7 @@ def push(
 
 
 def _local(name: str) -> DevelopmentMachine:
-    state, programs = running(vm_dir(), name), vm_programs(quiet=True)
+    state, programs = find_machine(name), vm_programs(quiet=True)
     wait_for_ssh(state)
 
     def await_ssh() -> None:
@@ -148,27 +148,23 @@ def _push(
 def _watch(
     machine: DevelopmentMachine, sources: Sources, restart: Sequence[str], *, image: bool
 ) -> None:
-    """Push now, and after each save. An error ends only the push that it belongs to."""
+    """Push now, after each save, and after a reboot, which takes the pushed files away.
+
+    An error ends only the push that it belongs to.
+    """
     while True:
         seen = _stats(sources)
         try:
             _sync_product()
-            _push(machine, _fresh_facts(machine), restart, image=image)
+            _push(machine, machine.facts_after_any_reboot(), restart, image=image)
         except StrakeError as error:
             click.echo(with_product_paths(error.render()), err=True)
         click.echo("waiting for changes; press Ctrl-C to stop", err=True)
-        while _stats(sources) == seen:
+        while _stats(sources) == seen and not machine.session.has_ended:
             time.sleep(_POLL_S)
         # An editor or git may still be writing.
         while seen != (seen := _stats(sources)):
             time.sleep(_POLL_S / 3)
-
-
-def _fresh_facts(machine: DevelopmentMachine) -> Facts:
-    try:
-        return machine.facts()
-    except Disconnected:  # It has rebooted since the last push.
-        return machine.facts()
 
 
 def _stats(sources: Sources) -> dict[str, tuple[int, int]]:

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -10,7 +10,9 @@ from cli import work_tree_images
 from cli.commands.system import push
 from cli.testkit import call, ok, refusal
 from services.lib.release import development
+from tools.push.errors import Disconnected
 from tools.push.facts import Facts
+from tools.push.machine import DevelopmentMachine
 
 RELEASE = Facts("boot", "strake.version=324.0.0", "strake", "x86_64", [], {})
 
@@ -32,6 +34,27 @@ def test_a_released_machine_needs_an_explicit_first_step(machine: Mock) -> None:
     machine.facts.return_value = replace(RELEASE, command_line=development.ARGUMENT)
     ok("push", "--host", "bench")
     assert machine.push_image.call_count == 2
+
+
+def test_watch_pushes_again_after_a_reboot(monkeypatch: pytest.MonkeyPatch) -> None:
+    session = Mock(has_ended=False)
+    session.close.side_effect = lambda: setattr(session, "has_ended", False)
+    rebooted = replace(RELEASE, boot_id="next")
+    session.call.side_effect = [asdict(RELEASE), Disconnected("down"), True, asdict(rebooted)]
+    boots = []
+
+    def push_and_reboot(_machine, facts, _restart, image) -> None:
+        boots.append(facts.boot_id)
+        session.has_ended = True
+        if len(boots) == 2:
+            raise KeyboardInterrupt
+
+    monkeypatch.setattr(push, "_push", push_and_reboot)
+    monkeypatch.setattr(push, "_stats", lambda _: {})
+    monkeypatch.setattr(push.time, "sleep", lambda _: None)
+    with pytest.raises(KeyboardInterrupt):
+        push._watch(DevelopmentMachine(session, print), Mock(), (), image=False)
+    assert boots == ["boot", "next"]
 
 
 def test_a_machine_of_another_brand_is_refused(machine: Mock) -> None:
