@@ -45,23 +45,28 @@ def collect(root: Path) -> Iterator[Problem]:
 
 
 def _of_user(root: Path, user: pwd.struct_passwd) -> Iterator[Problem]:
-    def ask(*words: str) -> str:
+    """Yield the problems of one user's units."""
+
+    def systemctl_as_user(*words: str) -> str:
         ids = (f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups")
         env = {"XDG_RUNTIME_DIR": f"/run/user/{user.pw_uid}"}
         argv = ["setpriv", *ids, *systemctl.command("--user", *words)]
         return proc.run(argv, env=env, timeout=system.TIMEOUT_S).text
 
-    manager = ServiceManager(ask, user.pw_name)
+    manager = ServiceManager(systemctl_as_user, user.pw_name)
     yield from system.failing(manager)
     yield from enabled_units.failed_stops(manager, user.pw_uid)
     manager.load(_BOOT_TARGETS)
     enabled = {name for target in _BOOT_TARGETS for name in manager.related(target, "Wants")}
-    wanted = {name for name in enabled if manager.state(name) == "inactive"}
-    yield from enabled_units.waiting(wanted, manager)
-    if names := enabled_units.down(wanted, manager):
-        events = unit_history.read(enabled_units.history_units(names, manager), user.pw_uid)
-        yield from enabled_units.judge(names, manager, events)
-    triggers = {name for name in enabled - wanted if name.endswith(unit_links.TRIGGERS)}
+    inactive = {name for name in enabled if manager.state(name) == "inactive"}
+    # An inactive unit may be queued behind a unit whose start hangs.
+    yield from enabled_units.waiting(inactive, manager)
+    # Or nothing is about to start it. Then the journal tells whether the user has stopped it.
+    if down := enabled_units.down(inactive, manager):
+        events = unit_history.read(enabled_units.history_units(down, manager), user.pw_uid)
+        yield from enabled_units.judge(down, manager, events)
+    # An active timer, socket or path unit may be unable to start its service.
+    triggers = {name for name in enabled - inactive if name.endswith(unit_links.TRIGGERS)}
     yield from enabled_units.blocked_jobs(triggers, manager)
     yield from quadlets.of_user(root, user)
 

@@ -2,6 +2,9 @@
 
 This module has the options that waive a requirement, and prints what admitted a release. It also
 runs the gate's checks for a cut that goes directly into a gated channel, such as stable.
+
+A *loss* is something that the channel's machines have and the release would take away, such as a
+package's newer version or a flavor. It is waived as KIND:NAME, as in `--waive package:podman`.
 """
 
 from __future__ import annotations
@@ -57,7 +60,18 @@ def parse_overrides(
     dropped: tuple[str, ...] = (),
     move_line: bool = False,
 ) -> Overrides:
-    """Return what the options accept. Raises click.UsageError and RefusedError."""
+    """Return what the user has accepted with `--waive` and the options that stand for it.
+
+    Args:
+        waive: the values of `--waive`, each of which may be a list with commas.
+        why: the value of `--why`.
+        regressions: `--allow-regressions`, which accepts all losses except the following two.
+        dropped: the architectures and flavors that the release may lack.
+        move_line: whether a long-term channel may move to another BUILD, as from 400.x to 500.x.
+
+    Raises:
+        click.UsageError, RefusedError: a loss is misspelled, or the reason is missing or needless.
+    """
     if why and not (waive or regressions or dropped or move_line):
         raise click.UsageError("--why is the reason for --waive")
     names = tuple(name.strip() for listed in waive for name in listed.split(","))
@@ -84,7 +98,8 @@ def staged_qualifier(
     """
     keys, store = repository.keys, repository.store
     published = repository.published(repository.state(), request.clock()).channel(request.channel)
-    gate = stricter(published.gate, repository.gates().get(request.channel))
+    # Both the published gate and the checkout's count, so a local edit cannot loosen the gate.
+    gate = stricter(published=published.gate, proposed=repository.gates().get(request.channel))
     policy = keys.keyring.qualification or QualificationPolicy()
     jobs = jobs_for((check.name for check in gate.checks), policy, request.brand, gate)
     chosen = [job for job in jobs if not waiver.covers(job.name)]

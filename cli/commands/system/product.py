@@ -196,7 +196,9 @@ def update(requested: str) -> None:
         click.echo(f"{found.base.version} is {state}")
         _check_against_base(root, found.name, found.base)
         return
-    hold_check = HoldCheck(root, log, root, found.name)
+    # The product's holds.toml keeps Debian packages at their versions. Refuse a base that would
+    # change a held package, and a hotfix branch that lacks a hold of the main branch.
+    hold_check = HoldCheck(root, log, product=root, brand=found.name)
     hold_check.require_current()
     if holds.load([root]):
         _fetch_current_base(bases, root, found)

@@ -1,4 +1,17 @@
-"""`fleetctl secure`: secure an open cluster while it runs."""
+"""`fleetctl secure`: secure an open cluster while it runs.
+
+A cluster is *open* as long as etcd accepts clients without a certificate. Securing has two stages:
+
+1. *Prepare*: every machine gets a certificate and moves to TLS. The ports without TLS still work,
+   so the cluster is still open. `--keep-open` stops here, so that other clients can be moved too.
+2. *Close*: etcd's authentication is enabled, and the ports without TLS are closed.
+
+A survey before them checks that the cluster is ready, and an audit afterwards lists what strangers
+may have added. `Procedure` orders the steps, and this module runs each on a machine over SSH.
+
+The *seed* is the secret JSON file that makes a machine a member: it has the cluster's CA and the
+members' addresses. `cluster init` writes it into the members' config, from which it is read here.
+"""
 
 from __future__ import annotations
 
@@ -24,19 +37,22 @@ from services.lib.text import textfile
 from services.lib.text.controls import printable
 
 _TOO_OLD = 86
+"""The exit status of `_REMOTE` on a release that lacks the program for the steps."""
 _REMOTE = (
     f"test -d /usr/lib/strake/python/services/fleet/closing || exit {_TOO_OLD};"
     " sudo -n /usr/lib/strake/configure services.fleet.closing"
 )
 _SSH_OPTIONS = ("-T", "-o", "ServerAliveInterval=10")
-_SEED = re.compile(r"^( +)\{\n.*?^\1\}$", re.MULTILINE | re.DOTALL)
+_JSON_BLOCK = re.compile(r"^( +)\{\n.*?^\1\}$", re.MULTILINE | re.DOTALL)
 """A JSON object in a YAML block scalar. fleetctl may be installed without a YAML parser."""
 
 
 def secure(flags: Arguments) -> int:
+    """Survey, prepare, close and audit the cluster. Raises UsageError and FleetError."""
     if len(flags.args) != 1:
         raise UsageError("The directory that `cluster init` has written must be provided")
-    directory, resume = Path(flags.args[0]), ""
+    directory = Path(flags.args[0])
+    resume_hint = ""  # until the first change, there is nothing to resume
     try:
         seed = read_seed(directory)
         workers = [addresses.parse(host) for host in flags.workers.replace(",", " ").split()]
@@ -47,9 +63,10 @@ def secure(flags: Arguments) -> int:
         if flags.dry_run:
             _say("The cluster can be closed. Nothing was changed.")
             return 0
-        resume = "remove the cause, and run the same command again to continue"
+        resume_hint = "remove the cause, and run the same command again to continue"
         procedure.prepare(survey)
-        if flags.keep_open and not survey.cluster.has_auth:
+        is_closing_already = survey.cluster.has_auth  # an earlier run has got that far
+        if flags.keep_open and not is_closing_already:
             _say(
                 "All machines use TLS. The cluster is open until you run this without --keep-open."
             )
@@ -58,7 +75,7 @@ def secure(flags: Arguments) -> int:
         _report(procedure.audit(survey), directory, seed)
     except StrakeError as error:
         message = "\n".join(map(printable, error.message.split("\n")))
-        raise FleetError(f"Unable to close: {message}", error.hint or resume) from error
+        raise FleetError(f"Unable to close: {message}", error.hint or resume_hint) from error
     return 0
 
 
@@ -68,7 +85,8 @@ def read_seed(directory: Path) -> MemberSeed:
     configs = (directory / name for name in ("member.yaml", "member.bu"))
     if (config := next(filter(Path.exists, configs), None)) is None:
         raise SecuringError(f"{directory} has no member.yaml", hint)
-    blocks = (match[0] for match in _SEED.finditer(textfile.read(config)))
+    blocks = (match[0] for match in _JSON_BLOCK.finditer(textfile.read(config)))
+    # Of the config's JSON files, the seed is the one with the field "authority", which is the CA.
     seed = MemberSeed.decode(next((block for block in blocks if '"authority"' in block), ""))
     if not seed.members:
         raise SecuringError(f"{config} was made with --discovery", hint)
@@ -87,6 +105,7 @@ def notes(cluster: ClusterFacts, seed: MemberSeed) -> Iterator[str]:
 
 
 def _report(found: Mapping[str, list[str]], directory: Path, seed: MemberSeed) -> None:
+    """Print the outcome. `found` has what the audit found in the cluster, by kind."""
     _say(f"The cluster is closed. To use it from here, run: . {directory / 'env'}")
     if any(found.values()):
         _say("Anybody could have added the following while it was open. Check that it is yours:")
@@ -98,6 +117,7 @@ def _report(found: Mapping[str, list[str]], directory: Path, seed: MemberSeed) -
 
 
 def _call(flags: Arguments, host: str, step: str, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    """Run one step on a host, with JSON as its input and output. Raises SecuringError."""
     argv = [*ssh.command(flags.options, host, flags.ssh_port, _SSH_OPTIONS), f"{_REMOTE} {step}"]
     try:
         done = subprocess.run(

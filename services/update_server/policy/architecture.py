@@ -3,8 +3,17 @@
 Packages that an operator uploads have no architecture, and go to every machine of their group.
 
 A *variant* is a flavor of x86-64, such as `default` or `metal`, or another architecture. It is read
-from the *board* that a machine reports. In the functions below, `source` is the repository's
-channel that has signed the version.
+from the *board* that a machine reports, and decides which file of a version the machine gets:
+
+    board           variant     file                          if the version lacks that file
+    x86_64-metal    "metal"     offer.flavors["metal"]        it is offered without a file
+    x86_64-default  "default"   the package's own             it is offered without a file
+    amd64-usr       ""          the package's own             it is offered without a file
+    aarch64-metal   "arm64"     offer.architectures["arm64"]  the machine waits
+
+The variant is empty if an x86-64 board names no flavor. A version's *package* is its Omaha record,
+which names one file. Its *offer* is what a channel of the repository has signed about it, and lists
+the other variants' files. In the functions below, `source` is that channel.
 """
 
 from __future__ import annotations
@@ -44,7 +53,7 @@ def of_variant(variant: str) -> str:
 
 
 def counted_as(variant: str) -> str:
-    """Return the variant whose files a machine gets. One that names no flavor gets the default."""
+    """Return the variant whose files a machine gets: the default flavor, if `variant` is empty."""
     return variant or flavors.DEFAULT
 
 
@@ -56,14 +65,22 @@ def builds(catalog: Catalog, source: str, version: str) -> list[str]:
 
 
 def _has_default_flavor(catalog: Catalog, source: str, version: str) -> bool:
-    """A release without that flavor repeats the file of another one as its package."""
+    """Return whether a version was built in the default flavor.
+
+    A package must name a file, which normally is the default flavor's. In a metal-only release it
+    names the metal file, so the same name is also among the offer's other flavors.
+    """
     package = catalog.packages.get(version)
-    names = (file.name for file in catalog.offer(source, version).flavors.values())
-    return package is None or package.name not in names
+    other_files = (file.name for file in catalog.offer(source, version).flavors.values())
+    return package is None or package.name not in other_files
 
 
 def has_build(catalog: Catalog, source: str, version: str, variant: str) -> bool:
-    """Return whether a version is for a variant, as far as the catalog knows."""
+    """Return False only if a version is known to lack a variant.
+
+    That is not known of an uploaded package, which lists no variants. Nor is it known of a version
+    that the catalog refuses, as unsigned, withdrawn or pruned: `Catalog.refusal` reports those.
+    """
     if not catalog.application.signed or catalog.refusal(source, version):
         return True
     return counted_as(variant) in builds(catalog, source, version)
@@ -79,10 +96,11 @@ def wait(catalog: Catalog, source: str, version: str, architecture: str) -> Wait
 
 
 def package(catalog: Catalog, source: str, version: str, architecture: str, board: str) -> Package:
-    """Return a version's package, with the file for the board's flavor on an architecture it has.
+    """Return a version's package, with the file for a machine's variant.
 
-    A version without that flavor has no file. It is still offered, because the board names only
-    the running flavor, and the machine may be set to switch to another.
+    Call `wait` first: the version must have a build for the architecture. If the version lacks the
+    board's flavor, the package names no file. The version is still offered, because the board names
+    only the running flavor, and the machine may be set to switch to a flavor that the version has.
     """
     found, offer = catalog.packages[version], catalog.offer(source, version)
     if not catalog.application.signed:

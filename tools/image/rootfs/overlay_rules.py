@@ -41,8 +41,8 @@ _PRIVATE = (
     "var/spool/cron/crontabs/*",
 )
 """The paths that only their owner may read."""
-_OWNED = re.compile(r"var/spool/cron/crontabs/([^/]+)|var/home/(core)(?:/.*)?")
-"""The paths that belong to the user whom they name."""
+_CRONTAB = re.compile(r"var/spool/cron/crontabs/(?P<user>[^/]+)")
+_HOME_OF_CORE = re.compile(r"var/home/core(/.*)?")
 _MODE = re.compile(r"-|~?[0-7]{1,4}")
 
 
@@ -101,8 +101,10 @@ def with_access(node: Node, rules: Iterable[Rule]) -> Node:
     """
     if is_private(node.path):
         node = replace(node, mode=node.mode & 0o700)
-    if owned := _OWNED.fullmatch(_real(node.path)):
-        node = replace(node, owner=(owned[1] or owned[2], owned[2] or "root"))
+    if crontab := _CRONTAB.fullmatch(_real(node.path)):
+        node = replace(node, owner=(crontab["user"], "root"))
+    elif _HOME_OF_CORE.fullmatch(_real(node.path)):
+        node = replace(node, owner=("core", "core"))
     for rule in rules:
         if rule.adjusts(node.path):
             node = _with_owner(replace(node, mode=_mode(node, rule)), rule)
@@ -128,6 +130,7 @@ def _real(path: str) -> str:
 
 
 def _mode(node: Node, rule: Rule) -> int:
+    """Return a node's mode under a rule. With `~`, a file that is not executable stays so."""
     if not _MODE.fullmatch(rule.mode):
         raise ImageError(
             f"the overlay's tmpfiles.d line for /{rule.path} has the invalid mode {rule.mode}",
@@ -142,18 +145,26 @@ def _mode(node: Node, rule: Rule) -> int:
 
 
 def _with_owner(node: Node, rule: Rule) -> Node:
-    old = node.owner if all(node.owner) else (str(node.uid), str(node.gid))
-    stated = [
-        before if new == "-" else new
-        for before, new in zip(old, (rule.user, rule.group), strict=True)
-    ]
+    """Return a node with the user and group of a rule, where `-` keeps the node's.
+
+    A node has either two names, in `owner`, or two IDs, in `uid` and `gid`. So `acme:500` is an
+    error. Only root is known in both forms: `0:acme` means `root:acme`, and `root:500` `0:500`.
+    """
+    has_names = all(node.owner)
+    current_user, current_group = node.owner if has_names else (str(node.uid), str(node.gid))
+    stated = (
+        current_user if rule.user == "-" else rule.user,
+        current_group if rule.group == "-" else rule.group,
+    )
+    # Try to read both as names, and then both as IDs.
     user, group = ("root" if name == "0" else name for name in stated)
     if not (user.isdecimal() or group.isdecimal()):
         return replace(node, owner=(user, group))
     uid, gid = ("0" if name == "root" else name for name in stated)
-    if not (uid.isdecimal() and gid.isdecimal()):
-        raise ImageError(
-            f"the overlay's tmpfiles.d gives /{node.path} to {user}:{group}, a name and a number",
-            "give both the user and the group by name, or both by number",
-        )
-    return replace(node, uid=int(uid), gid=int(gid), owner=("", ""))
+    if uid.isdecimal() and gid.isdecimal():
+        no_names = ("", "")
+        return replace(node, uid=int(uid), gid=int(gid), owner=no_names)
+    raise ImageError(
+        f"the overlay's tmpfiles.d gives /{node.path} to {user}:{group}, a name and a number",
+        "give both the user and the group by name, or both by number",
+    )
