@@ -382,8 +382,8 @@ VM_STEPS = (
     ),
     Step(
         "a unit that cannot start is reported at login",
-        "cat /run/motd.d/*",
-        r"lost\.service needs early-docker\.service",
+        "bash -lic true",
+        r"lost\.service is enabled, but needs early-docker\.service",
     ),
     Step("the firewall is restored", "sudo iptables-save", "--dport 4001 -j DROP"),
     Step("no ordering cycles", "sudo journalctl -q -t systemd -g 'ordering cycle'", r"\A\Z"),
