@@ -19,6 +19,7 @@ target(
     name="build-tool",
     dependencies=[
         "//:build-tool",
+        "3rdparty/debian:locks",
         "3rdparty/python:files",
         "build-support:files",
         "pants-plugins/strake:files",
