@@ -19,6 +19,7 @@ The parts, from top to bottom:
     sources, copyrights          the format of sources.lock; the copyright files of packages
     mirrors, settings, aptsources, transport
                                  mirror selection and access. The lock file never names a mirror
+    address_cache                one DNS lookup for all connections to a mirror
     debootstrap                  the URLs of Debian's public mirrors, from that locked package
     snapshot                     the interface of Debian's snapshot archive
     unpack, manifest, layout     unpack packages into a tree with a manifest. Maintainer scripts

@@ -29,7 +29,8 @@ def from_snapshot(
     if not choice.snapshot:
         return
     transport = Transport(settings.network(store, env))
-    uncached = [package for package in packages if not blob_path(store, package.sha256).exists()]
+    by_hash = {package.sha256: package for package in packages}  # Locks share many packages.
+    uncached = [package for sha, package in by_hash.items() if not blob_path(store, sha).exists()]
     fetch.fetch_available(
         fetch.not_on_mirrors(uncached, mirrors.choose_preferred(store, env), transport),
         lambda package: blob_path(store, package.sha256),

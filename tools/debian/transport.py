@@ -21,6 +21,7 @@ from services.lib.http.errors import BUSY_STATUSES, HttpError, StatusError
 from services.lib.http.route import Response
 from services.lib.http.tls import client_context
 from services.lib.text.redaction import shown_location, without_secrets
+from tools.debian.address_cache import AddressCache
 from tools.debian.errors import MirrorBusyError, MirrorError, MissingError, RefusedError
 from tools.debian.settings import Network
 
@@ -68,6 +69,7 @@ class Transport:
             proxies=network.proxies,
             tls=lambda: context,
             allow_downgrade=True,
+            connect=AddressCache().connect,
         )
 
     @contextmanager

@@ -22,7 +22,7 @@ from services.lib.http import proxies as proxy_settings
 from services.lib.http.errors import HttpError, StatusError, proxy_refusal, translated
 from services.lib.http.pacing import Progress
 from services.lib.http.proxies import PORTS, authority, basic
-from services.lib.http.route import Response, Route, encode_header
+from services.lib.http.route import Connect, Response, Route, encode_header
 from services.lib.http.tls import client_context
 from services.lib.text.controls import excerpt
 from services.lib.text.redaction import shown_invalid_url, without_secrets
@@ -57,6 +57,7 @@ class Client:
         allow_downgrade: whether a redirect may lead from HTTPS to HTTP: for content that the
             caller verifies, and for Ignition. A request's body, which may hold a credential,
             never follows such a redirect.
+        connect: opens the TCP connections, in place of `socket.create_connection`.
     """
 
     def __init__(
@@ -70,6 +71,7 @@ class Client:
         tls: Callable[[], ssl.SSLContext] = client_context,
         redirects: bool = True,
         allow_downgrade: bool = False,
+        connect: Connect | None = None,
     ) -> None:
         self.login = login
         self._timeout = timeout
@@ -79,6 +81,7 @@ class Client:
         self._tls = functools.cache(tls)
         self._redirects = redirects
         self._allow_downgrade = allow_downgrade
+        self._connect = connect
 
     def with_tls(self, tls: Callable[[], ssl.SSLContext]) -> Client:
         """Return a client without a login, whose TLS context comes from `tls`."""
@@ -171,7 +174,8 @@ class Client:
     ) -> Iterator[Response]:
         variables = proxy_settings.environment() if self._proxies is None else self._proxies
         proxy = proxy_settings.select(url, variables)
-        route = Route(url, proxy, self._connect_timeout, self._tls, progress)
+        connect = self._connect or socket.create_connection
+        route = Route(url, proxy, self._connect_timeout, self._tls, progress, connect)
         with ExitStack() as stack:
             with translated(url.geturl(), self._connect_timeout, connected=False):
                 header = self._header(method, route, given, body)

@@ -23,6 +23,9 @@ _MIN_BUFFER = 1 << 13
 _MAX_BUFFER = 1 << 30
 _T = TypeVar("_T")
 
+Connect = Callable[[tuple[str, int], float | None], socket.socket]
+"""Opens a TCP connection to a host and port, with a timeout, like `socket.create_connection`."""
+
 
 class Response(http.client.HTTPResponse):
     """A response. `url` is where the redirects led, without a login but with its query."""
@@ -85,6 +88,7 @@ class Route:
     timeout: float | None
     tls: Callable[[], ssl.SSLContext]
     progress: Progress | None
+    open_tcp: Connect
 
     @property
     def is_forwarded(self) -> bool:
@@ -115,7 +119,7 @@ class Route:
         return sock
 
     def _dial(self, host: str, port: int) -> socket.socket:
-        sock = socket.create_connection((host, port), self.timeout)
+        sock = self.open_tcp((host, port), self.timeout)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if self.progress and self.progress.limit:
             # The kernel would otherwise take in megabytes at full speed, ahead of the reader.
