@@ -29,11 +29,17 @@ from pants.backend.python.util_rules.python_sources import (
     PythonSourceFiles,
     PythonSourceFilesRequest,
 )
-from pants.core.goals.test import TestExtraEnv, TestSubsystem
+from pants.core.goals.test import (
+    BuildPackageDependenciesRequest,
+    BuiltPackageDependencies,
+    RuntimePackageDependenciesField,
+    TestExtraEnv,
+    TestSubsystem,
+)
 from pants.core.util_rules.config_files import ConfigFiles, ConfigFilesRequest
 from pants.core.util_rules.environments import LOCAL_ENVIRONMENT_MATCHER
 from pants.core.util_rules.source_files import SourceFiles, SourceFilesRequest
-from pants.engine.addresses import Addresses
+from pants.engine.addresses import Address, Addresses
 from pants.engine.env_vars import EnvironmentVars, EnvironmentVarsRequest
 from pants.engine.fs import CreateDigest, Digest, DigestContents, Directory, MergeDigests, PathGlobs
 from pants.engine.process import Process, ProcessCacheScope
@@ -41,7 +47,7 @@ from pants.engine.rules import Get, MultiGet, Rule, collect_rules, rule
 from pants.engine.target import Tags, Targets, TransitiveTargets, TransitiveTargetsRequest
 from pants.engine.unions import UnionRule
 from pants.option.global_options import GlobalOptions
-from pants.option.option_types import StrOption
+from pants.option.option_types import StrListOption, StrOption
 from pants.option.subsystem import Subsystem
 from pants.util.frozendict import FrozenDict
 from pants.util.logging import LogLevel
@@ -69,6 +75,11 @@ class PytestVenv(Subsystem):
         default="",
         help="The tools tree that unit tests get as /usr. If it is empty, they run like all other "
         "tests: with the host's programs and the caller's privileges.",
+    )
+    build_first = StrListOption(
+        help="Targets that are built before any batch of tests starts. Pants runs processes in the "
+        "order in which they become ready, so each step of a build would otherwise wait for "
+        "hundreds of tests. The tests that need the build would then run last, and alone.",
     )
 
 
@@ -117,16 +128,18 @@ async def _default_lock_has_plugins(pytest: PyTest, python: PythonSetup) -> bool
 
 
 async def _inputs(
-    request: TestSetupRequest, pytest: PyTest
+    request: TestSetupRequest, pytest: PyTest, venv: PytestVenv
 ) -> tuple[tuple[str, ...], tuple[str, ...], Digest]:
     """Return a batch's test files, its source roots, and the contents of its sandbox."""
     addresses = tuple(field_set.address for field_set in request.field_sets)
-    targets, tests, plugins, output = await MultiGet(
+    builds = RuntimePackageDependenciesField(venv.build_first, Address(""))
+    targets, tests, plugins, output, _ = await MultiGet(
         Get(TransitiveTargets, TransitiveTargetsRequest(addresses)),
         Get(SourceFiles, SourceFilesRequest(field_set.source for field_set in request.field_sets)),
         # This builds the `runtime_package_dependencies`.
         Get(AllPytestPluginSetups, AllPytestPluginSetupsRequest(addresses)),
         Get(Digest, CreateDigest([Directory(_EXTRA_OUTPUT)])),
+        Get(BuiltPackageDependencies, BuildPackageDependenciesRequest(builds)),
     )
     sources, config = await MultiGet(
         Get(PythonSourceFiles, PythonSourceFilesRequest(targets.closure, include_files=True)),
@@ -174,7 +187,7 @@ async def set_up_pytest(
             await _for_kind(with_pex.process, request, venv), with_pex.results_file_name
         )
 
-    files, roots, sandbox = await _inputs(request, pytest)
+    files, roots, sandbox = await _inputs(request, pytest, venv)
     variables = await Get(EnvironmentVars, EnvironmentVarsRequest(request.metadata.extra_env_vars))
     arguments = [*pytest.args, f"--color={'yes' if options.colors else 'no'}"]
     if pytest.config:

@@ -9,8 +9,8 @@ The parts, from top to bottom:
     execute, release_check  run one check as a process; that process for `keys` and `boot`
     definitions             compares a checkout's checks with those that a repository requires
     plan                    the checks that a policy requires, and the share of one host
-    presubmit               chooses the tests of one change
     pants_tiers             runs `./pants test`, limited to a tier for whole directories
+    presubmit               chooses the tests of one change
     specs                   the directories and files that the arguments of Pants name
     package_prefetch        fetches the tests' packages that only the snapshot archive has
     unit_programs           unpacks the locked programs of unit tests

@@ -27,6 +27,7 @@ from pathlib import Path
 from services.lib.errors import StrakeError
 from tests.runner import table, unit_programs
 from tests.runner.package_prefetch import keep_default_mirror, prefetch_packages
+from tests.runner.presubmit import WITHOUT_DISK_IMAGE
 from tests.runner.specs import Specs
 from tests.runner.table import SOURCE_TIERS, TIER_VARIABLE, Check, Tier
 from tools.lab import mode
@@ -38,6 +39,7 @@ _EMULATION_FACTOR = 8
 """How much longer a lab takes in emulated machines than in namespaces."""
 _SMALL_HOST_CPUS = 2
 _KERNEL_CPU_MINUTES = 60
+_LAB_TREE = "os/rootfs:tree"
 
 
 def without_tier(arguments: Sequence[str]) -> tuple[list[str], Tier]:
@@ -112,6 +114,21 @@ def parts(
     if kvm or cpus > _SMALL_HOST_CPUS:
         return [exclusion(others)]
     return [exclusion([*others, *machines]), f"--filter-address-regex=+{_addresses(machines)}"]
+
+
+def runs_labs(checks: Sequence[Check], arguments: Sequence[str]) -> bool:
+    """Return whether these arguments of Pants are sure to run a lab.
+
+    They are not if an option may select other tests, as `--tag=-e2e` does. The option with which
+    `./strake presubmit` leaves out disk images keeps the labs.
+    """
+    own = takewhile(lambda word: word != "--", arguments)
+    options = {word for word in own if word.startswith("-")}
+    if options - {"--force", WITHOUT_DISK_IMAGE}:
+        return False
+    specs = Specs.parse(arguments)
+    labs = (check for check in checks if check.tier is Tier.CHANGE and "lab" in check.needs)
+    return any(specs.contains(file) or specs.names(file) for lab in labs for file in lab.tests)
 
 
 def announcement(checks: Sequence[Check], tier: Tier, cpus: int) -> str:
@@ -220,6 +237,9 @@ def main(argv: Sequence[str]) -> int:
         prefetch_packages(Path())
     keep_default_mirror()
     environment["PANTS_PYTEST_VENV_PROGRAMS"] = str(unit_programs.tree(Path()))
+    if lab.mode is not Mode.MACHINES and runs_labs(table.load(), arguments):
+        # Labs mostly wait, so they should run beside the unit tests, and not after them.
+        environment["PANTS_PYTEST_VENV_BUILD_FIRST"] = _LAB_TREE
     if tier is Tier.MERGE:
         environment.pop(TIER_VARIABLE, None)
     if not is_limited(arguments):

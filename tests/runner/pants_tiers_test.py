@@ -27,6 +27,22 @@ def test_only_a_run_of_directories_is_limited(arguments, expected):
 
 
 @pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ("test ::", True),
+        ("test --force tests/clusters:: -- -k fleet", True),
+        ("--tag=-disk-image test cli/hints_test.py tests/containers/gear_test.py", True),
+        ("test services::", False),
+        ("test tests/containers/isolation_test.py", False),
+        ("--tag=-e2e test ::", False),
+        ("--changed-since=main test", False),
+    ],
+)
+def test_tests_wait_for_the_root_file_system_only_in_a_run_with_labs(arguments, expected):
+    assert pants_tiers.runs_labs(table.load(), arguments.split()) == expected
+
+
+@pytest.mark.parametrize(
     ("arguments", "kept", "tier"),
     [
         ("test ::", "test ::", "change"),
