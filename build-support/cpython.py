@@ -41,22 +41,29 @@ DT_NULL, DT_STRTAB, DT_RPATH = 0, 5, 15
 _NEEDED_PATHS = re.compile(
     r"(bin/python3\.\d+$|include/|lib/|share/(python-wheels|ca-certificates)/)"
 )
+"""The files to unpack, by their paths below /usr."""
 _WHEELS = "sys.base_prefix + '/share/python-wheels"
+"""Python source for the tree's directory of wheels. It lacks the closing quote on purpose."""
 _PROBE = "import ctypes, ensurepip, hashlib, lzma, sqlite3, ssl, uuid, venv, zlib"
 
 
 def main(store, lock, name):
+    """Install the package set `name` if necessary, and return the interpreter's path."""
     packages = debian_downloads.locked_packages(lock, name)
-    minor = next(p["name"] for p in packages if re.match(r"python3\.\d+$", p["name"]))
-    names = json.dumps([LAYOUT_VERSION, sorted(package["sha256"] for package in packages)])
-    digest = hashlib.sha256(names.encode()).hexdigest()[:16]
-    tree = os.path.join(store, "cpython", f"{minor}-{digest}")
-    python = os.path.join(tree, "usr/bin", minor)
+    # The interpreter has the name of its package, such as python3.9.
+    interpreter_name = next(p["name"] for p in packages if re.match(r"python3\.\d+$", p["name"]))
+    identity = json.dumps([LAYOUT_VERSION, sorted(package["sha256"] for package in packages)])
+    digest = hashlib.sha256(identity.encode()).hexdigest()[:16]
+    tree = os.path.join(store, "cpython", f"{interpreter_name}-{digest}")
+    python = os.path.join(tree, "usr/bin", interpreter_name)
     os.makedirs(tree, exist_ok=True)
     with open(tree + ".lock", "w") as mutex:
         fcntl.flock(mutex, fcntl.LOCK_EX)
+        # The marker is written last, so an interrupted installation starts again.
         if not (os.path.exists(tree + ".ok") and works(python)):
-            debs = debian_downloads.fetch(packages, store, "CPython " + minor[len("python") :])
+            debs = debian_downloads.fetch(
+                packages, store, "CPython " + interpreter_name[len("python") :]
+            )
             shutil.rmtree(tree)
             build_tree(tree, python, debs)
             with open(tree + ".ok", "w"):
@@ -74,6 +81,8 @@ def build_tree(tree, python, debs):
         for path in sorted(glob.glob(glob.escape(usr) + "/share/ca-certificates/*/*.crt")):
             with open(path, "rb") as file:
                 bundle.write(file.read())
+    # Debian's ensurepip looks for pip's wheel in /usr/share/python-wheels, which it names through
+    # sysconfig or as a literal. Point both forms into the tree.
     for path in glob.glob(glob.escape(usr) + "/lib/python3.*/ensurepip/__init__.py"):
         text = read_text(path).replace("sysconfig.get_config_var('WHEEL_PKG_DIR')", _WHEELS + "'")
         _write(path, text.replace("'/usr/share/python-wheels", _WHEELS).encode())
@@ -81,6 +90,7 @@ def build_tree(tree, python, debs):
         program = file.read()
     _write(python, relinked(program, "$ORIGIN/../" + LIBRARIES))
     if not works(python):
+        # The host's C library may be too old. Try again with Debian's, and with its loader.
         unpack(debs[LIBC], libc)
         own = f"{libc}/{LIBRARIES}"
         loader = own + "/ld-linux-x86-64.so.2"
@@ -108,9 +118,8 @@ def unpack(deb, usr):
     with debian_downloads.open_data(deb) as tar:
         for member in tar:
             path = re.sub(r"^(\./)?(usr/)?", "", member.name)
-            if not _NEEDED_PATHS.match(path) or (
-                member.issym() and member.linkname.startswith("/")
-            ):
+            links_to_host = member.issym() and member.linkname.startswith("/")
+            if not _NEEDED_PATHS.match(path) or links_to_host:
                 continue
             target = os.path.join(usr, path)
             os.makedirs(os.path.dirname(target), exist_ok=True)
@@ -130,34 +139,54 @@ def _write(path, data, mode=None):
 def relinked(program, libraries, loader=""):
     """Return an ELF executable with DT_RPATH set to `libraries`, and optionally a new loader.
 
-    DT_RUNPATH would not apply to the dependencies of extension modules. The new strings are
-    appended to the file, and a PT_NOTE program header is turned into a PT_LOAD that maps them.
+    DT_RPATH is used because DT_RUNPATH would not apply to the dependencies of extension modules.
+
+    The file has no space for the two new strings, which are the library path and the loader's path.
+    They are therefore appended to it, at the start of a new page. A new program header must map
+    that page into memory, and there is no space for that either. So a PT_NOTE header, which the
+    program does not need to run, is overwritten with a PT_LOAD.
     """
     data = bytearray(program + b"\0" * (-len(program) % PAGE))
-    (start,) = struct.unpack_from("<Q", data, 32)  # e_phoff
-    size, count = struct.unpack_from("<HH", data, 54)  # e_phentsize, e_phnum
-    # Find the program headers by type, and the first page after the loaded segments.
-    headers, end = {}, 0
-    for position in range(start, start + size * count, size):
-        kind, _, offset, address, _, _, memory = struct.unpack_from("<IIQQQQQ", data, position)
+    (table_offset,) = struct.unpack_from("<Q", data, 32)  # e_phoff
+    entry_size, count = struct.unpack_from("<HH", data, 54)  # e_phentsize, e_phnum
+    # `headers` maps each type of program header to the position of the header in the file, and to
+    # that of its segment. The strings will be mapped at the first page after all loaded segments.
+    headers, strings_address = {}, 0
+    for position in range(table_offset, table_offset + entry_size * count, entry_size):
+        kind, _, offset, address, _, _, memory_size = struct.unpack_from("<IIQQQQQ", data, position)
         headers[kind] = (position, offset)
         if kind == PT_LOAD:
-            end = max(end, address + memory + -(address + memory) % PAGE)
+            strings_address = max(
+                strings_address, address + memory_size + -(address + memory_size) % PAGE
+            )
     strings_offset = len(data)
     data += libraries.encode() + b"\0"
     if loader:
         length = len(loader.encode()) + 1
-        where = (strings_offset + len(data) % PAGE, end + len(data) % PAGE)
-        struct.pack_into(
-            "<QQQQQ", data, headers[PT_INTERP][0] + 8, *where, where[1], length, length
-        )
+        loader_offset = strings_offset + len(data) % PAGE
+        loader_address = strings_address + len(data) % PAGE
+        # p_offset, p_vaddr, p_paddr, p_filesz and p_memsz, which start at byte 8 of the header.
+        fields = (loader_offset, loader_address, loader_address, length, length)
+        interp_position, _ = headers[PT_INTERP]
+        struct.pack_into("<QQQQQ", data, interp_position + 8, *fields)
         data += loader.encode() + b"\0"
     length = len(data) - strings_offset
-    note = (PT_LOAD, PF_R, strings_offset, end, end, length, length, PAGE)
-    struct.pack_into("<IIQQQQQQ", data, headers[PT_NOTE][0], *note)
+    # p_type, p_flags, p_offset, p_vaddr, p_paddr, p_filesz, p_memsz and p_align.
+    load_header = (
+        PT_LOAD,
+        PF_R,
+        strings_offset,
+        strings_address,
+        strings_address,
+        length,
+        length,
+        PAGE,
+    )
+    note_position, _ = headers[PT_NOTE]
+    struct.pack_into("<IIQQQQQQ", data, note_position, *load_header)
 
     # Add DT_RPATH to the dynamic section. Its value is an offset from the string table.
-    position = headers[PT_DYNAMIC][1]
+    _, position = headers[PT_DYNAMIC]
     string_table = None
     while True:
         tag, value = struct.unpack_from("<QQ", data, position)
@@ -165,7 +194,7 @@ def relinked(program, libraries, loader=""):
             string_table = value
         if tag == DT_NULL:
             # Linkers leave spare DT_NULL entries, so a later one still terminates the table.
-            struct.pack_into("<QQ", data, position, DT_RPATH, end - string_table)
+            struct.pack_into("<QQ", data, position, DT_RPATH, strings_address - string_table)
             return bytes(data)
         position += 16
 

@@ -1,8 +1,15 @@
 """Download locked Debian packages before any other part of the project can run.
 
-The sources and their order are those of tools/debian/mirrors.py, and the files are stored in the
-same layout. A test keeps the two in sync. This module supports CPython 3.6 and later, and uses only
-the standard library.
+A package comes from the first of these sources that delivers it:
+
+1. STRAKE_MIRROR, the *content* mirror, which has each package under its hash.
+2. STRAKE_DEBIAN_MIRROR, which has Debian's layout.
+3. The Debian mirror in the host's apt sources.
+4. Debian's public mirrors. Their URLs are read from the package debootstrap.
+5. Debian's snapshot archive, which is slow, but keeps the packages that mirrors have deleted.
+
+tools/debian/mirrors.py has the same order, and stores the files in the same layout. A test keeps
+the two in sync. This module supports CPython 3.6 and later, and uses only the standard library.
 """
 
 import glob
@@ -66,6 +73,15 @@ def locked_packages(lock, name):
 class Selection:
     """The sources to try, in order.
 
+    Three settings mean that the host is offline, and end the list after the user's own mirrors:
+
+    - STRAKE_MIRROR without STRAKE_DEBIAN_MIRROR.
+    - A STRAKE_DEBIAN_MIRROR that is a directory. The snapshot archive is then used only if
+      STRAKE_DEBIAN_SNAPSHOT gives its URL.
+    - Either mirror together with STRAKE_DEBIAN_SNAPSHOT=off.
+
+    If the user has set no mirror, and the host's mirror is a directory, the host is offline too.
+
     Attributes:
         mirrors: the user's mirrors and the host's, as functions that map a package to its URL.
         uses_public: whether Debian's public mirrors come next.
@@ -73,28 +89,32 @@ class Selection:
     """
 
     def __init__(self, store, env):
-        # build-support/setup.sh has read the user's file into this variable.
+        # If the user's config file has this setting, build-support/setup.sh has exported it.
         name = "STRAKE_DEBIAN_SNAPSHOT"
-        setting = (env.get(name) or os.environ.get(name, "")).rstrip("/")
+        snapshot_setting = (env.get(name) or os.environ.get(name, "")).rstrip("/")
         content, debian = _named_mirrors(store, env)
-        is_named = bool(content or debian)
+        user_set_mirror = bool(content or debian)
         archives = [debian] if debian else []
         is_on_server = debian.startswith(("http://", "https://"))
-        if not is_named or (is_on_server and setting != "off"):
+        if not user_set_mirror or (is_on_server and snapshot_setting != "off"):
             archives += _host_mirrors()
         self.mirrors = [_by_content(_url(content))] if content else []
         self.mirrors += [_by_name(urls) for urls in dict.fromkeys(map(_archive_urls, archives))]
 
         is_online = archives[0].startswith(("http://", "https://")) if archives else not content
-        self.uses_public = is_online and not (is_named and setting == "off")
-        if setting == "off" or (content and not debian):
+        self.uses_public = is_online and not (user_set_mirror and snapshot_setting == "off")
+        if snapshot_setting == "off" or (content and not debian):
             self.snapshot = ""
         else:
-            self.snapshot = setting or (SNAPSHOT_URL if is_online else "")
+            self.snapshot = snapshot_setting or (SNAPSHOT_URL if is_online else "")
 
 
 def _named_mirrors(store, env):
-    """Return the values of STRAKE_MIRROR and STRAKE_DEBIAN_MIRROR, or of their equivalents."""
+    """Return the user's content mirror and Debian mirror. One that is not set is "".
+
+    Both come from the first of these places that sets either: the environment, the user's config
+    file, and the settings recorded in the store.
+    """
     for values in (env, _user_config(env), _recorded(store)):
         found = (values.get("STRAKE_MIRROR", ""), values.get("STRAKE_DEBIAN_MIRROR", "").strip())
         if any(found):
@@ -126,6 +146,10 @@ def _apt_urls():
     for entry in entries:
         if re.search(r"(?mi)^enabled:\s*(no|false|0|off|without)\b", entry):
             continue
+        # Vendors' URLs also end in /debian. A source that names its key is Debian's if the key is.
+        # Otherwise the suite decides: vendors like `stable` and `any-version`. Those suites are
+        # accepted only if the host also has `stable-updates`, as one that follows Debian's stable
+        # does.
         if "signed-by" in entry.lower():
             is_debian = "debian-archive-" in entry
         else:
@@ -155,7 +179,11 @@ def _by_content(base):
 
 
 def _archive_urls(value):
-    """Return the URLs of the main and the security archive, for a value of STRAKE_DEBIAN_MIRROR."""
+    """Return the URLs of the main and the security archive, for a value of STRAKE_DEBIAN_MIRROR.
+
+    The value may be those two URLs. Otherwise, `http://host` and `http://host/debian` both stand
+    for `http://host/debian` and `http://host/debian-security`.
+    """
     urls = tuple(_url(word) for word in value.split())
     if len(urls) > 1:
         return urls
@@ -168,12 +196,14 @@ def _by_name(urls):
 
     def url(package):
         archive, _, path = package["pool"].partition("/")
-        return "{}/{}".format(urls[archive == "debian-security"], urllib.parse.quote(path))
+        base = urls[1] if archive == "debian-security" else urls[0]
+        return f"{base}/{urllib.parse.quote(path)}"
 
     return url
 
 
 def _url(location):
+    """Return the URL of a location, which may also be a path, or one of apt's `copy:` URLs."""
     location = re.sub(r"^(file|copy):/*", "file:///", location.strip())
     if "://" not in location:
         location = "file://" + urllib.parse.quote(os.path.abspath(os.path.expanduser(location)))
@@ -181,6 +211,10 @@ def _url(location):
 
 
 def _user_config(env):
+    """Return the table [mirror] of the user's config.toml, by the names of the variables.
+
+    Old versions of CPython have no TOML parser, so patterns find the table and its two keys.
+    """
     base = env.get("XDG_CONFIG_HOME", "")
     if not base.startswith("/"):
         base = os.path.join(env.get("HOME", ""), ".config")
@@ -200,6 +234,7 @@ def _recorded(store):
 
 
 def read_text(path):
+    """Return the text of a file, or "" if it is missing or unreadable."""
     try:
         with open(path, encoding="utf-8", errors="replace") as file:
             return file.read()
@@ -210,7 +245,9 @@ def read_text(path):
 def proxies(store, env):
     """Return proxies by scheme, from the environment, else mirror.json, else apt's config.
 
-    The key `no` holds `no_proxy`.
+    The first of these that sets any proxy supplies all of them. The key `no` has the first
+    `no_proxy` in that place or an earlier one. Of `http_proxy` and `HTTP_PROXY`, the lowercase one
+    wins.
     """
     bypass, found = "", {}
     for settings in (env, _recorded(store), _apt_proxies()):
@@ -224,13 +261,18 @@ def proxies(store, env):
 
 
 def _apt_proxies():
+    """Return apt's proxy settings under the names of the environment variables.
+
+    `Acquire::http::Proxy "URL"` becomes `http_proxy`, and also `https_proxy` unless apt has one for
+    HTTPS. `Acquire::http::Proxy::HOST "DIRECT"` adds HOST to `no_proxy`.
+    """
     try:
         output = subprocess.check_output(["apt-config", "dump"], stderr=subprocess.DEVNULL)
     except (OSError, subprocess.CalledProcessError):
         return {}
     lines = re.findall(r'^Acquire::(https?)::Proxy(::\S+)? "(.+)";', output.decode(), re.M | re.I)
     found = {scheme + "_proxy": url for scheme, host, url in lines if not host and "://" in url}
-    direct = [host[2:] for _, host, word in lines if host and word.upper() == "DIRECT"]
+    direct = [host[len("::") :] for _, host, word in lines if host and word.upper() == "DIRECT"]
     return dict({"https_proxy": found.get("http_proxy")}, no_proxy=",".join(direct), **found)
 
 
@@ -274,7 +316,9 @@ class Downloader:
     def __init__(self, store):
         self._store = store
         self._selection = Selection(store, os.environ)
+        # Debian's public mirrors, or None until they have been looked up.
         self._public = None if self._selection.uses_public else []
+        # The mirrors on which all attempts at some package have failed.
         self._down = set()
         self._mutex = threading.Lock()
         chosen = proxies(store, os.environ)
@@ -289,6 +333,7 @@ class Downloader:
         self._download(package, self._all_mirrors(), announce=True)
 
     def _all_mirrors(self):
+        """Yield the mirrors in order. The public ones are looked up only when they are reached."""
         yield from self._selection.mirrors
         with self._mutex:
             if self._public is None:
@@ -296,16 +341,21 @@ class Downloader:
         yield from self._public
 
     def _look_up_public_mirrors(self):
+        """Download debootstrap's package, and return the public mirrors that it names."""
         (package,) = locked_packages(DEBOOTSTRAP_LOCK, "debootstrap")
         deb = blob_path(self._store, package)
         if not _digest_matches(deb, package):
             try:
                 self._download(package, self._selection.mirrors, announce=False)
             except BootstrapError:
-                return []  # The download that needed them reports what went wrong.
+                return []  # The caller's own download reports an error if it fails too.
         return public_mirrors(deb)
 
     def _download(self, package, mirrors, announce):
+        """Try `mirrors`, and then the snapshot archive. Raises BootstrapError.
+
+        With `announce`, the user is told when the snapshot archive is used.
+        """
         target = blob_path(self._store, package)
         os.makedirs(os.path.dirname(target), exist_ok=True)
         part = os.path.join(os.path.dirname(target), ".cpython-" + package["sha256"])
@@ -315,7 +365,7 @@ class Downloader:
             if not problem:
                 return
             problems.append(problem)
-        reasons = problems[:1]
+        reasons = problems[:1]  # Of the mirrors, the error names only the first that was tried.
         if self._selection.snapshot:
             if announce:
                 self._archive.announce()
@@ -344,7 +394,12 @@ class Downloader:
         yield from postponed
 
     def _try_mirror(self, mirror, package, part, target):
-        """Return why a mirror did not deliver the package, or an empty string if it did."""
+        """Return why a mirror did not deliver the package, or an empty string if it did.
+
+        A refusal, such as status 404 or a missing local file, ends the attempts at once. Any other
+        failure, such as a timeout or status 503, is retried. A mirror that fails all attempts is
+        marked as down, and later packages try it last.
+        """
         url = mirror(package)
         for attempt in range(ATTEMPTS):
             time.sleep(attempt)
@@ -353,7 +408,9 @@ class Downloader:
             try:
                 _receive(self._opener, url, part)
             except urllib.error.HTTPError as error:
-                if error.code != RANGE_NOT_SATISFIABLE:  # That one means: the file is too short.
+                # Status 416 means that the mirror's file is no longer than what `part` has already.
+                # The digest of `part` then decides.
+                if error.code != RANGE_NOT_SATISFIABLE:
                     problem, is_refused = str(error), error.code not in BUSY_STATUSES
             except (OSError, http.client.HTTPException) as error:
                 problem, is_refused = str(error) or type(error).__name__, url.startswith("file:")
@@ -402,6 +459,13 @@ class SnapshotClient:
             return self._outage or self._with_retries(base, package, part, target)
 
     def _with_retries(self, base, package, part, target):
+        """Download a package. Return why that failed, or an empty string.
+
+        A busy archive (status 503, for example) gets SNAPSHOT_ATTEMPTS. Any other HTTP error, such
+        as 404, is not retried, and concerns only this package. All other failures get ATTEMPTS. If
+        the retries are used up, or the archive asks for a pause above LONGEST_PAUSE_S, it is
+        considered down, and later packages fail at once with the same reason.
+        """
         for attempt in range(1, SNAPSHOT_ATTEMPTS + 1):
             problem = "it has no file with sha256 " + package["sha256"]
             attempts, pause = ATTEMPTS, min(2**attempt, LONGEST_PAUSE_S)
@@ -428,6 +492,11 @@ class SnapshotClient:
         return problem
 
     def _file_urls(self, base, package):
+        """Return the URLs in the archive that may have the package.
+
+        The archive stores files by SHA-1, which the lock lacks. So this requests the list of the
+        package's files, and picks those with the right name and size.
+        """
         path = urllib.parse.quote("/mr/binary/{name}/{version}/binfiles".format(**package))
         request = urllib.request.Request(f"{base}{path}?fileinfo=1", None, {"User-Agent": "strake"})
         with self._opener.open(request, timeout=TIMEOUT_S) as response:
@@ -477,6 +546,8 @@ def _ar(data):
     """Yield the name and content of each member of an `ar` archive (deb(5))."""
     position = len(b"!<arch>\n")
     while position < len(data):
+        # A header has 60 bytes: the name in the first 16, and the decimal size in bytes 48 to 57.
+        # Contents are padded to an even length.
         name, size = data[position : position + 16], int(data[position + 48 : position + 58])
         yield name.decode().strip().rstrip("/"), data[position + 60 : position + 60 + size]
         position += 60 + size + size % 2

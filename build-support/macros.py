@@ -8,6 +8,9 @@ package set `tools`, reads `dependencies` and the package sets in `debs`, and wr
 *base* is Debian's packages, unpacked. The *tree* is the root file system that is built on it. Names
 that this file does not define come from the Pants plugin, or from the other macro files here.
 
+An SBOM is a software bill of materials, and a UKI is a unified kernel image. The *payload* is the
+archive of the Python services that the image ships.
+
 `image_formats` defines one target per entry of os/image/formats/formats.toml.
 tools/formats/table_test.py checks that the two lists match.
 """
@@ -49,7 +52,10 @@ PART_SERVICES = (
     ("gear", "services/containers/cli"),
     ("rkt", "services/containers/rkt"),
 )
-"""The prefixes of those `IMAGE_SERVICES` that go with each part in tools/optional_parts.py."""
+"""Pairs of a part that a brand may remove (tools/optional_parts.py) and a prefix of services.
+
+A brand that removes `etcd`, for example, ships none of the `IMAGE_SERVICES` below services/etcd/.
+"""
 
 CONSOLE_SERVICES = (
     "services/console/accounts",
@@ -151,6 +157,8 @@ def kernel_step():
         debs=["os/packages:source"],
         dependencies=[":config"],
         outputs=["bzImage", "config", "System.map", "kernel.json", "inputs.json.xz"],
+        # Of all the code that the step imports, only a change to these files compiles the kernel
+        # again.
         key_sources=[
             "tools/debian/unpack.py",
             "tools/kernel/config.py",
@@ -261,18 +269,25 @@ def parts_sbom(brand, version="release:version", extensions=(), drivers=(), with
 
 
 def package_files(debs):
-    """Return the input with a brand's .deb files, for a step that has these package sets."""
+    """Return the target with a brand's own .deb files in a list, or an empty list.
+
+    `debs` are the package sets of a step. A set whose name ends in `added-packages` is one that
+    dpkg installs, and only such a set can contain the brand's own files.
+    """
     is_installed = any(address.endswith("added-packages") for address in debs)
     return [":package-files"] if is_installed else []
 
 
 def unpacked_sets(debs):
-    """Return those of an image's package sets that go into its base, and that dpkg does not see."""
+    """Return the package sets that are unpacked into the base: all that dpkg does not install."""
     return [address for address in debs if not address.endswith("added-packages")]
 
 
 def sbom_debs(debs):
-    """Return the package sets of a system's SBOM. Of two with one package, the later one counts."""
+    """Return the package sets of a system's SBOM.
+
+    The order matters: if two sets have the same package, the SBOM describes that of the later set.
+    """
     loaders = ["os/packages:grub", "os/packages:shim"]
     return ["os/packages:mkimage-debs", *loaders, *debs, "os/packages:source"]
 
@@ -329,12 +344,13 @@ def brand_image(
         flavors: the flavors to build besides the default one. There is only `metal`.
         architectures: the architectures to build for besides x86-64. There is only `arm64`.
         modules: whether the brand has kernel modules of its own, for the metal flavor on x86-64.
-        module_packages: whether those need the Debian packages in modules/packages.lock.
+        module_packages: whether those modules need the Debian packages in modules/packages.lock.
         metal_only: whether the brand has the metal flavor in place of the default one. `image`,
             `qcow2` and the other targets are then of that flavor, and none compiles a kernel.
-        dpkg: whether dpkg installs the `packages`. A lock of an earlier base lacks the tools for
-            that, and its packages are only unpacked.
-        without: the parts of the base that the brand removes.
+        dpkg: whether dpkg installs the `packages`, which runs their maintainer scripts. A lock that
+            an earlier version of Strake wrote lacks the tools for that. Its packages are only
+            unpacked into the base.
+        without: the optional parts that the brand removes, such as `etcd` or `docker`.
     """
     # A brand needs no overlay. The steps report a required file that is missing.
     optional_files(  # noqa: F821
@@ -359,7 +375,8 @@ def brand_image(
     files(name="look", sources=["*.toml"])  # noqa: F821
     manual_step("manual", ":brand", ":look")
     debs, base, own_kernel = list(debs), "os/image:base", "os/kernel:kernel"
-    # What the tree step gets in any case: further inputs, and the parts to leave out.
+    # Keyword arguments for `container_steps`, which passes them on to the tree step: the output of
+    # dpkg's installation, if there is one, and the parts to leave out.
     additions = {"inputs": [], "without": tuple(without)}
     own_payload_step("payload", "x86_64", without)  # noqa: F821
     if packages and dpkg:
@@ -430,15 +447,19 @@ def brand_image(
 
 
 def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
-    """Define the steps that build a brand's root tree, with further `inputs`.
+    """Define the two steps that build a brand's root tree, with further `inputs`.
 
-    `NAME-layer` has what the tree changes in the base. `NAME` writes both as root.tar, which the
-    disk image does not need.
+    With the name `tree`, the step `tree-layer` builds only what the tree changes in the base. The
+    step `tree` merges the base and that layer into root.tar. The disk image is made from the base
+    and the layer directly, so it does not wait for root.tar.
     """
     params = params or {}
     prefix = f"{params['architecture']}-" if "architecture" in params else ""
     without = params.get("without", ())
+    # The compiled modules are needed only with etcd.
     compiled = [] if "etcd" in without else [f"os/rootfs:{prefix}compiled"]
+    # A brand that removes a part with Python services has a `payload` target in its own directory.
+    # All other brands share the one in os/rootfs.
     has_own_payload = any(part in without for part, _ in PART_SERVICES)
     strake_step(  # noqa: F821
         name=f"{name}-layer",
@@ -456,7 +477,8 @@ def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
             "os/selinux:policy",
             *inputs,
         ],
-        # A cut adds signatures twice, and each time the tree would be built again.
+        # A cut adds signatures to this file twice. As an input, it would rebuild the tree each
+        # time.
         exclude_inputs=["brand/keys/secure-boot.json"],
         params=params,
         outputs=sorted({*outputs, *LAYER_OUTPUTS} - {"root.tar"}),
@@ -487,10 +509,14 @@ def payload_step(name, machine, services=IMAGE_SERVICES):
 def container_steps(base, containerfile, images, inputs=(), without=()):
     """Define a brand's container builds. Return the inputs and parameters for its tree step.
 
-    `inputs` and `without` are what that step gets in any case.
+    The result extends the given `inputs`. Its parameters are `without`, the parts that the brand
+    removes, and `images`, which maps each carried image to the name of the target that builds it.
+    The directory images/agent gives {"agent": "image-agent"}, and the address `./app:agent` gives
+    {"agent": "agent"}.
     """
     params = {"without": list(without)} if without else {}
     if containerfile:
+        # The tree that the Containerfile starts from. It is not complete yet, so it is not checked.
         tree_step("base-tree", base, ["root.tar"], inputs, {**params, "unchecked": True})
     inputs, carried = list(inputs), {}
     for image in images:
@@ -560,8 +586,10 @@ def disk_steps(
     unified kernel image), `development` (both, for `./strake push`), the disk, the extensions with
     Docker Engine, the web console and the host for Kubernetes, and `toolbox` (a container image
     with debugging tools). `image`, `docker`, `cockpit` and `kubernetes` name the targets of the
-    disk and the extensions. The other arguments are target addresses. Without `budget`, which is
-    for the default brand, the slot may fill its partition.
+    disk and the extensions. The other arguments are target addresses.
+
+    With `budget`, the build fails if the slot exceeds the size budget of the default brand. Other
+    brands pass False, and their slot may fill its partition.
     """
     strake_step(  # noqa: F821
         name="slot",

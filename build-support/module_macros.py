@@ -2,11 +2,14 @@
 
 
 def module_steps(debs, packages):
-    """Define `modules-compiled` and `modules`. Return the inputs of the steps that ship modules.
+    """Define the steps that build a brand's kernel modules. Return `[":modules"]`.
+
+    `modules-compiled` compiles them, and `modules` prepares the result for the image. The caller
+    adds the returned list to the inputs of each step that ships or describes the modules.
 
     Args:
         debs: the addresses of the package sets in the brand's image.
-        packages: whether the modules need Debian packages, which modules/packages.lock then has.
+        packages: whether the modules need Debian packages, which are in modules/packages.lock.
     """
     files(name="module-sources", sources=["brand.toml", "modules/**"])  # noqa: F821
     tools, dkms_packages = ["os/packages:dkms"], []
@@ -14,7 +17,8 @@ def module_steps(debs, packages):
         lock = "modules/packages.lock"
         debian_packages(name="module-tools", lock=lock, set="module-tools")  # noqa: F821
         tools.append(":module-tools")
-        # The step picks the DKMS packages from this set. The others are what those depend on.
+        # The same set is also passed as .deb files, from which the step picks the DKMS packages.
+        # The set's other packages are their dependencies.
         debian_packages(name="module-debs", lock=lock, set="module-tools")  # noqa: F821
         dkms_packages.append(":module-debs")
     outputs = ["modules.tar", "index.json", "modules.json"]

@@ -7,9 +7,11 @@ tools tree TREE, so it finds no program or library of the host, not even by an a
 other directories are the host's, and so is the network. A test that passes for root on Debian then
 also passes for a contributor on Fedora.
 
-Root appears as the user `tester`, who owns root's files but has none of root's capabilities. If the
-user has named another interpreter than the locked one, /usr stays the host's, because that
-interpreter needs the host's libraries.
+If root starts the command, it runs as the user `tester`, who owns root's files but has none of
+root's capabilities.
+
+There is one exception to the locked /usr. A contributor may choose a Python of the host in place of
+the project's locked one. That Python needs the host's libraries, so /usr then stays the host's.
 
 This script uses only the standard library, so that tests need not depend on any other file for it.
 """
@@ -27,10 +29,12 @@ from pathlib import Path
 KIND_VARIABLE = "STRAKE_TEST_KIND"
 """`unit` for the command and its children. tests/plugins/unit_tests.py reads it."""
 ID_FOR_ROOT = 60999
+"""The UID and GID of `tester`."""
 
 _LOCKED = ("bin", "lib", "lib32", "lib64", "libexec", "libx32", "sbin", "share", "include")
 """The directories in / and /usr that never come from the host."""
 _CA_VARIABLES = ("SSL_CERT_FILE", "PIP_CERT")
+"""Variables that name a CA bundle, which may be in the host's /usr."""
 
 # Constants of linux/sched.h and linux/mount.h.
 _CLONE_NEWNS, _CLONE_NEWUSER = 0x00020000, 0x10000000
@@ -66,7 +70,10 @@ def _bind(source: Path, target: Path) -> None:
 
 
 def _make_read_only(target: Path) -> None:
-    """Remount a bind mount. A user namespace may not drop its other flags, so they are repeated."""
+    """Make a bind mount read-only.
+
+    In a user namespace, a remount fails if it drops nosuid, nodev or noexec, so those are repeated.
+    """
     flags = os.statvfs(target).f_flag
     kept = flags & (os.ST_NOSUID | os.ST_NODEV | os.ST_NOEXEC)  # These equal the flags of mount(2).
     _mount("none", target, _MS_BIND | _MS_REMOUNT | _MS_RDONLY | kept)
@@ -86,7 +93,11 @@ def _become(uid: int, gid: int) -> None:
 
 
 def _passwd(uid: int, gid: int) -> str:
-    """Return the /etc/passwd of the tests. The host's may rely on libraries, such as for LDAP."""
+    """Return the /etc/passwd of the tests, with root, the user and nobody.
+
+    The host's file may lack the user: an LDAP account is found through a library in the host's
+    /usr.
+    """
     name, home = "tester", os.environ.get("HOME", "/")
     with suppress(KeyError):
         account = pwd.getpwuid(os.geteuid())
@@ -109,17 +120,24 @@ def _root_entries(tree: Path) -> Iterator[tuple[Path, str]]:
         for path in (name, f"usr/{name}"):
             if os.path.lexists(tree / path):
                 yield tree / path, path
-    # A clone or a cache may be in /usr/src, for example.
+    # The working directory, the tree or the virtual environment may be in the host's /usr. For a
+    # clone in /usr/src/strake, for example, all of /usr/src is kept. `parts[2]` is `src`.
     needed = (Path.cwd(), tree, Path(sys.prefix).resolve())
     for name in {path.parts[2] for path in needed if path.parent.is_relative_to("/usr")}:
         yield Path("/usr", name), f"usr/{name}"
 
 
 def _change_root(tree: Path, passwd: str, env: Mapping[str, str]) -> dict[str, str]:
-    """Replace /usr by the tree's. Return the variables whose paths have changed."""
+    """Replace /usr by the tree's. Return the environment variables that need a new value.
+
+    A CA bundle in the host's /usr would disappear. So if SSL_CERT_FILE names one, that file is
+    bound to /.SSL_CERT_FILE, and the result has this path. The same applies to PIP_CERT.
+    """
     cwd, new = Path.cwd(), tree / "build"  # Any empty directory will do.
     _mount("tmpfs", new, 0, b"tmpfs")
-    _mount("none", new, _MS_UNBINDABLE)  # It is below a directory that gets bound into it.
+    # The new root is below one of the host's directories that are bound into it. While it is
+    # unbindable, it does not get a copy of itself.
+    _mount("none", new, _MS_UNBINDABLE)
     (new / "usr").mkdir()
     for source, path in _root_entries(tree):
         with suppress(PermissionError):  # such as another user's FUSE mount
@@ -153,8 +171,9 @@ def main(tree: Path, command: list[str]) -> None:
         env |= {"USER": "tester", "LOGNAME": "tester"}
     os.umask(0o022)
     _become(uid, gid)
-    store = tree.parents[1]
-    if Path(sys.base_prefix).resolve().is_relative_to(store):
+    store = tree.parents[1]  # The tree is STORE/tools/DIGEST.
+    is_locked_python = Path(sys.base_prefix).resolve().is_relative_to(store)
+    if is_locked_python:
         env |= _change_root(tree, passwd, env)
         env["PATH"] = "/usr/sbin:/usr/bin"
     os.execve(command[0], command, env)

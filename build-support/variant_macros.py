@@ -1,24 +1,41 @@
-"""The BUILD file macros for the metal flavor, and for architectures besides x86-64."""
+"""The BUILD file macros for the metal flavor, and for architectures besides x86-64.
+
+The metal flavor has Debian's kernel and its drivers. Other architectures have only that flavor.
+
+A `strake_step` runs the module `program` in a sandbox made of the package set `tools`. It reads
+`dependencies` and the package sets in `debs`, and writes `outputs`. The *base* is Debian's
+packages, unpacked, and the *tree* is the root file system that is built on it. The *payload* is the
+archive of the Python services that the image ships.
+"""
 
 # ruff: noqa: F821  Pants provides the target types, and the names of the other macro files.
 
 
 def metal_base(debs):
-    """Return the address of the metal flavor's base for a brand with these package sets."""
+    """Return the address of the metal flavor's base for a brand with these package sets.
+
+    A brand that unpacks no packages of its own shares the default brand's base.
+    """
     return "os/image:metal-base" if unpacked_sets(debs) == ["os/packages:image"] else ":metal-base"
 
 
 def install_step(architecture=None):
-    """Define the step in which dpkg installs a brand's packages, and return its address."""
+    """Define the step in which dpkg installs a brand's packages, and return its address.
+
+    `architecture` is None for x86-64, and the step is then `:installed`. For `arm64`, it is
+    `:arm64-installed`, and reads arm64/packages.lock. The step `script-inputs` before it selects
+    those files of the brand's overlay that the packages read.
+    """
     prefix, folder = (f"{architecture}-", f"{architecture}/") if architecture else ("", "")
     lock = f"{folder}packages.lock"
     debian_packages(name=f"{prefix}added-packages", lock=lock, set="brand")
     debian_packages(name=f"{prefix}install-tools", lock=lock, set="brand-tools")
     debs = [f"os/packages/{folder}".rstrip("/") + ":image", f":{prefix}added-packages"]
     if architecture:
+        # The emulator runs the maintainer scripts on the x86-64 host, so it is in that lock.
         debian_packages(name=f"{prefix}emulator", lock="packages.lock", set="brand-emulator")
         debs.append(f":{prefix}emulator")
-    else:
+    else:  # All architectures share this target, so it is defined only once.
         optional_files(name="package-files", sources=["install.lock", "packages/*.deb"])
     strake_step(
         name=f"{prefix}script-inputs",
@@ -48,7 +65,11 @@ def install_step(architecture=None):
 
 
 def own_payload_step(name, machine, without):
-    """Define a brand's own payload, if a part that it removes (`without`) has Python packages."""
+    """Define a payload without the services of the parts that a brand removes (`without`).
+
+    If none of those parts has Python services, nothing is defined: the brand uses the shared
+    payload.
+    """
     prefixes = tuple(prefix for part, prefix in PART_SERVICES if part in without)
     if prefixes:
         services = [service for service in IMAGE_SERVICES if not service.startswith(prefixes)]
@@ -66,40 +87,49 @@ def metal_steps(
 ):
     """Define the disk `metal`, and the other targets of that flavor, such as `metal-iso`.
 
-    `tree_inputs` and `tree_params` are what the brand adds to its tree step. For another
-    `architecture` than x86-64, its name takes the place of `metal` in the names of the targets.
-    If the flavor `is_only`, it has all formats, and its targets have the names of the default
-    flavor's, such as `image` and `iso`.
+    `tree_inputs` and `tree_params` are what the brand adds to its tree step. `architecture` is None
+    for x86-64. `is_only` means that the brand has no default flavor. The metal flavor then gets
+    every image format, and takes over the default flavor's names:
+
+        arguments               disk     other targets
+        (neither)               metal    metal-tree, metal-iso, ...
+        architecture="arm64"    arm64    arm64-tree, arm64-iso, ...
+        is_only=True            image    tree, iso, ..., but still metal-base
     """
-    disk, own, locked = "metal", {"flavor": "metal"}, "os/packages"
-    bios, boot_debs, sbom = ["os/image:bios"], [], "papers"
+    disk = "metal"
+    variant_params = {"flavor": "metal"}
+    packages_dir = "os/packages"
+    bios, boot_debs, sbom_target = ["os/image:bios"], [], "papers"
     base = metal_base(debs)
     if architecture:
         base = f":{architecture}-base"
-        disk, own["architecture"], locked = architecture, architecture, f"{locked}/{architecture}"
-        bios, boot_debs, sbom = [], [f"{locked}:efi", f"{locked}:shim"], "sbom"
-    debs = [*debs, f"{locked}:metal"]
+        disk = architecture
+        variant_params["architecture"] = architecture
+        packages_dir = f"{packages_dir}/{architecture}"
+        # Only x86-64 boots with a BIOS. Another architecture has its own EFI programs and shim.
+        bios, boot_debs, sbom_target = [], [f"{packages_dir}:efi", f"{packages_dir}:shim"], "sbom"
+    debs = [*debs, f"{packages_dir}:metal"]
     prefix = "" if is_only else f"{disk}-"
-    names = {"base": f"{disk}-base", "image": "image" if is_only else disk}
+    special_names = {"base": f"{disk}-base", "image": "image" if is_only else disk}
 
     def step(name, program, dependencies, outputs, tools="mkimage", debs=(), **params):
         strake_step(
-            name=names.get(name, prefix + name),
+            name=special_names.get(name, prefix + name),
             program=program,
             tools=f"os/packages:{tools}",
             debs=debs,
             dependencies=dependencies,
-            params={**own, **params},
+            params={**variant_params, **params},
             outputs=outputs,
         )
 
     kernel, tree, slot, uki = (f":{prefix}{name}" for name in ("kernel", "tree", "slot", "uki"))
     release, layout = [brand, "release:version"], "os/image:layout.toml"
-    drivers = [each for each in tree_inputs if each == ":modules"]
+    drivers = [address for address in tree_inputs if address == ":modules"]
     step(
         "base",
         "tools.image.metal_base_step",
-        ["os/packages:packages.toml", f"{locked}:notices.json", "os/metal:modules.toml"],
+        ["os/packages:packages.toml", f"{packages_dir}:notices.json", "os/metal:modules.toml"],
         ["base.tar", "base.json"],
         debs=unpacked_sets(debs),
     )
@@ -114,7 +144,7 @@ def metal_steps(
         base,
         ["root.tar", "tree.json", "elf.json"],
         ["os/metal:changes", *tree_inputs],
-        {**own, **(tree_params or {})},
+        {**variant_params, **(tree_params or {})},
         brand,
     )
     step(
@@ -122,6 +152,7 @@ def metal_steps(
         "tools.image.slot_step",
         [base, f"{tree}-layer", layout],
         ["root.slot", "slot.json"],
+        # Only the default brand has a size budget. Other brands' slots may fill the partition.
         budget=brand == "os/brands/strake:brand",
     )
     uki_inputs = [kernel, *release, "os/image:cmdline.toml", "os/metal:arguments.toml"]
@@ -153,10 +184,11 @@ def metal_steps(
         ],
         [*IMAGE_OUTPUTS, "initrd"],
     )
+    # The SBOMs of carried container images are built once: by the default flavor, if there is one.
     carried = sorted((tree_params or {}).get("images", ())) if is_only else []
-    sbom_inputs = ["3rdparty/python:locks", f"{locked}:notices.json", *package_files(debs)]
+    sbom_inputs = ["3rdparty/python:locks", f"{packages_dir}:notices.json", *package_files(debs)]
     step(
-        sbom,
+        sbom_target,
         "release.sbom.step",
         [tree, kernel, *release, *sbom_inputs, *drivers],
         [*SBOM_OUTPUTS, *sbom_files(f"container-{name}" for name in carried)],
@@ -168,21 +200,22 @@ def metal_steps(
         image_formats(":image", uki, slot, tree, brand, metal_kernel=kernel)
         return
     templates = "os/image/formats:templates"
-    if not architecture:  # Only PXE needs it.
+    if not architecture:  # Only PXE needs the initrd, and only x86-64 has a PXE format.
         parts = [tree, slot, kernel, templates]
         step("initrd", "tools.formats.initrd_step", parts, ["root.cpio.zst"])
     live = [tree, slot, uki, *release, templates]
     step("live", "tools.formats.live_step", live, list(LIVE_OUTPUTS), debs=boot_debs)
     inputs = [f":{disk}", *release, "os/image/formats:formats.toml", templates]
     initrd = f":{disk}-initrd"
-    for name, more, outputs in (
+    # The third format is PXE on x86-64, and qcow2 on other architectures.
+    for name, extra_inputs, outputs in (
         ("ec2", [], ["register.sh"]),
         ("iso", [f":{disk}-live", uki, *bios], ["system.iso"]),
         ("qcow2", [], ["disk.qcow2"])
         if architecture
         else ("pxe", [initrd], ["vmlinuz", "root.cpio.zst", "boot.ipxe"]),
     ):
-        step(name, "tools.formats.step", inputs + more, outputs, "formats", format=name)
+        step(name, "tools.formats.step", inputs + extra_inputs, outputs, "formats", format=name)
 
 
 def architecture_steps(
@@ -212,7 +245,7 @@ def architecture_steps(
             name=f"{architecture}-{name}",
             program=program,
             tools="os/packages:mkimage",
-            debs=[f"{locked}:{each}" for each in sets],
+            debs=[f"{locked}:{package_set}" for package_set in sets],
             dependencies=dependencies,
             params={**own, **(params or {})},
             outputs=outputs,
@@ -220,6 +253,7 @@ def architecture_steps(
         )
 
     def extension(target, name, sets, inputs, program="sysext", archive=False, **fields):
+        """Define the system extension `name`. With `archive`, also write its files as a tar."""
         inputs = [f":{architecture}-base", *release, "os/image:layout.toml", *rules, *inputs]
         outputs = [f"{name}.raw", f"{name}.json", *([f"{name}.tar"] if archive else [])]
         params = {"name": name, "archive": archive}
