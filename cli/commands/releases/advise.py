@@ -1,7 +1,8 @@
 """`./strake publish-advisories`: publish the VEX documents and advisories of channels.
 
-A *decision* is the vendor's verdict on a vulnerability, in the brand's audit.toml. The *feeds* are
-the audit's inputs, such as Debian's security tracker.
+A *decision* is the vendor's verdict on a vulnerability, in the brand's audit.toml. A published
+decision that a later run leaves out is *retracted*. The audit's *feeds* are its inputs, such as
+Debian's security tracker. A *gap* is a limit of one release's audit, and is printed as a warning.
 """
 
 from __future__ import annotations
@@ -146,10 +147,11 @@ def publish_advisories(
         with history_session(str(repo.store.directory), brand, root) as session:
             for number, version in enumerate(sorted(channel_of), 1):
                 detail(f"audit {version}, {number}/{len(channel_of)}")
-                for each in contents.of_published(session, channel_of[version], version):
-                    report = assess.assess(each, feeds, config.decisions, now().date())
-                    if number == 1 and not force:
-                        _require_complete_feeds(session, each, report)
+                for flavor_contents in contents.of_published(session, channel_of[version], version):
+                    report = assess.assess(flavor_contents, feeds, config.decisions, now().date())
+                    is_oldest_release = number == 1
+                    if is_oldest_release and not force:
+                        _require_complete_feeds(session, flavor_contents, report)
                     # Keep only what shows which decisions still match a finding.
                     by_decision = (f for f in report.findings if f.basis is Basis.DECISION)
                     reports_of_decisions.append(replace(report, findings=tuple(by_decision)))
@@ -164,7 +166,7 @@ def publish_advisories(
     outcomes = publish.publish(
         repo, selected_brand, drafts, versions_by_channel, now(), force=force, decisions=decisions
     )
-    rows = [_row(selected_brand.id, each) for each in reversed(outcomes)]
+    rows = [_row(selected_brand.id, outcome) for outcome in reversed(outcomes)]
     if as_json:
         click.echo(json.dumps({"releases": rows}, indent=2))
         return
@@ -193,24 +195,35 @@ _HEADINGS = ("release", "flavor", "channels", "vulnerabilities", "statements", "
 def _decisions(
     repo: Repository, channels: tuple[str, ...], config: settings.Settings, brand: str, why: str
 ) -> RecordDecisions:
-    """Return the request to publish the checkout's decisions. Raises RefusedError."""
+    """Return the request to publish the checkout's decisions. Raises RefusedError.
+
+    An outdated checkout must not undo what a colleague has published. For example, a colleague adds
+    a decision and publishes it. This checkout has not pulled, and would drop that decision. So a
+    request that changes the published decisions gets two facts, by which the repository's rules
+    judge it:
+
+    - `seen`: which of the dropped decisions this checkout's history once had. Those were deleted on
+      purpose.
+    - `obstacle`: why the checkout may be out of date, such as "is behind origin/main".
+    """
     request = RecordDecisions(channels, {d.digest: d.label for d in config.decisions}, why=why)
     state = repo.state()
     published = repo.published(state, now()).decisions
     is_first = not (state and any(publish.as_of(state, name) for name in state.channel_names()))
-    # Only a change of the decisions is checked against git, because that asks `origin`.
+    # Asking git contacts `origin`, so it is skipped when there is nothing to undo: no advisories
+    # have been published yet, or the decisions are the same.
     if not is_first and published.followed_by(request.decisions) != published:
         checkout = open_checkout(brand_dir(brand).parents[2], brand)
         removed = published.current.keys() - request.decisions.keys()
         request = replace(
             request, seen=_once_committed(checkout, removed), obstacle=checkout.why_not_current()
         )
-    repo.preview(state, request, now())
+    repo.preview(state, request, now())  # Refuse now, before the long audit.
     return request
 
 
 def _once_committed(checkout: Checkout, digests: set[str]) -> frozenset[str]:
-    """Return those of some decisions that a commit in the checkout's history has had."""
+    """Return those of the decisions' `digests` that audit.toml had in any commit up to HEAD."""
     tree, path = checkout.own, checkout.brand_path / settings.FILE
     unseen = set(digests)
     for commit in tree.log("HEAD", path) if tree.resolve("HEAD") else ():
@@ -222,8 +235,14 @@ def _once_committed(checkout: Checkout, digests: set[str]) -> frozenset[str]:
 
 
 def _require_complete_feeds(session: Session, release: Contents, report: Report) -> None:
-    """The oldest release of a run may have no advisories of its own to compare the feeds with."""
-    with suppress(TrustError):  # This command is what replaces a damaged list.
+    """Raise RefusedError if `report` lacks so much that the feeds seem to be incomplete.
+
+    Publishing compares each audit with the advisories that were published before. The oldest
+    release of a run may have none, so its report is compared here with the advisories of the
+    nearest release that has some.
+    """
+    # Damaged advisories must not stop this command, because it is the one that replaces them.
+    with suppress(TrustError):
         baseline = AuditBaseline.read(session, parse_version(release.version))
         if problem := baseline.incompleteness(release, report, now()):
             hint = "check that the feeds are complete, or pass --force"
@@ -235,17 +254,20 @@ def _releases(
 ) -> dict[str, list[Version]]:
     """Return the `count` newest versions of each channel. Raises RepositoryError.
 
-    A channel that was named must have a release. If none was named, one channel must.
+    Each of the `channels` must have a release. If `channels` is empty, all channels are used, and
+    at least one of them must have a release. With `skip_empty`, only a channel that does not exist
+    is an error.
     """
     state, chosen = repo.state(), {}
-    every = state.channel_names() if state else repo.keys.keyring.channels
-    for name in channels or every:
+    known_channels = state.channel_names() if state else repo.keys.keyring.channels
+    for name in channels or known_channels:
         channel = state.channel(name) if state else None
         if channel and channel.offers:
             chosen[name] = [offer.version for offer in channel.offers[:count]]
-    empty = [name for name in channels or (() if chosen else every) if name not in chosen]
+    required = channels or (() if chosen else known_channels)
+    empty = [name for name in required if name not in chosen]
     if skip_empty:  # A misspelled name is still an error.
-        empty = [name for name in empty if name not in every]
+        empty = [name for name in empty if name not in known_channels]
     if empty:
         raise RepositoryError(
             f"there is no release in {' or '.join(empty)}",
@@ -310,6 +332,7 @@ def _daily_task(
         argv.append("--offline")
     if flags.refresh:
         argv.append("--refresh-feeds")
+    # The scheduler must pass on the variables that hold signing keys, as in the URI `env:NAME`.
     roles = {"snapshot", "timestamp", *(channels or repo.keys.keyring.channels)}
     uris = [entry.uri for entry in repo.keys.keyring.keys if roles.intersection(entry.roles)]
     secrets = [uri.removeprefix("env:") for uri in uris if uri.startswith("env:")]

@@ -1,8 +1,15 @@
 """`./strake audit`: list the known vulnerabilities of channels, releases or the work tree.
 
-A *decision* is the vendor's verdict on a vulnerability, in audit.toml. The *baseline* is what the
-repository has already published: advisories and decisions. The audit refuses feeds that know much
-less than it, and decisions that excuse more (`leniencies`).
+A *decision* is the vendor's verdict on a vulnerability, in audit.toml. The *feeds* are the lists of
+vulnerabilities, such as Debian's security tracker. A *variant* is one flavor for one architecture:
+`default`, `metal` or `arm64`. A *hold* keeps a package at its version.
+
+The *baseline* is what the repository has already published: advisories and decisions. Without
+`--force`, the audit refuses two kinds of input that could make it pass wrongly:
+
+- Feeds that lack most of the vulnerabilities in the published advisories.
+- An audit.toml that is more lenient than the published decisions. For example, it still has a
+  "not affected" that has been retracted since, or it lacks a published "affected".
 """
 
 from __future__ import annotations
@@ -86,7 +93,7 @@ def _complete(context: click.Context, parameter: click.Parameter, prefix: str) -
 )
 @click.option(
     "--fail-on",
-    type=click.Choice([each.value for each in FailOn]),
+    type=click.Choice([choice.value for choice in FailOn]),
     help="Fail for what Debian has fixed, for all that applies, or never.  [default: fixable]",
 )
 @click.option(
@@ -131,7 +138,8 @@ def audit(
     Exits with status 3 if a finding reaches the threshold, and with 1 if a feed is missing,
     unreadable, stale, or lacks most of the vulnerabilities that were published for a release.
     """
-    if gc.isenabled():  # It would walk the millions of objects of feeds and SBOMs again and again.
+    # Feeds and SBOMs are millions of objects, which the garbage collector would scan repeatedly.
+    if gc.isenabled():
         gc.disable()
         click.get_current_context().call_on_close(gc.enable)
     ids = _checked_ids(wanted)
@@ -149,17 +157,18 @@ def audit(
     for subject in subjects or [_work_tree(brand, variant_names)]:
         for problem in subject.baseline.leniencies(config.decisions):
             _refuse(problem, "pull, or publish your change with `publish-advisories`", force=force)
-        for each in subject.flavors:
-            report = assess.assess(each, feeds, config.decisions, time.date())
-            if problem := subject.baseline.incompleteness(each, report, time):
+        for packages in subject.flavors:
+            report = assess.assess(packages, feeds, config.decisions, time.date())
+            if problem := subject.baseline.incompleteness(packages, report, time):
                 _refuse(problem, "check that the feeds are complete", force=force)
             if ids:
                 report = replace(
                     report, findings=tuple(f for f in report.findings if ids.intersection(f.ids))
                 )
             audits.append(output.Audit(subject.title, subject.channels, report))
-    reports = [each.report for each in audits]
-    decisions = [each for each in config.decisions if each.id in (ids or (each.id,))]
+    reports = [audited.report for audited in audits]
+    decisions = [decision for decision in config.decisions if not ids or decision.id in ids]
+    # Note the decisions that have expired, or that change no finding.
     notes = list(assess.idle_decisions(decisions, reports, time.date()))
     mentioned = {name for report in reports for found in report.findings for name in found.ids}
     for name in sorted(ids - mentioned):
@@ -174,11 +183,15 @@ def audit(
 
 
 def _variant_names(flavor: str | None, arch: str | None) -> tuple[str, ...]:
-    """Return the variants that the options select, or none if they select all."""
+    """Return the names of the variants that `--flavor` and `--arch` select.
+
+    If neither option is given, the result is empty. Throughout this module, that means all
+    variants.
+    """
     names = tuple(
-        each.name
-        for each in variants.ALL
-        if flavor in (None, each.flavor) and arch in (None, each.architecture.name)
+        variant.name
+        for variant in variants.ALL
+        if flavor in (None, variant.flavor) and arch in (None, variant.architecture.name)
     )
     if not names:
         raise click.UsageError(f"{arch} has no {flavor} flavor: leave out --flavor")
@@ -192,7 +205,8 @@ def _lacking(title: str, variant_names: Sequence[str]) -> AuditError:
 
 
 def _checked_ids(wanted: Sequence[str]) -> frozenset[str]:
-    ids = frozenset(name.strip().upper() for each in wanted for name in each.split(","))
+    """Return the IDs of all `--cve` options, each of which may be a list with commas."""
+    ids = frozenset(name.strip().upper() for listed in wanted for name in listed.split(","))
     for name in ids:
         if not (re.fullmatch(fields.ID, name) and "-" in name):
             raise click.BadParameter(
@@ -202,7 +216,11 @@ def _checked_ids(wanted: Sequence[str]) -> frozenset[str]:
 
 
 def _as_in_feeds(name: str) -> str:
-    """Machines show a GitHub ID in uppercase, and without its last hyphen."""
+    """Return an uppercase ID as the feeds spell it. Only GitHub's IDs differ.
+
+    A user may copy GHSA-2C3F-4G5H6J7M from a machine, which shows it in uppercase and without the
+    last hyphen. The feeds have GHSA-2c3f-4g5h-6j7m.
+    """
     if parts := re.fullmatch(r"GHSA-(\w{4})-(\w{4})-?(\w{4})", name):
         return f"GHSA-{'-'.join(parts.groups()).lower()}"
     return name
@@ -216,7 +234,11 @@ def _subjects(
     keys: Path | None,
     brand: str,
 ) -> list[_Subject]:
-    """Read the releases that the arguments name. One that several of them name appears once."""
+    """Read the releases that the arguments name: channels, versions or directories.
+
+    A release appears once, even if several arguments name it, as `beta stable` may. The repository
+    is opened only when it is first needed.
+    """
     found: dict[object, _Subject] = {}
     with ExitStack() as stack:
 
@@ -226,6 +248,11 @@ def _subjects(
             return stack.enter_context(history_session(repository, brand, trusted))
 
         def is_channel(name: str) -> bool:
+            """Return whether an argument is a channel. alpha, beta and stable need no repository.
+
+            A brand's own channel, such as lts2027, is looked up in the repository, unless a
+            directory has that name.
+            """
             if LINE_NAME.matches(name) and not resolve_from_caller(Path(name)).is_dir():
                 with suppress(RepositoryError):
                     return name in session().channel_names()
@@ -258,7 +285,11 @@ def _subjects(
 
 
 def _baseline(session: Callable[[], Session], version: Version) -> AuditBaseline:
-    """Return what is published. As a check of the gate, the audit gets that from its runner."""
+    """Return the published advisories and decisions, or an empty baseline if there are none.
+
+    When `./strake qualify` runs the audit as a check, the audit has no access to the repository.
+    The runner has then saved the baseline in the directory that STRAKE_SUBJECT names.
+    """
     if subject := os.environ.get("STRAKE_SUBJECT"):
         return AuditBaseline.load(Path(subject))
     try:
@@ -271,7 +302,7 @@ def _baseline(session: Callable[[], Session], version: Version) -> AuditBaseline
 
 
 def _refuse(problem: str, remedy: str, *, force: bool) -> None:
-    """Refuse what `publish-advisories` would refuse: it would make the audit pass wrongly."""
+    """Raise AuditError for an input that could make the audit pass wrongly. `force` only warns."""
     if not force:
         raise AuditError(problem, f"{remedy}, or pass --force")
     click.echo(f"warning: {problem}", err=True)
@@ -293,7 +324,10 @@ def _directory(name: str) -> Path:
 
 
 def _locate(session: Session, name: str) -> tuple[str, Version]:
-    """Return the channel to read a release from, or "" if it is withdrawn, and its version."""
+    """Return the channel and the version of a release. `name` is a channel or a version.
+
+    The channel is "" for a version that was withdrawn, and that no channel offers any more.
+    """
     if not _VERSION.fullmatch(name):
         if (offer := session.channel(name).current) is None:
             raise AuditError(f"{name} has no release", "list them", command="./strake channels")
@@ -303,9 +337,9 @@ def _locate(session: Session, name: str) -> tuple[str, Version]:
         if session.channel(channel).offer(version):
             return channel, version
     withdrawn = (
-        each for name in session.channel_names() for each in session.channel(name).withdrawn
+        entry for name in session.channel_names() for entry in session.channel(name).withdrawn
     )
-    if any(each.version == version for each in withdrawn):
+    if any(entry.version == version for entry in withdrawn):
         return "", version
     raise AuditError(f"no channel contains {version}", "list the releases", command="./strake log")
 
@@ -314,25 +348,30 @@ def _work_tree(name: str, variant_names: Sequence[str]) -> _Subject:
     """Build the SBOMs of the work tree, and read them like those of a release."""
     root, brand = repo_root(), load_brand(brand_dir(name))
     version = versions.load(root).version
-    chosen = [each for each in brand.variants if each.name in (variant_names or (each.name,))]
+    chosen = [
+        variant for variant in brand.variants if not variant_names or variant.name in variant_names
+    ]
     if not chosen:
         raise _lacking(brand.name, variant_names)
     specs = artifact_set(root, brand, version).specs
-    needed = [each for each in specs if any(contents.is_needed(each.kind, f) for f in chosen)]
-    run_build(*dict.fromkeys(each.address for each in needed))
-    paths = {each.name: each.path(root) for each in needed}
+    needed = [
+        spec for spec in specs if any(contents.is_needed(spec.kind, variant) for variant in chosen)
+    ]
+    run_build(*dict.fromkeys(spec.address for spec in needed))
+    paths = {spec.name: spec.path(root) for spec in needed}
 
     def artifacts() -> Iterator[Artifact]:
-        for each in needed:
-            yield replace(describe_file(paths[each.name], each.kind), name=each.name)
-        # A manifest knows its variants by their slots, which need not be built for an audit.
-        slots = {each.kind(Kind.SLOT) for each in chosen}
+        for spec in needed:
+            yield replace(describe_file(paths[spec.name], spec.kind), name=spec.name)
+        # A manifest has a variant if it lists its slot (the root file system image). An audit does
+        # not read slots, so they are listed with a dummy digest, and not built.
+        slots = {variant.kind(Kind.SLOT) for variant in chosen}
         yield from (
-            Artifact(each.name, "0" * 64, 0, each.kind) for each in specs if each.kind in slots
+            Artifact(spec.name, "0" * 64, 0, spec.kind) for spec in specs if spec.kind in slots
         )
 
     manifest = Manifest(version, tuple(artifacts()))
-    found = contents.of_release(manifest, lambda each: paths[each.name].read_bytes(), variant_names)
+    found = contents.of_release(manifest, lambda file: paths[file.name].read_bytes(), variant_names)
     return _Subject("The work tree", (), found)
 
 

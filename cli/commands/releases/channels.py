@@ -1,8 +1,9 @@
 """`./strake channels`, `promote`, `rollout`, `withdraw` and `refresh`: manage channels.
 
-A *line* is a brand's own long-term channel. The `Guard` compares releases, to find the fixes and
-packages that one of them lacks. The *served copies* are the mirrors that machines read, and
-`repo.deliver` updates them.
+A *line* is a brand's own long-term channel, such as lts2027. An *offer* is a release in a channel,
+with its percentage of machines. A *barrier* is a version that older machines must install before
+they get a later release. The `Guard` compares releases, to find the fixes and packages that one of
+them lacks. The *served copies* are the mirrors that machines read, and `repo.deliver` updates them.
 """
 
 from __future__ import annotations
@@ -77,8 +78,9 @@ from tools.workspace import repo_root
 def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bool) -> None:
     """Show each channel's current release, its rollout, what it passed, and the expiry dates.
 
-    Also lists the fixes of an older line, such as a hotfix in stable, that a newer one still lacks,
-    the rules that the repository breaks, and the served copies that are behind.
+    Also lists the fixes that a newer release still lacks, such as a hotfix that is in stable but
+    not in beta. It also names the rules that the repository breaks, and the served copies that are
+    behind.
 
     Reads the repository directory without verifying it. To check the repository as a machine would,
     use ./strake verify.
@@ -92,7 +94,8 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     violations = violations_in_directory(repo, state, now())
     copies = served.load(repo.store)
     behind = copies.behind(state) if copies else []
-    # What each release had passed. The table shows only each channel's newest one.
+    # The qualification results of each release. JSON has all releases of a channel, and the table
+    # only the newest.
     passed = {
         (name, offer.version): in_directory(repo.store, state, name, offer)
         for name, channel in entries
@@ -109,7 +112,7 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
             "channels": {
                 name: _as_json(channel, passed, selected_brand) for name, channel in entries
             },
-            "lacking": [_lack_as_json(each) for each in lacking],
+            "lacking": [_lack_as_json(lack) for lack in lacking],
             "violations": [asdict(violation) for violation in violations],
             "behind": behind,
             "expires": {role: format_time(time) for role, time in expiry.items()},
@@ -142,6 +145,7 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
 
 
 def _print_lacking(lacking: Sequence[Lack]) -> None:
+    """Print the fixes that each release is known to lack, and why some could not be compared."""
     for lack in lacking:
         if lack.known:
             click.echo(
@@ -158,11 +162,13 @@ def _print_releases(
     passed: Mapping[tuple[str, Version], Record | None],
 ) -> None:
     """Print what the table has no column for."""
-    currents = [(name, each.current) for name, each in entries if each and each.current]
+    currents = [(name, channel.current) for name, channel in entries if channel and channel.current]
     if any(offer.architectures for _, offer in currents):
         for name, offer in currents:
             click.echo(f"{offer.version} in {name} is for {' and '.join(offer.architecture_names)}")
     for (name, version), record in passed.items():
+        # A record has a policy if the channel required checks. Otherwise it only lists results.
+        # EXEMPT channels (alpha) never require any.
         if record and record.policy:
             click.echo(f"{version} entered {name} with: {record.summary()}")
         elif record:
@@ -221,8 +227,8 @@ def promote(
     have no signed result, are run here.
 
     A release is refused if it lacks a fix that DESTINATION has, or has an older version of a
-    package. A waiver accepts such a loss, once for all channels. That comparison, and the notes of
-    DESTINATION, read the git history of both releases.
+    package. A waiver accepts that, and need not be repeated for later channels. The git history of
+    both releases is needed for this comparison, and to write the notes of DESTINATION.
 
     Every file is checked against the digests signed for SOURCE, then signed with the key of
     DESTINATION. The release keeps its percentage and its barrier, and gets the barriers of
@@ -265,6 +271,8 @@ def promote(
             delta_generator=DeltaGenerator(generate_delta, log),
         )
         promoted = promotions.promote(repo, promotion, effects)
+    # A machine that is installed from the release's images may follow another channel than the one
+    # that the release was promoted to. Images from stable do not follow lts2027, for example.
     if (followed := promoted.manifest.channel_followed(destination)) != destination:
         suggest(
             f"warning: its images follow {followed} unless update.conf says GROUP={destination}; "
@@ -314,8 +322,9 @@ def rollout(
     A PERCENT of 0 pauses the rollout: machines that already run VERSION keep it, and no others are
     offered it. Unlike a withdrawn release, a paused rollout can be resumed.
 
-    A release gets no more machines if, since it entered CHANNEL, a check has failed, a pass has
-    expired, another channel has withdrawn it, or CHANNEL has got a hotfix that it lacks.
+    Raising the percentage is refused if one of these things has happened since VERSION entered
+    CHANNEL: a check has failed, a passed check has expired, another channel has withdrawn VERSION,
+    or CHANNEL has got a hotfix that VERSION lacks.
 
     \b
     ./strake rollout 400.0.0 stable 50
@@ -376,13 +385,17 @@ def withdraw(
     a promotion that came too early, pause it with ./strake rollout.
 
     The withdrawal of a release that machines still need, such as an update barrier, is refused.
-    If machines would fall back to a release that has failed or lacks a fix, that one is paused.
+    Machines are offered an earlier release in place of VERSION. If that earlier release has failed
+    a check or lacks a fix, it is paused.
     """
     repo = open_repository(repository, keys, brand)
     names = tuple(dict.fromkeys(listed + names))
     wanted = parse_version(version)
     change = repositories.withdraw(repo, wanted, why, now(), names, allow_stranding=allow_stranding)
-    if any(channel.listing.offer(wanted) for channel in change.state.channels.values()):
+    is_offered_elsewhere = any(
+        channel.listing.offer(wanted) for channel in change.state.channels.values()
+    )
+    if is_offered_elsewhere:
         suggest(
             f"warning: {wanted} can never be promoted again, to {change.channels[0]} or to any "
             "other channel; to hold a release back for a while, pause it instead",
@@ -480,8 +493,12 @@ def refresh(
         say(f"{files} will be removed after {keep_days} days")
     repo.deliver(click.get_current_context().params)
     role, expires = _earliest_expiry(repo, state, brand)
+    # A release's role, such as stable-400.0.0, is reported under its channel.
     signers = dict.fromkeys(name.partition("-")[0] for name in signed)
     say(f"signed {', '.join(signers)}; {role} expires {time_left(expires, now())}")
+    # The refresh has skipped every channel whose key is missing here. That is an error for the
+    # channel of --channel. Without the option, it is an error for any channel that has expired and
+    # is still supported. This comes last, so that machines get the new timestamp in any case.
     for name in [channel] if channel else _expired_in_support(brand, state):
         try:
             repo.keys.require_threshold(name)
@@ -501,7 +518,10 @@ def refresh(
 
 
 def _upkeep_warnings(repo: Repository, state: State) -> Iterator[str]:
-    """Yield what is due in the repository, but beyond the keys or the job of a refresh."""
+    """Yield a warning for each task that is due, and that this refresh could not do.
+
+    Such a task needs a key that is not here, such as an offline key, or needs another command.
+    """
     options = click.get_current_context().params
     if repo.keys.is_behind:
         yield f"the repository has newer root or targets metadata than {repo.keys.path}: git pull"
@@ -544,12 +564,14 @@ def _earliest_expiry(repo: Repository, state: State, brand: str) -> tuple[str, d
 
 
 def _expired_in_support(brand: str, state: State) -> Iterator[str]:
+    """Yield the channels whose metadata has expired although they are still supported."""
     for channel in filter(None, map(state.channel, state.channel_names())):
         if channel.expires <= now() and _is_supported(brand, channel.name):
             yield channel.name
 
 
 def _is_supported(brand: str, channel: str) -> bool:
+    """Return False only for a brand's own channel whose end of support has been reached."""
     own = load_brand(brand_dir(brand))
     end = own.support_end(channel) if channel in own.lines else None
     return end is None or now().date() < end
@@ -566,7 +588,11 @@ def _warn_without_images(state: State, names: Iterable[str]) -> None:
 
 
 def _update_feeds(repo: Repository, brand: str, channels: Iterable[str]) -> None:
-    """Put a change into the channels' feeds. A failure must not look as if it had undone that."""
+    """Update the channels' Atom feeds of advisories after a promotion or a withdrawal.
+
+    That change is already published. An error here would suggest that it is not, so a failure is
+    only a warning.
+    """
     try:
         advisories.update_feeds(repo, load_brand(brand_dir(brand)), channels, now())
     except StrakeError as error:
@@ -589,6 +615,7 @@ def _daily_task(
         argv += ["--keep-days", str(keep_days)]
     if channel:
         argv += ["--channel", channel]
+    # The scheduler must pass on the variables that hold signing keys, as in the URI `env:NAME`.
     roles = {"timestamp", channel}
     uris = [entry.uri for entry in repo.keys.keyring.keys if roles.intersection(entry.roles)]
     secrets = [uri.removeprefix("env:") for uri in uris if uri.startswith("env:")]
@@ -640,6 +667,7 @@ def _as_json(
                 "version": str(offer.version),
                 "since": format_time(offer.since),
                 "manifest": offer.manifest.sha256,
+                # "floor" is the former name of "barrier".
                 "floor": str(offer.barrier) if offer.barrier else None,
                 "barrier": str(offer.barrier) if offer.barrier else None,
                 "rollout": offer.rollout,
@@ -649,5 +677,5 @@ def _as_json(
             }
             for offer in channel.offers
         ],
-        "withdrawn": [each.as_fields() for each in channel.withdrawn],
+        "withdrawn": [withdrawal.as_fields() for withdrawal in channel.withdrawn],
     }

@@ -35,6 +35,7 @@ from tools.brand import load_brand
 from tools.workspace import repo_root
 
 _PLATFORMS = {"github": (github.pattern, github.render), "gitlab": (gitlab.pattern, gitlab.render)}
+"""Each platform's two functions: the glob of a brand's generated files, and their renderer."""
 _HELP = """Write {what} for the release routine, and for emergencies.
 
 Each job gets only the keys that it needs. It logs in to Vault, AWS, Azure or Google Cloud with the
@@ -105,6 +106,7 @@ def _add_platform(platform: str, what: str) -> None:
         (pattern, render), keys = _PLATFORMS[platform], _brand_keys(brand)
         saved = generated.saved_settings(_checkout(), pattern(brand), brand)
         given_by = click.get_current_context().get_parameter_source("repository")
+        # STRAKE_REPOSITORY is often set for local work. It must not redirect existing pipelines.
         if saved and given_by is ParameterSource.ENVIRONMENT and repository != saved.repository:
             text = f"note: the jobs keep {saved.repository}; only --repository changes that"
             click.echo(text, err=True)
@@ -150,7 +152,8 @@ def access(platform: str, project: str, issuer: str | None, brand: str) -> None:
     ./strake ci access github --project acme/os > roles.sh
     """
     keys = _brand_keys(brand)
-    settings = generated.saved_settings(_checkout(), _PLATFORMS[platform][0](brand), brand)
+    pattern, _ = _PLATFORMS[platform]
+    settings = generated.saved_settings(_checkout(), pattern(brand), brand)
     if settings is None:
         raise PipelineError(
             f"{brand} has no generated pipelines for {platform}", "generate them first"
@@ -159,6 +162,8 @@ def access(platform: str, project: str, issuer: str | None, brand: str) -> None:
     jobs = jobs_of(make_plan(settings, keys))
     click.echo(roles.script(jobs, settings, trusted), nl=False)
     uses_aws = any("aws" in job.logins for job in jobs)
+    # The identity tokens of newer GitHub repositories name them with IDs, as in acme@12/os@34. A
+    # role that expects only acme/os does not match those.
     if platform == "github" and uses_aws and not trusted.repository_id:
         click.echo(
             "warning: these AWS roles refuse a repository that was created, renamed or transferred "
@@ -168,19 +173,21 @@ def access(platform: str, project: str, issuer: str | None, brand: str) -> None:
 
 
 def _checkout() -> Path:
+    """Return the top of the user's git repository: a product, or else this clone."""
     return assembled_product() or repo_root()
 
 
 def _brand_keys(brand: str) -> BrandKeys:
+    """Return the brand's keyring, with the paths at which jobs find it in their checkout."""
     directory = brand_dir(brand)
     if os.environ.get("STRAKE_KEYS"):
         raise PipelineError(
             f"jobs use the keyring in the brand's {TRUST} directory, but STRAKE_KEYS is set",
             "commit the key directory there, and unset the variable",
         )
-    own = Path() if assembled_product() else BRANDS / brand
-    keyring, uri = load_keyring(directory / TRUST), load_brand(directory).keys.key_uri
-    return BrandKeys(brand, keyring, str(own / TRUST), str(own), uri)
+    brand_path = Path() if assembled_product() else BRANDS / brand
+    keyring, secure_boot_uri = load_keyring(directory / TRUST), load_brand(directory).keys.key_uri
+    return BrandKeys(brand, keyring, str(brand_path / TRUST), str(brand_path), secure_boot_uri)
 
 
 def _settings(
@@ -191,15 +198,17 @@ def _settings(
     test_runner: str | None,
     s3_secrets: bool | None,
 ) -> Settings:
-    """Return the given settings. Those that are not given stay as they were."""
+    """Return the settings. An option that is None keeps its `saved` value, or gets its default."""
     if repository is None and saved is None:
         raise click.UsageError(
             "pass --repository: a bucket such as s3://acme-os/releases, or a runner's directory"
         )
     if repository is not None and is_bucket(repository):
         repository = "{}://{}/{}".format(*parse_url(repository)).rstrip("/")
+    # The "/" is never used: without saved settings, a repository was required above.
     before = saved or Settings(brand, "/", f"{brand}-release", f"{brand}-test")
     place = before.repository if repository is None else repository
+    # A saved --s3-secrets is dropped when the repository moves away from S3.
     if s3_secrets is None:
         s3_secrets = before.s3_secrets and place.startswith("s3://")
     return Settings(
@@ -237,8 +246,11 @@ def _print_setup(platform: str, pipelines: Sequence[Pipeline], settings: Setting
     else:
         click.echo("protect the default branch and hotfix/*")
         click.echo(f"{gitlab.PUSH_TOKEN} is a project access token that may push to them")
-        for each in (each for each in pipelines if each.cron):
-            click.echo(f"add a schedule '{each.cron}' with the input pipeline = {each.name}")
+        for pipeline in pipelines:
+            if pipeline.cron:
+                click.echo(
+                    f"add a schedule '{pipeline.cron}' with the input pipeline = {pipeline.name}"
+                )
     if any(login in ("vault", "aws") for job in jobs for login in job.logins):
         command = "./strake ci access github --project PATH"
         if platform == "gitlab":
@@ -247,6 +259,7 @@ def _print_setup(platform: str, pipelines: Sequence[Pipeline], settings: Setting
 
 
 def _warn(jobs: Sequence[Job], settings: Settings) -> None:
+    """Warn of test keys, of keys in CI secrets, and of runners that both test and sign."""
     keys = (key for job in jobs if job.identity for key in job.identity.keys)
     if not has_own_keys(brand_dir(settings.brand) / TRUST):
         warning = "warning: with test keys, only alpha can be released; generate your own"
@@ -276,6 +289,7 @@ def _warn_of_runners(keyring: Keyring, settings: Settings) -> None:
 
 
 def _warn_of_identities(keyring: Keyring, platform: str, brand: str) -> None:
+    """Warn if keyless signing is on, but the keyring does not list the jobs' identities."""
     if keyring.keyless and (missing := missing_identities(keyring.keyless, platform, brand)):
         suggest(
             f"warning: cuts as {' and '.join(missing)} will be refused; add that to `identities` "

@@ -1,8 +1,14 @@
 """`./strake cut`: build, sign and publish a release of the current commit.
 
 `release.workflows.cut` does the work. This module gives it the real builds, boots and signers, and
-then tags the commit and prints the result. An *older tree* is a hotfix branch of a release that
-only its own commands can build.
+then tags the commit and prints the result.
+
+A hotfix branch starts at the commit of a published release, which may be so old that the current
+code cannot build it. Such a branch is an *older tree*, and `cut_older_tree` builds it with the
+branch's own commands.
+
+`checkout.own` is the git repository that the user works in, and `checkout.built` is the tree that
+is built. They differ in a product, which is a brand in a repository of its own.
 """
 
 from __future__ import annotations
@@ -163,8 +169,9 @@ def cut(
     also qualifies its staged files, as ./strake qualify would. A cut is refused if the channel
     would lose a fix or get an older package, unless a hold or a waiver gives the reason.
 
-    What release-notes.md in the brand's directory has gained heads the release notes. On a branch
-    that is neither the main one nor a hotfix branch, the command asks first, or warns in a script.
+    The release notes start with the text that has been added to release-notes.md in the brand's
+    directory since the previous release. On a branch that is neither the main one nor a hotfix
+    branch, the command asks before it cuts. In a script, it only warns.
 
     \b
     ./strake cut alpha
@@ -179,6 +186,7 @@ def cut(
         why,
         regressions=allow_regressions,
         dropped=dropped + dropped_flavors,
+        # An explicit --version may move a long-term channel, as from 400.x to 500.x.
         move_line=bool(requested),
     )
     say, detail = log_without_repeats(), detail_log(verbose)
@@ -199,9 +207,11 @@ def cut(
         guard=Guard(repo.store, checkout, say),
         overrides=overrides,
     )
-    # The commands that know no long-term channels (lines) are the ones that are too old.
+    # An older tree is recognised by its commands: they predate long-term channels (lines).
     is_older_tree = not Tools.at(checkout.built, "HEAD").has_lines
     if is_older_tree:
+        # Its commands cannot run the channel's checks. If the hotfix was started with
+        # --without-gate, that becomes a published waiver.
         request = with_gate_waived(request, checkout.own.root)
     _confirm_branch(checkout, channel, may_ask=not dry_run)
     if dry_run:
@@ -212,9 +222,10 @@ def cut(
         return
     if push:
         require_pushable(checkout.own)
+    # --push sends every tag that is added from here on, including that of an interrupted cut.
     earlier_tags = checkout.release_tags().keys()
     _tag_interrupted_cut(checkout, selected, repo)
-    checks = runs.Request(root, selected, repo.keys, channel, (), now)
+    checks = runs.Request(root, selected, repo.keys, channel, jobs=(), clock=now)
     with DelayedProgressBar("publishing") as bar:
         effects = cuts.SideEffects(
             build=_build,
@@ -231,6 +242,8 @@ def cut(
             qualify=staged_qualifier(repo, checks, request.overrides.waiver, verbose=verbose),
         )
         if push:
+            # origin may have got a new hold, which keeps a package at its version, during the
+            # build. `check` refuses a release that breaks such a hold.
             check = hold_check(request).require_allowed_by
             effects = replace(
                 effects, push=lambda commit: push_commit(checkout.own, checkout.find(commit), check)
@@ -245,6 +258,7 @@ def cut(
         detail(f"tagged the commit as {tag}")
     if push:
         _push_tags(checkout, sorted(checkout.release_tags().keys() - earlier_tags), result.version)
+    # Count the rebuilders that have reproduced each artifact, apart from the publisher itself.
     found = Store(repo.store.directory).tally(result.manifest, rebuilders(trusted, repo.keys))
     tally = independent_tally(found, repo.keys)
     if verbose and not as_json:
@@ -271,7 +285,11 @@ def _generate_delta(
 
 
 def _confirm_branch(checkout: Checkout, channel: str, *, may_ask: bool) -> None:
-    """Name a side branch. At a terminal, raise RefusedError unless the user means it."""
+    """Warn if HEAD is on neither the main branch nor a hotfix branch.
+
+    With `may_ask`, a user at a terminal must also confirm the cut. Raises RefusedError if the user
+    declines.
+    """
     if not (place := checkout.side_branch()):
         return
     log(f"warning: this cuts {place}")
@@ -322,13 +340,13 @@ def _as_json(result: cuts.Result, tally: Tally) -> dict[str, object]:
         "manifest": result.manifest.digest,
         "artifacts": [
             {
-                "name": each.name,
-                "kind": each.kind,
-                "size": each.size,
-                "sha256": each.sha256,
-                "reproduced": tally.count(each.name),
+                "name": artifact.name,
+                "kind": artifact.kind,
+                "size": artifact.size,
+                "sha256": artifact.sha256,
+                "reproduced": tally.count(artifact.name),
             }
-            for each in result.manifest.artifacts
+            for artifact in result.manifest.artifacts
         ],
         "checks": {
             v.check.name: "skipped" if v.skipped else "passed" for v in result.check_results
@@ -338,7 +356,12 @@ def _as_json(result: cuts.Result, tally: Tally) -> dict[str, object]:
 
 
 def _require_first_release(checkout: Checkout, brand: Brand, repository: Repository) -> None:
-    """Machines refuse a repository that starts again. With test keys, there are none to lose."""
+    """Refuse to create a new repository for a brand that has been released before.
+
+    The usual cause is a wrong or forgotten --repository. The brand's machines would refuse the new
+    repository, because its metadata starts again at the first version. A brand with test keys is
+    exempt, since it has no machines in production.
+    """
     if has_own_keys(repository.keys.path) and (release := checkout.earlier_release(brand)):
         raise RefusedError(
             f"there is no repository in {repository.store.directory}, but this brand has been "
@@ -352,7 +375,11 @@ def _require_first_release(checkout: Checkout, brand: Brand, repository: Reposit
 def _tag(
     checkout: Checkout, brand: Brand, result: cuts.Result, repository: Repository
 ) -> str | None:
-    """Tag the release and return the tag. A failure is only a warning, since it is published."""
+    """Tag the release, and return the tag, or None if that failed.
+
+    The release is already published, so a failure is only a warning. The tag's message ends with
+    the repository's identity and version, by which later commands notice an outdated repository.
+    """
     try:
         message = brand.pretty_name(result.version)
         if state := repository.state():
@@ -365,7 +392,12 @@ def _tag(
 
 
 def _tag_interrupted_cut(checkout: Checkout, brand: Brand, repository: Repository) -> None:
-    """Tag the tree's version, if the cut that published it made no tag."""
+    """Add the tag that the previous cut failed to make.
+
+    A cut may be interrupted after it has published 400.0.0, and before it tags the commit. The
+    version file then still says 400.0.0, a channel has that version, and the tag v400.0.0 is
+    missing.
+    """
     with suppress(StrakeError):  # The cut itself reports what is wrong with its inputs.
         version = versions.load(checkout.built.root).version
         name = checkout.tag_name(version)
@@ -392,7 +424,11 @@ def _push_tags(checkout: Checkout, tags: Sequence[str], version: Version) -> Non
 
 
 def _restore(checkout: Checkout, brand: Brand, repository: Repository) -> None:
-    """A hotfix may be cut on a host with an empty cache, after Debian has deleted its packages."""
+    """Copy the locked Debian packages from the repository's archive into the local store.
+
+    A hotfix may be cut on a host with an empty cache, after Debian has deleted the release's
+    packages.
+    """
     if not repository.store.exists():
         return
     locked = archive.locked_at(checkout.built, "HEAD", checkout.brand, debian_architectures(brand))
@@ -403,13 +439,14 @@ def _restore(checkout: Checkout, brand: Brand, repository: Repository) -> None:
 def _archive(
     root: Path, brand: Brand, repository: Repository, detail: Callable[[str], None]
 ) -> None:
+    """Save the release's Debian packages in the repository's archive, for hotfixes and rebuilds."""
     detail(f"archive the Debian packages in {repository.store.directory / archive.DIRECTORY}")
     # The build has downloaded them already, so a script's log needs no progress.
     bar = download_bar("archive") if _is_terminal() else nullcontext((None, lambda _: None))
     with bar as (_, progress):
         missing = archive.save(root, brand, repository.store, store_dir(), progress)
     if missing:
-        names = ", ".join(f"{each.name} {each.version}" for each in missing)
+        names = ", ".join(f"{package.name} {package.version}" for package in missing)
         log(
             "warning: this release cannot be rebuilt from the archive, because neither the cache "
             f"nor a mirror supplied {names}"

@@ -78,6 +78,7 @@ def diff(
     ./strake diff 400.0.0 401.0.0 --html changes.html
     """
     repo, variant = None, variants.of(architectures.named(arch))
+    # The repository is needed for a version, and for the default of BEFORE.
     if not before or not all(map(_is_directory, (before, after or before))):
         repo = open_repository(repository, keys, brand)
     old = _contents(before, repo, variant)
@@ -85,6 +86,7 @@ def diff(
         new = _contents(after, repo, variant)
     else:
         new = _unreleased(brand, variant)
+        # Only some artifacts were built. The others must not look as if they had been removed.
         old = replace(old, sizes={kind: old.sizes[kind] for kind in old.sizes if kind in new.sizes})
     changes = differences.compare(old, new, differences.download_size(old, new))
     try:
@@ -104,6 +106,7 @@ def diff(
 def _contents(
     text: str | None, repository: Repository | None, variant: Variant
 ) -> differences.ReleaseContents:
+    """Read the release that `text` names: a directory, a version, or if None, the newest one."""
     if text and _is_directory(text):
         return differences.from_directory(resolve_from_caller(Path(text)), variant)
     assert repository is not None
@@ -119,11 +122,12 @@ def _unreleased(name: str, variant: Variant) -> differences.ReleaseContents:
     version = load(root).version
     built = artifact_set(root, brand, version)
     artifacts = [built.by_kind(kind) for kind in differences.kinds(variant)]
+    # The brand's own kernel modules are described by further SBOMs, and exist only on x86-64.
     has_drivers = variant.is_x86 and bool(brand.kernel_modules)
-    sboms = [each for each in built.specs if has_drivers and each.kind in differences.DRIVER_KINDS]
-    run_build(*dict.fromkeys(each.address for each in (*artifacts, *sboms)))
-    files = {each.kind: each.path(root) for each in artifacts}
-    title, paths = f"{brand.name}, not yet released", [each.path(root) for each in sboms]
+    sboms = [spec for spec in built.specs if has_drivers and spec.kind in differences.DRIVER_KINDS]
+    run_build(*dict.fromkeys(spec.address for spec in (*artifacts, *sboms)))
+    files = {spec.kind: spec.path(root) for spec in artifacts}
+    title, paths = f"{brand.name}, not yet released", [spec.path(root) for spec in sboms]
     return differences.from_build(title, version, files, variant, paths)
 
 

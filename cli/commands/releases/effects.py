@@ -71,7 +71,11 @@ def effect_as_json(change: ApprovedChange, *, dry_run: bool) -> dict[str, object
 
 
 def print_effect(change: ApprovedChange, *, dry_run: bool) -> None:
-    """Print the routes of machines after a change. They are a dry run's only output."""
+    """Print the routes of machines after a change.
+
+    In a dry run, the routes are the result, and go to standard output. Otherwise they go to
+    standard error.
+    """
     for name in change.channels:
         text = "\n  ".join([f"machines on {name}:", *_describe_routes(change, name)])
         click.echo(text, err=not dry_run)
@@ -90,10 +94,12 @@ def report_change(
 ) -> None:
     """Bring a change to the machines, and print its effect. `fields` go into the JSON.
 
+    The change is already in the repository. This updates the copies of it that machines read.
     With `err`, the summary goes to standard error, as the effect does.
 
     Raises:
-        StrakeError: machines do not get the change. Only the JSON is then printed.
+        StrakeError: the change has not reached the machines, for example because the host of a copy
+            is down. With `as_json`, the JSON is printed first. The summary and the routes are not.
     """
     failure = None
     try:
@@ -140,7 +146,12 @@ def time_left(time: datetime.datetime, now: datetime.datetime) -> str:
 
 
 def _describe_routes(change: ApprovedChange, name: str) -> list[str]:
-    """Leave out that the newest release gets "no update", which would read like a pause."""
+    """Return a line for each route of the channel `name`.
+
+    Machines that already run the channel's newest release have the route "no update". That would
+    read as if the rollout were paused, so it is left out. If no other route remains, the only line
+    is `401.0.0: up to date`.
+    """
     current = change.state.channels[name].listing.current
     if current is None:
         return [str(route) for route in _routes(change, name)] or ["no release is offered"]

@@ -65,8 +65,10 @@ def parse_overrides(
     Args:
         waive: the values of `--waive`, each of which may be a list with commas.
         why: the value of `--why`.
-        regressions: `--allow-regressions`, which accepts all losses except the following two.
-        dropped: the architectures and flavors that the release may lack.
+        regressions: `--allow-regressions`, which accepts every loss except those that `dropped` and
+            `move_line` are for.
+        dropped: the architectures and flavors that the channel has, and that the release may lack
+            (`--drop-architecture`, `--drop-flavor`).
         move_line: whether a long-term channel may move to another BUILD, as from 400.x to 500.x.
 
     Raises:
@@ -79,7 +81,7 @@ def parse_overrides(
     for name in names:
         kind, colon, what = name.partition(":")
         if not colon:
-            continue
+            continue  # a requirement such as `days`, and not a loss
         if kind not in LOSS_KINDS or not what:
             kinds = ", ".join(LOSS_KINDS)
             raise click.UsageError(f"{name!r} is not KIND:NAME of a loss; the kinds are {kinds}")
@@ -93,12 +95,16 @@ def staged_qualifier(
 ) -> Callable[[Path, Manifest], None]:
     """Return the function that qualifies a cut's staged files. Waived checks are not run.
 
-    Results go into the repository at once, so that every clone knows of a failure. The key is
-    opened now, so that its absence does not show only after a long build.
+    The staged files are the release, built but not yet published. Each result goes into the
+    repository at once, even if the cut then fails, so that every clone knows of a failed check.
+
+    The key that signs the results is opened by this call, and not by the returned function. A
+    missing key is thus reported before the long build.
     """
     keys, store = repository.keys, repository.store
     published = repository.published(repository.state(), request.clock()).channel(request.channel)
-    # Both the published gate and the checkout's count, so a local edit cannot loosen the gate.
+    # The repository has a published gate, and this checkout's keyring proposes one. The release
+    # must meet both, so a local edit cannot loosen the gate.
     gate = stricter(published=published.gate, proposed=repository.gates().get(request.channel))
     policy = keys.keyring.qualification or QualificationPolicy()
     jobs = jobs_for((check.name for check in gate.checks), policy, request.brand, gate)
@@ -107,6 +113,7 @@ def staged_qualifier(
 
     def qualify(directory: Path, manifest: Manifest) -> None:
         root = keys.complete_roots()[-1].to_bytes()
+        # Before the first release, there is no repository to read.
         opened = history_session(str(store.directory), "", root) if store.exists() else None
         with opened or nullcontext() as session:
             run, result_log, prepare = runs.of_staged(
@@ -122,7 +129,7 @@ def staged_qualifier(
 
 
 def print_admission(record: Record | None, channel: str) -> None:
-    """Say what admitted a release to a channel, or warn that nothing did."""
+    """Say what admitted a release to a channel. Warn if nothing did, except in alpha (EXEMPT)."""
     if record:
         click.echo(f"qualification: {record.summary()}", err=True)
     elif channel not in EXEMPT:

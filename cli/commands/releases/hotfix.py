@@ -73,13 +73,16 @@ def hotfix(
     ./strake hotfix stable --channel lts2027    start a long-term line from stable
     """
     own = load_brand(brand_dir(brand))
+    # An argument with a dot is a version or its tag, such as v400.0.0. Any other is a channel.
     wanted: Version | str = parse_version(release.removeprefix("v")) if "." in release else release
     repo = open_repository(repository, keys, brand)
     for name in (wanted, channel):
         if isinstance(name, str):
             require_channel(name, own, repo.keys.keyring)
     checkout = open_checkout(repo_root(), brand)
-    request = Request(checkout, own, repo, wanted, store_dir(), channel or "", without_gate)
+    request = Request(
+        checkout, own, repo, wanted, store_dir(), channel=channel or "", without_gate=without_gate
+    )
     started = start(request, log)
     warn_if_unsupported(own, started.channel, now())
     if as_json:
@@ -95,6 +98,10 @@ def hotfix(
 
 
 def _print_next_steps(started: Started, keyring: Keyring, *, is_product: bool) -> None:
+    """Suggest how to add the fix, to publish it, and to leave the branch.
+
+    `started.tools` says what the commands of the release's own, older commit can do.
+    """
     suggest("add the fix", command="git cherry-pick -x COMMIT", err=True)
     if started.tools.has_bump:
         suggest("or update a package", command="./strake bump --only NAME", err=True)
@@ -102,11 +109,14 @@ def _print_next_steps(started: Started, keyring: Keyring, *, is_product: bool) -
         suggest("or take a fixed base", command="./strake base update VERSION", err=True)
     suggest("then publish it", command=f"./strake cut {started.channel}", err=True)
     if keyring.qualification and started.tools.has_gate:
+        # A release that is cut directly into the channel has not waited in an earlier one, and no
+        # rebuilder has seen it. If the channel requires either, the cut needs a waiver.
         rules = keyring.qualification.rules(started.channel)
         requirements = {DAYS: rules.days, REBUILDERS: rules.rebuilders}
         if names := [name for name, required in requirements.items() if required]:
             click.echo(f"that cut needs --waive {','.join(names)} --why REASON", err=True)
     if started.previous != started.branch:
+        # `previous` is a commit's hash if no branch was checked out.
         detach = "--detach " if all(char in "0123456789abcdef" for char in started.previous) else ""
         suggest("afterwards, go back", command=f"git switch {detach}{started.previous}", err=True)
 

@@ -1,4 +1,10 @@
-"""`./strake keys`: create, sign and rotate TUF root and targets metadata (the key ceremony)."""
+"""`./strake keys`: create, sign and rotate TUF root and targets metadata (the key ceremony).
+
+The root and targets keys are kept offline. Any change to the keys is written as a *draft*: the next
+version of the root or targets metadata. A draft is complete when enough holders of those keys have
+signed it. The *online* keys, such as those of the channels, sign each release. A keyring's *policy*
+names the checks that a release must pass before it enters beta or stable.
+"""
 
 from __future__ import annotations
 
@@ -119,7 +125,8 @@ def init(
     if test and generate:
         raise click.UsageError("choose one of --test and --generate")
     if test or generate:
-        _create_keyring(directory, None if test else (roots, threshold), passphrase, prefix)
+        root_keys = None if test else (roots, threshold)
+        _create_keyring(directory, root_keys, passphrase=passphrase, prefix=prefix)
     key_directory = KeyDirectory(directory, prompt_secret)
     if key_directory.roots():
         message = f"{directory} already has root metadata"
@@ -139,7 +146,11 @@ def init(
 
 
 def _default_policy() -> QualificationPolicy:
-    """Return the policy of a new keyring: the long list for the default brand, else the short."""
+    """Return the policy of a new keyring: the long list for the default brand, else the short.
+
+    These are lists of checks. The brand is the one that contains the key directory, as in
+    os/brands/acme/trust. For a key directory elsewhere, it is that of --brand.
+    """
     params = click.get_current_context().params
     brand_directory = (
         keys_dir(params["directory"] or params["keys"], params["brand"]).resolve().parent
@@ -149,7 +160,7 @@ def _default_policy() -> QualificationPolicy:
 
 
 def _own_channels(directory: Path) -> tuple[str, ...]:
-    """Return the channels that the brand of a key directory defines."""
+    """Return the further channels of the brand that contains `directory`, or else of --brand."""
     brand_directory = directory.resolve().parent
     if not (brand_directory / "brand.toml").is_file():
         brand_directory = brand_dir(click.get_current_context().params["brand"])
@@ -159,9 +170,15 @@ def _own_channels(directory: Path) -> tuple[str, ...]:
 def _create_keyring(
     path: Path, roots: tuple[int, int] | None, passphrase: bool, prefix: ServiceUri | None
 ) -> None:
-    """Write a keyring. `roots` is (root key count, threshold), or None for the test keys."""
+    """Write a keyring, or replace one with test keys. Raises KeysError if it has real keys.
+
+    Args:
+        roots: the number of root keys and their threshold, or None for the test keys.
+        passphrase: whether to ask for a passphrase that encrypts the key files.
+        prefix: where to create the online keys in a key service, or None for files.
+    """
     if has_own_keys(path):
-        load_keyring(path)
+        load_keyring(path)  # If the keyring is malformed, report that instead.
         if prefix:
             raise KeysError(
                 f"{path} already has a keyring",
@@ -174,6 +191,7 @@ def _create_keyring(
             command="./strake keys rotate",
         )
     require_key_directory(path)
+    # A policy survives the replacement of the test keys.
     kept = load_keyring(path).qualification if (path / FILE).exists() else None
     policy = kept or _default_policy()
     if roots is None:
@@ -182,7 +200,8 @@ def _create_keyring(
     secret = prompt_secret("passphrase for the new keys") if passphrase else ""
     provide = partial(provide_online_keys, prefix, path, log=click.echo) if prefix else None
     if provide:
-        path.mkdir(parents=True, exist_ok=True)  # A command's path may lead through it.
+        # A `command:` URI may name its program relative to this directory, as in ../signer.
+        path.mkdir(parents=True, exist_ok=True)
     keyring = generate_keyring(path, *roots, secret, policy, _own_channels(path), provide)
     if discard_test_keys(path):
         click.echo("the test keys were removed; a repository signed with them cannot be migrated:")
@@ -214,12 +233,14 @@ def gate(directory: Path, checks: str | None, passphrase: bool) -> None:
     else:
         policy = QualificationPolicy(checks) if checks else _default_policy()
         secret = prompt_secret("passphrase for the new key") if passphrase else ""
+        # The new key must not reuse a name that any version of the metadata lists.
         certified = KeyDirectory(directory, prompt_secret).known_keys()
         if entry := add_policy(directory, policy, secret, certified):
             click.echo(f"added the key {entry.name}, {entry.uri}, which signs test results")
     click.echo(f"beta and stable require the {policy.checks} list of checks")
     key_directory = KeyDirectory(directory, prompt_secret)
     drafts = key_directory.draft(now())
+    # The test keys are public, so their drafts are signed at once.
     if drafts and not has_own_keys(directory):
         drafts = key_directory.sign(key_directory.ceremony_keys())
     _print_drafts(drafts)
@@ -259,12 +280,15 @@ def replace(directory: Path, service: str | None, uri: str | None, names: tuple[
             command="./strake keys init --generate --service PREFIX",
         )
     entries = _named(key_directory, names) or online_keys(key_directory.keyring, place)
-    for each in replace_keys(key_directory, entries, place, click.echo, is_prefix=uri is None):
-        click.echo(f"{each.new.name} replaces {each.old.name}")
-        if each.retired:
+    for replacement in replace_keys(
+        key_directory, entries, place, click.echo, is_prefix=uri is None
+    ):
+        click.echo(f"{replacement.new.name} replaces {replacement.old.name}")
+        if replacement.retired:
             click.echo(
-                f"  {each.old.name} stays listed as a public key, so that what it signed still "
-                f"verifies; if it was stolen, remove it from {FILE} and rotate with --revoke"
+                f"  {replacement.old.name} stays listed as a public key, so that what it signed "
+                f"still verifies; if it was stolen, remove it from {FILE} and rotate with "
+                "--revoke"
             )
     if not entries:
         click.echo("all online keys are in such a service already; to replace one, pass --key")
@@ -324,17 +348,22 @@ def rotate(
 
     A new root must be signed by a threshold of both the old and the new root keys.
 
-    The signatures of artifacts, qualifiers and rebuilders stay in the repository. So if you remove
-    such a key from the keyring, say whether to retire or to revoke it.
+    Signatures on artifacts, test results and rebuilds stay in the repository after their key is
+    gone. If you remove a key that makes such signatures from the keyring, say what becomes of them:
+    --retire keeps trusting them, and --revoke stops trusting them.
 
     \b
     ./strake keys rotate --replace stable-1
     ./strake keys rotate --replace artifacts-1 --revoke artifacts-1     after a theft
     """
     key_directory = KeyDirectory(directory, prompt_secret)
-    kept = {entry.name for entry in key_directory.keyring.keys}.difference(replaced).union(retired)
+    # --revoke is for a key that the metadata lists and that is leaving: it was removed from the
+    # keyring or is being replaced, and is not also named by --retire.
+    still_trusted = {entry.name for entry in key_directory.keyring.keys}.difference(replaced).union(
+        retired
+    )
     for name in revoked:
-        if name in kept or name not in key_directory.known_keys():
+        if name in still_trusted or name not in key_directory.known_keys():
             message = f"{name} is not a removed key"
             raise KeysError(message, f"remove it from {FILE}, or also pass --replace {name}")
     if retired:
@@ -344,7 +373,8 @@ def rotate(
         for done in replace_with_files(key_directory, entries, revoked, secret):
             click.echo(f"{done.new.name} replaces {done.old.name}; back up {done.new.uri}")
     key_directory = KeyDirectory(directory, prompt_secret)
-    drafts = key_directory.draft(now(), ("root", "targets") if renew else (), revoked)
+    roles_to_renew = ("root", "targets") if renew else ()
+    drafts = key_directory.draft(now(), roles_to_renew, revoked)
     if revoked:
         text = "if it has signed artifacts, complete the draft, and then sign them again"
         suggest(text, command="./strake repository resign")
@@ -407,12 +437,13 @@ def _print_drafts(drafts: Iterable[MetadataDraft]) -> None:
         state = "complete" if draft.complete else "INCOMPLETE"
         verb = "EXPIRED" if draft.expires < now() else "expires"
         click.echo(f"{draft.role} {draft.version}: {state}, {verb} {draft.expires:%Y-%m-%d}")
-        for each in draft.signatures:
-            signed = ", ".join(each.signed) or "no signatures yet"
-            click.echo(f"  {each.key_set}: {len(each.signed)} of {each.threshold} ({signed})")
-            if not each.complete:
-                click.echo(f"  may still sign: {', '.join(each.unsigned)}")
-                missing |= dict.fromkeys(each.unsigned)
+        for signatures in draft.signatures:
+            signed = ", ".join(signatures.signed) or "no signatures yet"
+            count = f"{len(signatures.signed)} of {signatures.threshold}"
+            click.echo(f"  {signatures.key_set}: {count} ({signed})")
+            if not signatures.complete:
+                click.echo(f"  may still sign: {', '.join(signatures.unsigned)}")
+                missing |= dict.fromkeys(signatures.unsigned)
     if first := next(iter(missing), None):
         suggest(
             "next, each holder signs with their key", command=f"./strake keys sign --key {first}"
@@ -441,12 +472,12 @@ def _as_json(
                 "expires": f"{draft.expires:%Y-%m-%dT%H:%M:%SZ}",
                 "signatures": [
                     {
-                        "by": each.key_set,
-                        "threshold": each.threshold,
-                        "signed": list(each.signed),
-                        "missing": list(each.unsigned),
+                        "by": signatures.key_set,
+                        "threshold": signatures.threshold,
+                        "signed": list(signatures.signed),
+                        "missing": list(signatures.unsigned),
                     }
-                    for each in draft.signatures
+                    for signatures in draft.signatures
                 ],
             }
             for draft in drafts

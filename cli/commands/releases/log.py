@@ -44,9 +44,9 @@ def log(
 ) -> None:
     """Show the releases of each CHANNEL with their notes, newest first.
 
-    A release's notes name the changes since the one that the channel had before. The default is all
-    channels. Withdrawn releases are listed after the others. To compare any two releases, use
-    ./strake diff.
+    A release's notes name the changes since the channel's previous release. Without CHANNEL, all
+    channels are shown. Withdrawn releases are listed after the others. To compare any two releases,
+    use ./strake diff.
     """
     with history_session(repository, brand, pinned_root(root, keys, brand)) as session:
         channels = {
@@ -67,13 +67,15 @@ def log(
         if not entries:
             lines.append(f"{name} has no release")
         lines += (
-            f"{each.version} was withdrawn from {name} on {each.when:%Y-%m-%d}: {each.why}"
-            for each in withdrawn
+            f"{withdrawal.version} was withdrawn from {name} on {withdrawal.when:%Y-%m-%d}: "
+            f"{withdrawal.why}"
+            for withdrawal in withdrawn
         )
     click.echo("\n".join(lines).rstrip() or "no release has been published")
 
 
 def _notes(entry: channel_log.Entry) -> str:
+    """Return a release's notes, followed by those of the withdrawn releases just before it."""
     return f"{entry.notes}\n\n{entry.skipped_notes}".rstrip()
 
 
@@ -101,4 +103,4 @@ def _as_json(entries: Sequence[channel_log.Entry], withdrawn: Sequence[Withdrawa
         }
         for entry in entries
     ]
-    return {"releases": releases, "withdrawn": [each.as_fields() for each in withdrawn]}
+    return {"releases": releases, "withdrawn": [withdrawal.as_fields() for withdrawal in withdrawn]}

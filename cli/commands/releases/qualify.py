@@ -70,8 +70,10 @@ class _Choice:
     """The options that choose checks, and what to do with them.
 
     Attributes:
+        only: the names of the checks to run. If it is empty, those of the gate run.
         shard: this host's number, and the number of hosts that share the checks.
-        retry: also run the checks that have failed. `again` also runs those that have passed.
+        retry: also run the checks that have failed.
+        again: also run the checks that have passed.
     """
 
     only: tuple[str, ...]
@@ -90,8 +92,12 @@ class _Choice:
     ) -> tuple[runs.Request, Sequence[plan.Job]]:
         """Return the request with the checks to report, and the checks to run here.
 
-        `published` is the repository's gate. The checks in `failed` are reported even if it lacks
-        them.
+        The required checks are those of the repository's gate (`published`) and of this checkout's
+        `policy`. The checks named in `failed` are added, because a failure keeps a release out of
+        the channel even if no gate requires that check.
+
+        `only` and `shard` narrow down the checks that run here. The report still covers all
+        required checks, and any others that `only` names.
         """
         checkout_rules = checkout_gates(
             replace(request.keys.keyring, qualification=policy), request.brand
@@ -112,7 +118,7 @@ class _Choice:
             "--only": ",".join(self.only),
             "--shard": "/".join(map(str, self.shard or ())),
             "--output": shell_path(request.output) if request.output else "",
-            # Other URIs may contain a PIN.
+            # Any other URI, such as pkcs11:, may contain a PIN, which must not be printed.
             "--key": shlex.quote(request.key) if request.key.startswith(("file:", "env:")) else "",
         }
         return [f"{option} {value}" for option, value in values.items() if value]
@@ -233,15 +239,23 @@ def qualify(
     if channel:
         require_channel(channel, own, key_directory.keyring)
     request = runs.Request(
-        repo_root(), own, key_directory, channel or GATED[0], (), now, output, key or ""
+        repo_root(),
+        own,
+        key_directory,
+        channel or GATED[0],
+        jobs=(),
+        clock=now,
+        output=output,
+        key=key or "",
     )
-    names = tuple(name for each in only for name in each.split(","))
+    names = tuple(name for listed in only for name in listed.split(","))
     choice = _Choice(
         only=names,
         shard=shard,
         retry=retry,
         list_only=list_only,
         as_json=as_json,
+        # `--retry --only NAME` runs that check whatever its last result was.
         again=again or (retry and bool(names)),
     )
     policy = key_directory.keyring.qualification
@@ -254,12 +268,14 @@ def qualify(
         raise QualifyError(message, "turn the gate on", command=TURN_ON)
     location = source_location(repository, brand)
     if scheduler:
-        choice.apply(request, policy)  # A wrong name must not show only when the timer fires.
+        choice.apply(request, policy)  # Report a misspelled check now, not when the timer fires.
         task = _daily_task(request, choice, location, keys)
         click.echo(schedule.TEMPLATES[scheduler](task), nl=False)
         return
     with history_session(location, brand, key_directory.complete_roots()[-1].to_bytes()) as session:
         if release := _find(session, version, request.channel, choice):
+            # The default is the channel after the release's own: beta for a release in alpha. A
+            # release in stable or in a long-term channel is tested for that same channel.
             following = dict(pairwise(CHANNELS)).get(release.channel, release.channel)
             request = replace(request, channel=channel or following)
             with _passing_on_results(session, location, key_directory, choice):
@@ -269,7 +285,10 @@ def qualify(
 def _passing_on_results(
     session: Session, location: str, keys: KeyDirectory, choice: _Choice
 ) -> AbstractContextManager[None]:
-    """Return a context that then sends new results to the copies that machines read."""
+    """Return a context that, on exit, sends new results to the copies that machines read.
+
+    It does nothing if no result can be added: with --list, or for a URL or an exported repository.
+    """
     if choice.list_only or is_url(location) or session.source.is_export:
         return nullcontext()
     return passing_on_statements(Repository(path_at(location), keys))
@@ -278,7 +297,11 @@ def _passing_on_results(
 def _find(
     session: Session, version: str | None, channel: str, choice: _Choice
 ) -> subjects.Published | None:
-    """Return the named release, or else the newest one that waits to enter `channel`."""
+    """Return the release `version`, or else the one that waits to enter `channel`.
+
+    For beta, the waiting release is the newest one in alpha. If alpha is empty, or that release is
+    already in a later channel, this prints that there is nothing to do, and returns None.
+    """
     if version:
         return subjects.find(session, parse_version(version))
     release = subjects.newest_before(session, channel)
@@ -306,6 +329,8 @@ def _qualify_release(
     """
     run, result_log, prepare = runs.of_published(request, release, location)
     gate = read_published(release.session, now(), [request.channel]).channel(request.channel).gate
+    # Failed checks are added to the required ones, except in a shard: all hosts must divide the
+    # same list, whenever they start.
     failures = () if choice.shard else standing_failures(result_log.results)
     request, chosen = choice.apply(request, policy, gate, [failure.name for failure in failures])
     run = replace(run, jobs=request.jobs, again=choice.again)
@@ -313,7 +338,9 @@ def _qualify_release(
     for text in result_log.rejected:
         click.echo(f"not counted: {text}", err=True)
     store = None if choice.list_only else _writable_store(release.session, location)
-    if store or os.path.isdir(location):  # Like `promote`, do not rely on the index.
+    # The repository's index of results may be incomplete. Where the files can be listed, read them
+    # all, as `promote` does.
+    if store or os.path.isdir(location):
         result_log.include(RESULTS.read(store or Store(Path(location)), version))
     if choice.list_only:
         _print(run, chosen, choice, str(version), channel)
@@ -327,7 +354,7 @@ def _qualify_release(
     if additions:
         _add(result_log, additions)
         run.add_logs(additions)
-        chosen = ()
+        chosen = ()  # --add runs nothing.
     elif run.pending(chosen, choice.retry):
         require_committed(request.root, request.brand, chosen)
         here = resolve_from_caller(Path())
@@ -344,8 +371,11 @@ def _qualify_release(
         add = f"{this_command} --add {shell_path(run.directory)}"
         click.echo(f"copy the results to the repository's host, and add them: {add}", err=True)
     if additions:
+        # After --add, only a failed check is an error. Other hosts may still be running the rest.
         chosen = [job for job in request.jobs if run.finding(job).status is Status.FAILED]
     _exit_unless_met(run, chosen, " ".join([this_command, *choice.options(request)]))
+    # The chosen checks are met. Say what else keeps the release out: a check of the published gate
+    # that this run left out, or a failed check that this checkout does not have.
     required = [job for job in request.jobs if job.published]
     if left := sum(run.finding(job).blocks for job in required):
         suggest(f"{channel} requires {left} more", command=this_command, err=True)
@@ -360,6 +390,7 @@ def _qualify_release(
 
 
 def _writable_store(session: Session, location: str) -> Store | None:
+    """Return the repository's store, or None if this host cannot add results to it."""
     if is_url(location) or session.source.is_export:
         return None
     store = Store(path_at(location))
@@ -379,7 +410,9 @@ def _qualify_work_tree(
         count = len(chosen)
         chosen = plan.affected(chosen, WorkTree(request.root).changed_since(since))
         click.echo(f"the changes since {since} affect {len(chosen)} of {count} checks", err=True)
-        if lack := needs.missing("released-samples"):  # No clone has them.
+        # Some checks need data that released versions have stored, which is not in git. On a host
+        # without it, they are named and left out, so that they do not fail the run.
+        if lack := needs.missing("released-samples"):
             unrunnable = [job for job in chosen if "released-samples" in job.row.needs]
             for job in unrunnable:
                 click.echo(f"NOT CHECKED: {job.name}, because {lack}", err=True)
@@ -421,12 +454,16 @@ def _print(
 
 
 def _exit_unless_met(run: Run, jobs: Sequence[plan.Job], this_command: str) -> None:
-    """Exit with status 1 if one of these checks would keep the release out of the channel."""
+    """Exit with status 1 if one of these checks would keep the release out of the channel.
+
+    `this_command` is used for the hint to retry. It is "" for the work tree, which gets no such
+    hint.
+    """
     unmet = replace(run, jobs=[job for job in jobs if run.finding(job).blocks]).record()
     if not unmet.findings:
         return
     click.echo(f"error: {run.title}: {unmet.summary()}", err=True)
-    if not any(each.status is Status.FAILED for each in unmet.findings):
+    if not any(finding.status is Status.FAILED for finding in unmet.findings):
         click.echo("hint: run the skipped checks on a host that has what they need", err=True)
     elif this_command:
         hint = "hint: a failure stays on record; if the release is not its cause, retry"

@@ -1,4 +1,8 @@
-"""`./strake repository`: configure a repository, check it from outside, or move it."""
+"""`./strake repository`: configure a repository, check it from outside, or move it.
+
+A *served copy* is a mirror of the repository that machines read, and that every change updates.
+To *prune* an old release is to take its images out of the metadata, as `--keep-releases` asks.
+"""
 
 from __future__ import annotations
 
@@ -66,6 +70,7 @@ repository.add_command(repository_copies.resign)
 
 
 def _count(context: click.Context, parameter: click.Parameter, text: str | None) -> str | None:
+    """Check that the value of --keep-releases is `all` or a positive number."""
     if text not in (None, "all") and not (text and text.isdecimal() and int(text[:9]) > 0):
         raise click.BadParameter(f"{text!r} is neither a number from 1 nor `all`")
     return text
@@ -140,14 +145,20 @@ def configure(
         copies = _set_served(open_or_create_repository(store.directory, keys, brand), addresses)
     else:
         copies = list((served.load(store) or served.ServedCopies()).versions)
-    if not dry_run and (public_url, keep_releases) != (None, None):
+    changes_settings = public_url is not None or keep_releases is not None
+    if changes_settings and not dry_run:
         new = settings.change(writable_store(store.directory, brand), change)
     if keep_releases and new.keep_releases == 1:
         log("warning: if you withdraw the only release that is kept, its channel has no images")
     if as_json:
         rows = [
-            {"channel": e.channel, "version": str(e.version), "files": len(e.files), "size": e.size}
-            for e in due
+            {
+                "channel": pruning.channel,
+                "version": str(pruning.version),
+                "files": len(pruning.files),
+                "size": pruning.size,
+            }
+            for pruning in due
         ]
         also = {str(version): reason for reason, versions in kept.items() for version in versions}
         document = {**asdict(new), "served": copies, "to_prune": rows, "also_kept": also}
@@ -158,15 +169,15 @@ def configure(
     click.echo(f"served copies:  {', '.join(copies) or 'none'}")
     click.echo(f"public URL:     {new.public_url or 'none'}")
     click.echo(f"releases kept:  {new.keep_releases or 'all'}")
-    for each in due:
-        files = f"{counted(len(each.files), 'file')}, {megabytes(each.size)}"
-        click.echo(f"{each.version} in {each.channel} will lose {files}")
+    for pruning in due:
+        files = f"{counted(len(pruning.files), 'file')}, {megabytes(pruning.size)}"
+        click.echo(f"{pruning.version} in {pruning.channel} will lose {files}")
     for reason, versions in kept.items():
         click.echo(f"also kept:      {named_versions(versions)} ({reason})")
     if effect:
         print_effect(effect, dry_run=dry_run)
     if dry_run:
-        if effect is None:
+        if effect is None:  # Otherwise `print_effect` has said so.
             click.echo("nothing was changed", err=True)
     elif due:
         suggest("apply it now", command="./strake refresh", err=True)
@@ -177,7 +188,12 @@ def configure(
 def _preview_retention(
     opened: Repository, keep: int
 ) -> tuple[list[Pruning], dict[str, list[Version]], ApprovedChange]:
-    """Return what would go, the further releases that stay by their reason, and the effect."""
+    """Work out what keeping `keep` releases of each channel would do, and change nothing.
+
+    Returns:
+        The releases that would be pruned. Then the older releases that would stay nevertheless,
+        grouped by the reason, such as "lts2027 is still supported". Then the effect on machines.
+    """
     state = opened.state()
     due = opened.to_prune(state, now(), keep) if state else []
     names = state.channel_names() if state else ()
@@ -185,7 +201,7 @@ def _preview_retention(
     reasons = kept_releases(effect.state, Proposal(opened.gates()), keep, now().date())
     kept: dict[str, list[Version]] = {}
     for version, reason in sorted(reasons.items()):
-        if reason:
+        if reason:  # The newest `keep` releases need no reason, and have "".
             kept.setdefault(reason, []).append(version)
     return due, kept, effect
 
@@ -198,7 +214,8 @@ def _set_served(opened: Repository, texts: Sequence[str]) -> list[str]:
     named = (served.address_of(text, here) for text in texts if text != "none")
     addresses = list(dict.fromkeys(named))
     dropped = []
-    with suppress(RepositoryError):  # This command is what replaces a damaged list.
+    # A damaged list must not stop this command, because it is the one that replaces the list.
+    with suppress(RepositoryError):
         dropped = (served.load(opened.store) or served.ServedCopies()).besides(addresses)
     if not opened.dry_run:
         served.remember(opened, addresses, partial(send_copy, opened.store))
@@ -234,6 +251,7 @@ def probe(
     well, run ./strake verify with that URL.
     """
     opened = open_repository(repository, keys, brand)
+    # `Settings` rejects a malformed URL.
     url = Settings(public_url).public_url or settings.load(opened.store).public_url
     if opened.store.is_bucket:
         opened.store.probe()
@@ -253,7 +271,7 @@ def probe(
         click.echo(json.dumps({"public_url": url, "files": files, "restored": restored}, indent=2))
 
 
-repository.add_command(probe, "check")  # its released name
+repository.add_command(probe, "check")  # Its former name still works.
 
 
 @repository.command()
@@ -279,6 +297,7 @@ def move(
     \b
     ./strake repository move s3://acme-os/releases --public-url https://os.example.org
     """
+    # `Settings` rejects a malformed URL, before anything is copied.
     url = Settings(public_url and public_url.rstrip("/")).public_url
     source, store = open_repository(repository, keys, brand), Store(destination)
     with DelayedProgressBar("copying") as bar:
@@ -321,11 +340,12 @@ def _check(repository: Repository, store: Store, url: str, *, err: bool = False)
     """
     state = repository.state()
     names = [*live_files(state)] if state else []
-    names += [f"metadata/{each.name}" for each in store.metadata.glob("*.root.json")]
+    names += [f"metadata/{root.name}" for root in store.metadata.glob("*.root.json")]
     log(f"checking {counted(len(names), 'file')} through {url}")
     sizes = store.sizes(store.targets)
     largest = sorted(sizes.keys() & names, key=lambda name: (sizes[name], name))[-1:]
-    paths, ranged = ([store.directory / name for name in each] for each in (names, largest))
+    paths = [store.directory / name for name in names]
+    ranged = [store.directory / name for name in largest]
     count = public.check(store, url, paths, log, ranged)
     click.echo(f"{url} serves all {count} signed files", err=err)
     return count

@@ -1,4 +1,8 @@
-"""`./strake repository copy`, `restore` and `resign`: mirrors, backups and recovery."""
+"""`./strake repository copy`, `restore` and `resign`: mirrors, backups and recovery.
+
+A *served copy* is a mirror of the repository that machines read, and that every change updates.
+The *package archive* has the Debian packages of past releases. Only a backup includes it.
+"""
 
 from __future__ import annotations
 
@@ -127,9 +131,12 @@ def restore(
 ) -> None:
     """Get a lost repository back, or go on from a backup. No machine needs to be touched.
 
-    With --served, publishing goes on from what machines have seen, and --backup adds the package
-    archive. Without it, the repository may be older than that. The command then has you replace the
-    online key, and pauses every release, because later withdrawals and pauses may be lost.
+    With --served, publishing goes on from the state that machines have seen. Add --backup to get
+    the package archive too.
+
+    Without --served, the restored repository may be older than what machines have seen. The command
+    then has you replace the online key. It also pauses every release, because withdrawals and
+    pauses that came after the backup may be lost.
 
     \b
     ./strake repository restore --served web.example.org:/srv/releases --backup /mnt/backup/releases
@@ -139,6 +146,8 @@ def restore(
     here = resolve_from_caller(Path())
     copies = [ShellDirectory.parse(text, here) for text in (served, backup) if text is not None]
     repo = (open_or_create_repository if copies else open_repository)(repository, keys, brand)
+    # Without options, the user has put a backup in place by hand. The file COPY also marks the
+    # directory as a backup or a mirror. Its list of served copies may then be out of date.
     came_from_copy = not copies or (repo.store.directory / COPY).exists()
     if came_from_copy and served_copies.forget(repo.store):
         log("note: the list of served copies may have come with the backup, so it is not restored")
@@ -215,7 +224,10 @@ def _describe_damage(names: Sequence[str]) -> str:
 
 
 def _list_statement(repository: Repository, path: str) -> None:
-    """Add a restored test result or rebuilder statement to the index of its folder."""
+    """Add a restored test result or rebuilder statement to the index of its folder.
+
+    `path` is relative to the repository, and has the form FOLDER/VERSION/FILE.
+    """
     folder, version, _ = path.split("/")
     bundle = (repository.store.directory / path).read_bytes()
     if folder == RESULTS.name:
@@ -225,7 +237,12 @@ def _list_statement(repository: Repository, path: str) -> None:
 
 
 def _suggest_resuming(channel: ChannelState) -> None:
-    """Print the commands that resume a channel's rollouts and barriers, oldest first."""
+    """Print the commands that resume a channel's rollouts, oldest first.
+
+    `channel` is the state before the restore paused everything. Two kinds of release need resuming:
+    those that some machines took as their newest (`live`), and barriers, which older machines must
+    install on their way to a later release.
+    """
     live = list(live_offers(channel))
     barriers = {offer.barrier for offer in channel.offers}
     for offer in reversed(channel.offers):

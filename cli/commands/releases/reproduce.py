@@ -105,6 +105,7 @@ def reproduce(
     """
     stay_local("reproduce trusts neither a worker nor a cache")
     target = product_target(target or image_target(brand))
+    # `repository` is a string if it is a URL, and otherwise a Path or None.
     if _VERSION.fullmatch(target):
         options = Options(
             repository=None if isinstance(repository, str) else repository,
@@ -143,6 +144,7 @@ def reproduce(
 
 
 def _build(target: str, variation: builds.Variation, root: Path, work: Path) -> Path:
+    """Build a target in one of the two varied environments, and return its dist directory."""
     text = f"{variation.name} build: umask {variation.umask:03o}, {variation.timezone}, "
     cpus = "one CPU" if variation.cpus == 1 else "all CPUs"
     text += f"{variation.locale}, {cpus}"
@@ -164,6 +166,7 @@ def _print_table(rows: tuple[builds.Comparison, ...]) -> None:
 def _explain(
     row: builds.Comparison, dists: list[Path], root: Path, store: Path, work: Path
 ) -> None:
+    """Print the start of diffoscope's report on an artifact, unless one build lacks the file."""
     first, second = (dist / row.path for dist in dists)
     if not (first.exists() and second.exists()):
         return

@@ -1,4 +1,9 @@
-"""`./strake reproduce VERSION`: rebuild a published release and sign a statement about it."""
+"""`./strake reproduce VERSION`: rebuild a published release and sign a statement about it.
+
+A *rebuilder* is someone who repeats a release's build. Their signed *statement* says which
+artifacts came out bit-identical. A `Tally` counts, for each artifact, the trusted keys that have
+stated this. The publisher's own key, the *artifacts key*, is not counted as a rebuilder.
+"""
 
 from __future__ import annotations
 
@@ -140,14 +145,15 @@ def reproduce_from_url(version: Version, url: str, options: Options) -> None:
 
     outcomes = _rebuild(published, options, signer, save)
     if options.as_json:
-        digests = {each.name: each.sha256 for each in published.manifest.artifacts}
+        digests = {artifact.name: artifact.sha256 for artifact in published.manifest.artifacts}
         rows = [{"name": o.name, "sha256": digests[o.name], "same": o.reproduced} for o in outcomes]
         click.echo(json.dumps({"version": str(version), "artifacts": rows}, indent=2))
     _conclude(version, outcomes)
 
 
 def _conclude(version: Version, outcomes: tuple[Outcome, ...]) -> None:
-    if differ := [each.name for each in outcomes if not each.reproduced]:
+    """Say whether all artifacts were reproduced, and exit with status 1 if not."""
+    if differ := [outcome.name for outcome in outcomes if not outcome.reproduced]:
         names = ", ".join(differ[:3]) + (" …" if len(differ) > 3 else "")
         count = f"{len(differ)} of {len(outcomes)} artifacts"
         click.echo(f"error: {count} were not reproduced: {names}", err=True)
@@ -183,6 +189,7 @@ def _read_statement(path: Path, published: PublishedRelease) -> bytes:
             f"{path} is dated in the future, so its author could not correct it",
             "check this host's clock, and have the rebuilder check theirs",
         )
+    # A bundle's `hint` identifies the key that signed it. A keyless signature has none.
     if bundle.hint is not None:
         self_verified(bundle, str(path))
     if different := rebuild_report.different:
@@ -202,6 +209,10 @@ def _restore_packages(published: PublishedRelease, repository: Path) -> None:
 def _rebuild(
     published: PublishedRelease, options: Options, signer: KeySigner, save: Callable[[bytes], Path]
 ) -> tuple[Outcome, ...]:
+    """Rebuild a release in a clean clone, and pass the signed statement to `save`.
+
+    The statement is saved even if artifacts differ. The clone is then kept for inspection.
+    """
     root, version = repo_root(), published.manifest.version
     work = _work_dir(version)
     shutil.rmtree(work, ignore_errors=True)
@@ -219,7 +230,7 @@ def _rebuild(
     path = save(signer.sign_statement(statement(rebuild_report)))
     click.echo(f"signed statement: {path}", err=True)
     outcomes = compare(published.manifest, digests)
-    if all(each.reproduced for each in outcomes):
+    if all(outcome.reproduced for outcome in outcomes):
         shutil.rmtree(work, ignore_errors=True)
     return outcomes
 
@@ -243,28 +254,29 @@ def _show(
     tally: Tally,
     options: Options,
 ) -> None:
-    now_same = {each.name: each.reproduced for each in outcomes}
+    # This is empty with --status or --add, which rebuild nothing. "same" is then null.
+    reproduced_here = {outcome.name: outcome.reproduced for outcome in outcomes}
     if options.as_json:
         rows = [
             {
-                "name": each.name,
-                "sha256": each.sha256,
-                "same": now_same.get(each.name),
-                "rebuilders": sorted(tally.signers.get(each.name, ())),
-                "differs_for": sorted(tally.mismatched.get(each.name, ())),
+                "name": artifact.name,
+                "sha256": artifact.sha256,
+                "same": reproduced_here.get(artifact.name),
+                "rebuilders": sorted(tally.signers.get(artifact.name, ())),
+                "differs_for": sorted(tally.mismatched.get(artifact.name, ())),
             }
-            for each in published.manifest.artifacts
+            for artifact in published.manifest.artifacts
         ]
         click.echo(
             json.dumps({"version": str(published.manifest.version), "artifacts": rows}, indent=2)
         )
         return
     table = [("artifact", "rebuilders")]
-    for each in published.manifest.artifacts:
-        mark = f"{tally.count(each.name)} of {options.threshold} required"
-        if tally.mismatched.get(each.name) or now_same.get(each.name) is False:
+    for artifact in published.manifest.artifacts:
+        mark = f"{tally.count(artifact.name)} of {options.threshold} required"
+        if tally.mismatched.get(artifact.name) or reproduced_here.get(artifact.name) is False:
             mark += ", NOT reproduced by a rebuilder"
-        table.append((each.name, mark))
+        table.append((artifact.name, mark))
     click.echo(format_table(table))
     if tally.untrusted:
         click.echo(f"{tally.untrusted} more statements by unknown keys: see --rebuilders", err=True)

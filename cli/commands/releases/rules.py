@@ -1,4 +1,10 @@
-"""`./strake rules`: show or change the rules that a repository has published."""
+"""`./strake rules`: show or change the rules that a repository has published.
+
+A channel's *gate* is what a release needs to enter it: passed checks, days of waiting, and
+rebuilders. `channel.gate` is the published gate, or None if there is none yet. `gates` has those
+that this checkout's keyring defines. A *barrier* is a version that older machines must install
+before they get a later release. An *exemption* is a published exception, with its reason.
+"""
 
 from __future__ import annotations
 
@@ -59,9 +65,9 @@ def rules(
 ) -> None:
     """Show or change the published rules of each CHANNEL: checks, days, rebuilders and barriers.
 
-    They are signed with the channel's key, and apply in every clone. A cut, promotion or refresh
-    from an up-to-date checkout tightens them to its keyring's [qualification]. Only this command
-    loosens them.
+    The rules are signed with the channel's key, and apply in every clone. If [qualification] in the
+    keyring of an up-to-date checkout is stricter, the next cut, promotion or refresh from that
+    checkout publishes the stricter rules. Only this command loosens them.
 
     \b
     ./strake rules
@@ -73,11 +79,15 @@ def rules(
     if barriers and (publish or not channels):
         raise click.UsageError("--remove-barrier needs a CHANNEL, and excludes --publish")
     repo = open_repository(repository, keys, brand)
+    # Older versions of these tools keep no record of the rules. `caught_up` fills in what they have
+    # done to the channels, such as the barriers that they have set.
     published, gates = caught_up(repo.published(repo.state(), now()), now()), repo.gates()
     chosen = [published.channel(name) for name in dict.fromkeys(channels or published.channels)]
     if publish or loosen or barriers:
         names = tuple(c.name for c in chosen if barriers or _differences(c, gates))
-        request = ChangeRules(names, loosen, tuple(map(parse_version, barriers)), why)
+        request = ChangeRules(
+            names, loosen=loosen, remove_barriers=tuple(map(parse_version, barriers)), why=why
+        )
         change = submit(repo, lambda _: request, now())
         after = change.state
         summary = (
@@ -93,9 +103,15 @@ def rules(
 
 
 def _differences(channel: ChannelState, gates: Mapping[str, GateRules]) -> list[str]:
+    """Describe how this checkout's gate for a channel differs from the published one.
+
+    It can be both looser and stricter, for example if it drops one check and adds another. Each
+    text continues the words "this checkout".
+    """
     if (own := gates.get(channel.name)) is None:
         return []
     found = [f"is looser: {what}" for what in loosenings(channel.gate or own, own)]
+    # If combining the two gates changes the published one, the checkout requires something more.
     if stricter(channel.gate, own) != (channel.gate or GateRules()):
         found.append(f"has rules that are not published: {own.summary()}")
     return found

@@ -1,8 +1,14 @@
 """A team's release routine, as random commands with fake builds.
 
-The team has a web server that is sometimes down, and a timer that has only the online key and is
-never pulled. The model keeps its own account of what each release contains and of what each channel
-offers, and reads the web server's copy as a machine does.
+The team has a web server that is sometimes down, and a timer that runs `refresh`. The timer has its
+own copy of the key directory, with only the online key, and nobody ever updates that copy.
+
+A *history* is one random sequence of the team's operations. The model keeps its own account of what
+each release contains and of what each channel offers, and reads the web server's copy as a machine
+does.
+
+A package *goes back* if a release has an older version of it than the release before. That needs a
+*decision* with a reason: a hold in holds.toml, which pins the package, or a waiver at the cut.
 
 What never happens:
 
@@ -56,6 +62,7 @@ _RULES = (
     "notes span several cuts", "a pause arrives", "a copy is behind", "a copy catches up",
     "a stale timer goes on", "a channel outlasts its first expiry", "a decision is not repeated",
 )  # fmt: skip
+"""The rare situations that `search` counts, to show that the histories have reached them."""
 
 
 def search(directory: Path, seed: int, histories: int, deadline: float = math.inf) -> Counter[str]:
@@ -88,7 +95,7 @@ def search(directory: Path, seed: int, histories: int, deadline: float = math.in
 
 
 class _NoEffect(Exception):
-    """There was nothing to ask for."""
+    """An operation does not apply in the current state, such as a revert with nothing to revert."""
 
 
 @dataclass(frozen=True)
@@ -97,9 +104,10 @@ class _Contents:
 
     Attributes:
         changes: the subjects of its commits, and the paragraphs of its notes.
-        openssl: the revision. Each one fixes a vulnerability.
-        bash: the number of its version, which sometimes goes back. The first is the locked one,
-            so a hold can name it.
+        openssl: the Debian revision of that package. Each revision fixes one vulnerability.
+        bash: a number that stands for a version of that package: 1 is 5.2, 2 is 5.3, and so on.
+            When bash goes back, it is always to 5.2. A hold must name the version in the lock, and
+            the test's lock has 5.2.
     """
 
     changes: frozenset[str] = frozenset()
@@ -120,6 +128,7 @@ class _Team:
         self.web = self.place / "web"
         self.root = pinned_root(vendor.tree.keys())
         self.started = self.keys_renewed = vendor.now
+        # What a cut of the main branch would contain now.
         self.main = _Contents()
         self.releases: dict[str, _Contents] = {}
         self.offers: dict[str, dict[str, int]] = {name: {} for name in _CHANNELS}
@@ -127,8 +136,10 @@ class _Team:
         self.newest = dict.fromkeys(_CHANNELS, "0.0.0")
         """The highest version that each channel has ever had."""
         self.changed = dict.fromkeys(_CHANNELS, vendor.now)
+        """When each channel last got a release."""
         self.withdrawn: set[str] = set()
         self.revertible: dict[str, str] = {}
+        """The commits that have not been reverted, by their subjects."""
         self.reverted: set[str] = set()
         self.reasons: dict[int, str] = {}
         """Why the team gave up a version of bash."""
@@ -147,6 +158,7 @@ class _Team:
         self.main = replace(self.main, changes=self.main.changes | {subject})
 
     def write_note(self) -> None:
+        """Add a paragraph to the notes file, which is sometimes emptied first after a release."""
         text = f"Open port {self._next()} first."
         file = self.vendor.tree.root / _NOTES
         is_released = self.main.changes == self.releases[self.newest["alpha"]].changes
@@ -169,7 +181,8 @@ class _Team:
         self.main = replace(self.main, changes=changes)
 
     def go_back(self) -> None:
-        """Return to the first bash, with a hold or with a waiver."""
+        """Return to bash 5.2. The cut must be refused until a hold or a waiver gives the reason."""
+        # Going back needs a current release in alpha that has a newer bash.
         if self.releases[self.newest["alpha"]].bash == 1 or self.newest["alpha"] in self.withdrawn:
             self.update_packages()
             self._release_everywhere()
@@ -191,6 +204,7 @@ class _Team:
     def cut(self, options: str = "") -> None:
         self.vendor.next_day()
         self._build(self.main)
+        # A version's first number counts days, and the first day of a history is number 324.
         version = f"{324 + (self.vendor.now - self.started).days}.0.0"
         self.releases[version] = self.main
         self._enter("alpha", version, f"cut alpha {options}", 100)
@@ -198,6 +212,7 @@ class _Team:
     def promote(self) -> None:
         channel = self.dice.choice(_CHANNELS[1:])
         source = self.dice.choice(_CHANNELS[: _CHANNELS.index(channel)])
+        # If the chosen source has nothing newer, try alpha.
         if _version_numbers(self.newest[source]) <= _version_numbers(self.newest[channel]):
             source = "alpha"
         version = self.newest[source]
@@ -209,6 +224,7 @@ class _Team:
         self._enter(channel, version, f"promote {version} {source} {channel}", percent)
 
     def rollout(self) -> None:
+        """Pause a channel's newest release, or resume it if it is paused."""
         channel = self.dice.choice(_CHANNELS[1:])
         version = self.newest[channel]
         if version in self.withdrawn:
@@ -216,10 +232,11 @@ class _Team:
         percent = 0 if self.offers[channel][version] else 100
         self.offers[channel][version] = percent
         self._publish(f"rollout {version} {channel} {percent}")
-        self.counts["a pause arrives"] += not (percent or self.is_down)
+        self.counts["a pause arrives"] += percent == 0 and not self.is_down
 
     def withdraw(self) -> None:
         version = self.newest[self.dice.choice(_CHANNELS)]
+        # A channel's oldest release is never withdrawn, so that no channel becomes empty.
         is_first = any(version == next(iter(offers)) for offers in self.offers.values())
         if version in self.withdrawn or is_first:
             raise _NoEffect
@@ -229,7 +246,7 @@ class _Team:
         self._publish(f"withdraw {version} --why bad")
 
     def hotfix(self) -> None:
-        """Fix stable's release, and bring the fix to the newer lines."""
+        """Fix stable's release, and bring the fix to alpha and beta."""
         base = self.newest["stable"]
         if self.offers["stable"].get(base) != 100:
             raise _NoEffect
@@ -237,6 +254,8 @@ class _Team:
         self.vendor.run("hotfix stable")
         fix = self.vendor.commit(subject, f"crash{self.serial}")
         build, branch, patch = _version_numbers(base)
+        # The middle number of a release that is cut for stable is 2. So the hotfix of 330.0.0 is
+        # 330.2.0, and the hotfix of that is 330.2.1.
         version = f"{build}.2.{patch + 1 if branch else 0}"
         fixed = self.releases[base]
         self.releases[version] = replace(fixed, changes=fixed.changes | {subject})
@@ -299,27 +318,29 @@ class _Team:
     def _enter(self, channel: str, version: str, command: str, percent: int) -> None:
         """Add a release to a channel, and check its notes."""
         offers = self.offers[channel]
-        previous = next((old for old in reversed(offers) if offers[old] == 100), None)
-        replaced = self.releases.get(self.newest[channel])
+        # The notes cover all changes since the newest release that every machine was offered. A
+        # package goes back if it is older than in the channel's highest release so far.
+        notes_start = next((old for old in reversed(offers) if offers[old] == 100), None)
+        superseded = self.releases.get(self.newest[channel])
         offers[version] = percent
         self.newest[channel] = version
         self.changed[channel] = self.vendor.now
         self._publish(f"{command} --rollout {percent}")
-        if previous is None or replaced is None:
-            return
+        if notes_start is None or superseded is None:
+            return  # The channel has no earlier release to compare with.
         served = self.place / "repository" if self.is_down else self.web
         log = self.vendor.json(f"log {channel} -n 1 --repository {served}")
         notes = log["channels"][channel]["releases"][0]["notes"]
         page = (served / f"releases/{channel}/{version}.html").read_text()
-        self._check_notes(self.releases[previous], self.releases[version], notes, page)
+        self._check_notes(self.releases[notes_start], self.releases[version], notes, page)
         between = [
             other
             for other in self.releases
-            if _version_numbers(previous) < _version_numbers(other) < _version_numbers(version)
+            if _version_numbers(notes_start) < _version_numbers(other) < _version_numbers(version)
         ]
         self.counts["notes span several cuts"] += bool(between)
-        if self.releases[version].bash < replaced.bash:
-            reasons = (why for bad, why in self.reasons.items() if bad >= replaced.bash)
+        if self.releases[version].bash < superseded.bash:
+            reasons = (why for bad, why in self.reasons.items() if bad >= superseded.bash)
             assert any(why in notes for why in reasons), "the notes give the reason for going back"
             self.counts["a decision is not repeated"] += channel != "alpha"
 
@@ -338,7 +359,7 @@ class _Team:
             assert text in html.unescape(page), f"the page names every change: {text}"
 
     def _publish(self, command: str) -> None:
-        """Run an ordinary command, whose effect `offers` has already."""
+        """Run a command, and check its effect. The caller has already put that into `offers`."""
         done = call(*command.split())
         if self.is_down:
             assert f"{self.web} is behind" in str(done.exception), "a copy that is behind is named"
