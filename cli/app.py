@@ -25,10 +25,12 @@ class LazyGroup(SuggestingGroup):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Import and return a command, or return None if the name is unknown."""
+        # A former name may stand for a subcommand: `new` is now `product new`.
         current, *subcommand = FORMER_NAMES.get(cmd_name, (cmd_name,))
         entry = COMMANDS.get(current)
         if entry is None:
             return None
+        # The function of `try` is `try_`, and that of `man-pages` is `man_pages`.
         function = f"{entry.name}_" if iskeyword(entry.name) else entry.name.replace("-", "_")
         command = getattr(importlib.import_module(entry.module), function)
         for word in subcommand:
@@ -55,8 +57,8 @@ def _rename_program_in_help(command: click.Command, name: str) -> None:
     """Replace `./strake` in help texts with the program name that the user typed."""
     command.help = (command.help or "").replace("./strake", name)
     if isinstance(command, click.Group):
-        for each in command.commands.values():
-            _rename_program_in_help(each, name)
+        for subcommand in command.commands.values():
+            _rename_program_in_help(subcommand, name)
 
 
 def _print_version(ctx: click.Context, option: click.Parameter, requested: bool) -> None:

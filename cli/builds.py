@@ -31,7 +31,9 @@ IMAGE = "os/image:strake"
 _NEEDS_KERNEL = re.compile(
     r"os/image:(strake|uki)|os/image/formats:.+|os/.+:(development|image|kernel)"
 )
+"""The targets that need a compiled kernel, unless their brand has only the metal flavor."""
 _KERNEL_CPU_MINUTES, _OTHER_MINUTES = 60, 5
+"""Estimates for a first build: the kernel, which all CPUs share, and everything else."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,8 +50,11 @@ def image_target(
 ) -> str:
     """Return the target of a brand's disk image, by default that of its first flavor.
 
+    The brand is checked first. Problems that do not prevent a build are printed as warnings.
+
     Raises:
-        BrandError: the brand has no such image, a package that is not locked, or a symlink.
+        BrandError: the brand has no such image, lists a package that is not locked, or has a
+            symlink among its files.
     """
     variant = variants.of(architecture, flavor or main_flavor(brand))
     if brand == "strake":
@@ -84,6 +89,8 @@ def image_target(
             f"{selected.name} has no {kind} {variant}",
             f"{change} brand.toml, and lock the brand again",
         )
+    # A brand's first variant is always `image`, even if that is the metal flavor. Any other has its
+    # own name, such as `metal` or `arm64`.
     name = "image" if variant == selected.variants[0] else variant.image_role
     return f"os/brands/{brand}:{name}"
 
@@ -96,6 +103,10 @@ def check_target(address: str) -> None:
 
 
 def _check_overlay(brand: Brand) -> None:
+    """Raise BrandError if the brand's overlay has symlinks, which Pants does not carry.
+
+    Also warn of files that are private in the overlay, but that all users of a machine could read.
+    """
     # Imported lazily: booting the default brand does not need the release code.
     from release.branding.brand.consistency import exposed_files, symlinks
 
@@ -106,7 +117,11 @@ def _check_overlay(brand: Brand) -> None:
 
 
 def product_target(address: str) -> str:
-    """In a product, map a base image or format target to the product's equivalent."""
+    """In a product, map a target of the default brand to that of the product's brand.
+
+    A product is a brand in a git repository of its own. In the product acme, `os/image:strake`
+    becomes `os/brands/acme:image`. In a clone of Strake, the address is returned unchanged.
+    """
     if assembled_product() is None:
         return address
     # Imported lazily: booting the default brand does not need the release code.
@@ -120,7 +135,8 @@ def run_build(*targets: str, run: str = "", unnamed: Iterable[str] = ()) -> pant
     """Build targets, and print progress and a one-line summary to standard error.
 
     Args:
-        run: a name for a build that runs the same steps every time; see `Progress`.
+        run: a name for a build that runs the same steps every time. The progress display then
+            times it as a whole.
         unnamed: more targets to build, which the summary leaves out.
 
     Raises:
@@ -147,7 +163,11 @@ def run_build(*targets: str, run: str = "", unnamed: Iterable[str] = ()) -> pant
 
 
 def first_build_notice(targets: Iterable[str], store: Path) -> str:
-    """Return how long the targets take if they need a kernel and none was built yet, else ""."""
+    """Return a note on how long a first build takes, or "" if there is no need for one.
+
+    The note is for targets that need a compiled kernel, on a host that has never compiled one. The
+    store's output cache, which keeps built kernels, does not exist on such a host.
+    """
     if (store / output_cache.DIRECTORY).is_dir() or not any(map(_needs_kernel, targets)):
         return ""
     cpus = len(os.sched_getaffinity(0))
@@ -180,7 +200,10 @@ def _artifact(path: Path) -> Artifact:
 
 
 def image_dir(artifacts: tuple[Path, ...]) -> Path:
-    """Return the directory of the disk image among the artifacts of a build."""
+    """Return the directory of the disk image among the artifacts of a build.
+
+    If no artifact is a disk image, return the first of their directories, or else `dist`.
+    """
     directories = {path if path.is_dir() else path.parent for path in artifacts}
     for directory in sorted(directories):
         for disk in sorted(directory.rglob("disk.raw.zst")):

@@ -111,9 +111,9 @@ def command_name() -> str:
     args = os.environ.get("COMP_WORDS", "").split() if COMPLETE_ENV in os.environ else sys.argv
     words = iter(args[1:])
     name = next(words, "")
-    while name.startswith("--remote"):  # These options precede the command, and each has a value.
+    while name.startswith("--remote"):  # Global options precede the command.
         if "=" not in name:
-            next(words, "")
+            next(words, "")  # Skip the option's value, as in `--remote URL`.
         name = next(words, "")
     if name in FORMER_NAMES:
         return FORMER_NAMES[name][0]

@@ -28,9 +28,11 @@ class SuggestingGroup(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Resolve a command. Raises click.UsageError if there is none of that name."""
         name = args[0]
+        # Leave shell completion, options and known commands to click.
         if ctx.resilient_parsing or name.startswith("-") or self.get_command(ctx, name):
             return super().resolve_command(ctx, args)
         program = ctx.find_root().command_path
+        # The words after the program's name, such as `config validate`.
         typed = f"{ctx.command_path} {name}".removeprefix(f"{program} ")
         if name == "help":
             meant = " ".join([ctx.command_path, *args[1:], "--help"])

@@ -22,12 +22,16 @@ from services.lib.errors import StrakeError
 _Command = TypeVar("_Command", bound=Callable[..., object])
 
 _POSITIONAL_EQUIVALENTS = {"--repository": "location", "--keys": "directory", "--brand": "name"}
-"""Each propagated option, and the positional argument that some commands accept in its place."""
+"""Each propagated option, and the positional argument that some commands accept in its place.
+
+For example, `./strake brand lock acme` has the argument `name`, which means `--brand acme`.
+"""
 
 _KEYS_INIT = "./strake keys init"
 """The trust library suggests this short form. A release engineer also needs `--generate`."""
 
 _DEFAULTS = (None, os.environ.get("STRAKE_BRAND", "strake"))
+"""Values that a suggested command need not repeat: an unset option, and the default brand."""
 _URL_PREFIXES = ("http://", "https://")
 
 
@@ -105,7 +109,8 @@ def _quote(value: object) -> str:
 def shell_path(path: Path) -> str:
     """Quote a path for the shell, relative to the caller's directory if it is below it.
 
-    A product's file is named, and not its copy in the cache.
+    In a product, commands run on a copy of the user's files in the cache. A path in that copy is
+    replaced with the path of the user's own file.
     """
     path = Path(with_product_paths(str(path)))
     here = Path(os.environ.get("STRAKE_CALLER_DIR", ".")).absolute()

@@ -147,11 +147,13 @@ def record(sessions: tuple[str, ...]) -> None:
 
 
 def _outdated(root: Path) -> dict[str, str | None]:
+    """Return the new text of each outdated file, by its path. None means: delete the file."""
     from cli.app import strake
     from cli.caches.protos import activate
 
     activate(root, cache_dir())
-    # It imports gear, so every test of a command would run again after a change to that.
+    # Pants must not see this import. The generator imports the container service (gear), so each
+    # change to gear would run the tests of all commands again.
     from cli.reference.generate import outdated  # pants: no-infer-dep
 
     return outdated(root, strake)

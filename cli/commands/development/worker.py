@@ -95,9 +95,16 @@ def worker(
     settings = server.Settings(directory, host, port, jobs, max_size * 10**9, secrets)
     # SIGTERM is the normal way to stop a server, so it is not a failure.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with suppress(KeyboardInterrupt), server.serve(settings, _log) as bound:
-        name = names[0] if names else host if is_loopback(host) else socket.gethostname()
-        url = f"{'grpcs' if secrets else 'grpc'}://{f'[{name}]' if ':' in name else name}:{bound}"
+    with suppress(KeyboardInterrupt), server.serve(settings, _log) as bound_port:
+        if names:
+            name = names[0]
+        elif is_loopback(host):
+            name = host
+        else:
+            name = socket.gethostname()
+        scheme = "grpcs" if secrets else "grpc"
+        url_host = f"[{name}]" if ":" in name else name  # An IPv6 address needs brackets.
+        url = f"{scheme}://{url_host}:{bound_port}"
         options = f"--remote {url}"
         if secrets:
             options += f" --remote-ca {shell_path(secrets.certificate)}"

@@ -8,11 +8,11 @@ The parts, from top to bottom:
     cluster         creates a secure cluster
     installer       makes an ISO that installs unattended
     config, image_inventory
-                    validate and convert provisioning configs; what they are checked against
+                    validate and convert provisioning configs, against an inventory of the image
     container, container_build
                     build container images with BuildKit
     packages        `lock` and `mirror`, for the Debian packages
     bump            updates the Debian packages, builds and checks the result, and commits it
-    brand, product  `brand`; `new` and `base`, which create a product and manage its base
+    brand, product  create and maintain a brand: in this clone, or in a repository of its own
     build           builds a Pants target, shows its progress, and lists its artifacts
 """

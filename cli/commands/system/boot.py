@@ -45,7 +45,10 @@ _MEMORY, _CHECK_MEMORY = 1024, 512
 """Default memory in MiB: for interactive use, and for `--check`, as in the published figures."""
 
 _TOOLS = ("pybuild", "mkimage", "vm")
-"""The tools trees that every first boot waits for, in the order in which it needs them."""
+"""The sets of build and VM programs that a first boot needs, in the order in which it needs them.
+
+They are unpacked in the background while the build starts, unless the build is remote.
+"""
 
 
 @click.command()
@@ -159,11 +162,13 @@ def boot(
         tpm=tpm,
         outbound=not (check or netdev),
         netdev=netdev,
+        # With --cloud, the mock's metadata service delivers the config instead.
         extra=fw_cfg_args(config) if config and not cloud else (),
     )
     if architecture == architectures.ARM64:
         check_arm64(options)
-    # A name that is in use fails before the build, and `ssh` and `push` know that they can wait.
+    # Reserve the machine's name during the build. If another machine has it, this fails before the
+    # build starts. Meanwhile, `ssh` and `push` see that the machine is coming, and wait for it.
     with claim(vm_dir(), name):
         if image is None:
             variant = variants.of(architecture, flavor_of(brand, flavor))
@@ -206,7 +211,10 @@ def ssh(name: str, command: tuple[str, ...]) -> None:
 
 
 def fw_cfg_args(config: Path) -> tuple[str, ...]:
-    """Return the QEMU arguments that pass a config file through fw_cfg. Commas are doubled."""
+    """Return the QEMU arguments that pass a config file to the machine through fw_cfg.
+
+    A comma separates QEMU's options, so one in the file's path is escaped by doubling it.
+    """
     file = str(config).replace(",", ",,")
     return ("-fw_cfg", f"name=opt/org.strake/config,file={file}")
 

@@ -123,8 +123,9 @@ def secure_boot(selected: Brand, service: str | None, uri: str | None, replace: 
     To use a key on a hardware token or in an environment variable instead, set its URI in [keys] of
     brand.toml. The URIs are the same as for ./strake keys.
 
-    With --service, the key is PREFIX-secure-boot in a key service, which signs its certificate.
-    With the --uri of the current key, imported into a service, the certificate stays the same.
+    With --service PREFIX, the key is PREFIX-secure-boot in a key service, and the service signs its
+    certificate. To keep the current key and its certificate, import the key into a service
+    yourself, and pass its --uri.
     """
     if service is not None and uri is not None:
         raise click.UsageError("choose one of --service and --uri")
@@ -170,14 +171,20 @@ def _use_service(selected: Brand, uri: ServiceUri, *, create: bool, replace: boo
 def lock(selected: Brand, keep_versions: bool) -> None:
     """Resolve the packages that brand NAME adds to the image, and write its packages.lock.
 
-    The packages are also installed on trial. That gives their accounts IDs in install.lock, and
-    names the services that no preset enables.
+    The packages are also installed once, as a test. The users and groups that they create get fixed
+    IDs in install.lock, and the command names those of their services that no systemd preset
+    enables.
     """
     lock_brand(selected, keep_versions=keep_versions)
 
 
 def lock_brand(selected: Brand, *, as_json: bool = False, keep_versions: bool = False) -> None:
-    """Resolve and lock a brand's packages, and print the changes."""
+    """Resolve and lock a brand's packages, and print the changes.
+
+    There are two locks: one for the packages in the image, and one for those that build the brand's
+    kernel modules. A *hold* in holds.toml keeps a package at its version. If the new locks would
+    break a hold, `relocking` restores the old ones and fails.
+    """
     before, modules_before = load_brand_lock(selected), module_lock.load(selected)
     hold_check = HoldCheck(repo_root(), log, assembled_product(), selected.directory.name)
     all_holds = hold_check.load()
@@ -185,7 +192,7 @@ def lock_brand(selected: Brand, *, as_json: bool = False, keep_versions: bool = 
         click.echo(f"note: {hold}", err=True)
 
     def held(catalogue: Catalogue) -> Iterable[LockedPackage]:
-        """Return those packages for the kernel modules that keep their versions."""
+        """Return the packages in the kernel modules' lock that must keep their versions."""
         locked = modules_before.packages
         return locked if keep_versions else holds.kept(all_holds, locked, catalogue)
 
@@ -198,7 +205,9 @@ def lock_brand(selected: Brand, *, as_json: bool = False, keep_versions: bool = 
         warnings = lock_brand_sources(repo_root(), store_dir(), selected.directory, found)
     for line in (*warnings, *gaps):
         click.echo(f"warning: {line}", err=True)
-    changed = [str(each) for each in (*changes(before, found), *changes(modules_before, modules))]
+    changed = [
+        str(change) for change in (*changes(before, found), *changes(modules_before, modules))
+    ]
     count = len(found.packages) + len(modules.packages)
     if as_json:
         click.echo(json.dumps({"packages": count, "changes": changed, "notes": notes}, indent=2))
@@ -233,7 +242,8 @@ def check(selected: Brand) -> None:
     for variant in selected.variants:
         tree, image = built.addresses[variant.role("tree")], built.addresses[variant.image_role]
         run_build(tree, image)
-        # root.tar is scanned in place of the slot, in which paths are not stored whole.
+        # root.slot is a file system image, which stores a path as separate names. A search would
+        # miss paths in it, so root.tar, which has the same files, is searched instead.
         outputs = set(_output_dir(root, image).iterdir()) - {_output_dir(root, image) / "root.slot"}
         found = find_traces(clean, _output_dir(root, tree) / "root.tar", outputs)
         for note in found.notes():

@@ -88,6 +88,7 @@ def bump(
 
     In a product, this updates only the packages that brand.toml adds.
     """
+    # `--only openssl curl` gives click one option and one argument. `more` has such arguments.
     if more and not only:
         raise click.UsageError(f"to update only some packages, write --only {' '.join(more)}")
     names = tuple(dict.fromkeys(n.strip() for word in (*only, *more) for n in word.split(",")))
@@ -103,6 +104,7 @@ def bump(
         store=store_dir(),
         scratch=cache_dir() / "bump" / hashlib.sha256(os.fsencode(root)).hexdigest()[:8],
         only=names,
+        # A product takes Strake's own packages from its pinned base, and cannot update them.
         frozen_base=assembled_product() is not None,
         dry_run=dry_run,
         product=assembled_product(),
@@ -111,7 +113,7 @@ def bump(
         note, progress = downloading.enter_context(download_bar("bump"))
 
         def show(report: Report) -> None:
-            downloading.close()
+            downloading.close()  # End the progress bar before the report is printed.
             click.echo(report.text(diffs=True), err=as_json)
             if report.compiles_kernel:
                 log("note: the kernel's source or build tools change, so it must be compiled again")
@@ -152,17 +154,19 @@ def print_result(
 def _check(root: Path, brand: Brand) -> None:
     """Build what a release of the brand needs from packages, and boot each of its flavors.
 
-    Then record the image's inventory again, which `./strake config check` reads.
+    Then record the image's inventory again: the list of its files, units and users, which `./strake
+    config check` reads. `root` is the temporary clone with the updated locks.
     """
     built = artifact_set(root, brand, versions.load(root).version)
     name = brand.directory.name
-    # The formats only wrap the disk image.
-    formats = {each.name for each in table.load(root / FORMATS_FILE)}
-    wrappers = {variant.role(each) for each in formats for variant in brand.variants}
-    targets = [each for each in built.targets if each.partition(":")[2] not in wrappers]
-    # The root.tar to read, by the options of `./strake config inventory`.
+    # Formats such as qcow2 only wrap the disk image, so they are not built.
+    formats = {image_format.name for image_format in table.load(root / FORMATS_FILE)}
+    wrappers = {variant.role(format_name) for format_name in formats for variant in brand.variants}
+    targets = [target for target in built.targets if target.partition(":")[2] not in wrappers]
+    # The inventories to record. Each key is the options for one run of `./strake config inventory`,
+    # and its value is the root.tar that this run reads.
     inventories: dict[tuple[str, ...], Path] = {}
-    if assembled_product() is None:
+    if assembled_product() is None:  # In a clone, the shared packages have changed too.
         targets = list(dict.fromkeys([*targets, _BASE_TREE]))
         inventories["--brand", DEFAULT_BRAND] = root / "dist/os.rootfs/tree/root.tar"
     if name == DEFAULT_BRAND and flavors.METAL in brand.flavors:
@@ -174,7 +178,7 @@ def _check(root: Path, brand: Brand) -> None:
     for variant in brand.variants:
         log(f"boot the {variant.title}")
         if problems := boot_problems(built.output(variant.image_role, "disk.raw.zst", root).parent):
-            lines = "".join(f"\n  {each}" for each in problems)
+            lines = "".join(f"\n  {problem}" for problem in problems)
             raise BumpError(f"the updated {variant.title} does not boot to a healthy state:{lines}")
     log("update the inventory of the image")
     for options, root_tar in inventories.items():
@@ -185,7 +189,7 @@ def _check(root: Path, brand: Brand) -> None:
 def _build(root: Path, targets: Sequence[str]) -> None:
     log(f"build {counted(len(targets), 'target')}")
     endpoint = remote.configured()
-    # A daemon would outlive the clone.
+    # Pants' daemon would keep running after the temporary clone is deleted.
     options = ("--no-pantsd", *(remote.pants_options(endpoint) if endpoint else ()))
     durations = Durations(cache_dir() / f"durations{'-remote' if endpoint else ''}.json")
     with Progress(durations, targets=targets) as progress:
@@ -193,14 +197,23 @@ def _build(root: Path, targets: Sequence[str]) -> None:
 
 
 def _with_known_fixes(report: Report, root: Path, brand: Path) -> Report:
-    """Add the fixes that the audit's cached feeds know to those that changelogs name."""
-    if not any(each.sources for each in report.changes):
+    """Add more fixed CVEs to a report, which so far has those that the changelogs name.
+
+    They come from the vulnerability feeds that `./strake audit` has cached. Nothing is downloaded.
+    Without usable feeds, the report stays as it is.
+    """
+    if not any(change.sources for change in report.changes):
         return report
-    locked = {each.name: each.version for each in lock.load(commands.lock_path(root)).packages}
-    debian = locked.get("base-files", "").partition(".")[0]
+    locked = {
+        package.name: package.version for package in lock.load(commands.lock_path(root)).packages
+    }
+    # The version of base-files starts with the number of the Debian release, as in 13.8.
+    debian_release = locked.get("base-files", "").partition(".")[0]
     try:
         feeds = open_feeds(FeedFlags(offline=True), audit_settings.load(brand))
-        return report.with_fixes(lambda *change: assess.fixed_between(feeds, debian, *change))
+        return report.with_fixes(
+            lambda *change: assess.fixed_between(feeds, debian_release, *change)
+        )
     except AuditError as error:
         log(f"note: only changelogs name the fixed CVEs, because {error.message}")
         return report

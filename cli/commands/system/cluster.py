@@ -1,4 +1,9 @@
-"""`./strake cluster`: create a secure cluster."""
+"""`./strake cluster`: create a secure cluster.
+
+*Members* run etcd and have the key of the cluster's CA (`authority`). *Workers* are all other
+machines, and join with a token. The `bootstrap` is what the members store in etcd when the cluster
+first starts, such as the first join token and the settings of the container network.
+"""
 
 from __future__ import annotations
 
@@ -136,6 +141,7 @@ def init(name: str, as_json: bool, **options: Any) -> None:
     plan, now = _plan(name, options), time.time()
     plan.check()
     authority = _authority(plan.name, options, now)
+    # A certificate must not outlive its CA. If the user's CA expires soon, shorten the lifetime.
     longest = max(creation.longest_lifetime(authority, now), creation.MIN_LIFETIME_S)
     if plan.certificate_lifetime > longest:
         plan, days = replace(plan, certificate_lifetime=longest), longest // 86400
@@ -143,11 +149,12 @@ def init(name: str, as_json: bool, **options: Any) -> None:
             f"warning: the CA expires in {days} days, which caps the certificate lifetime",
             err=True,
         )
+    # The URL names only a discovery service. Ask that service for a token.
     if plan.discovery and not has_token(plan.discovery):
         plan = replace(plan, discovery=Discovery(plan.discovery).new_token(plan.size))
     contents, bootstrap = creation.render(plan, authority, now)
     creation.write(plan.directory, contents)
-    for warning in _warnings(plan, authority, options["ca_dedicated"]):
+    for warning in _warnings(plan, authority, dedicated=options["ca_dedicated"]):
         click.echo(f"warning: {warning}", err=True)
     if as_json:
         click.echo(json.dumps(_summary(plan, authority, bootstrap), indent=2))
@@ -162,8 +169,9 @@ def _check_combinations(options: dict[str, Any]) -> None:
         raise click.UsageError("--size needs --discovery")
     if options["no_network"] and (options["network"] or options["backend"]):
         raise click.UsageError("--no-network excludes --network and --backend")
-    ca = options["ca_cert"], options["ca_key"]
-    if not all(ca) and (any(ca) or options["ca_dedicated"] or options["ca_passphrase_file"]):
+    ca_files = options["ca_cert"], options["ca_key"]
+    wants_own_ca = any(ca_files) or options["ca_dedicated"] or options["ca_passphrase_file"]
+    if wants_own_ca and not all(ca_files):
         raise click.UsageError("your own CA needs both --ca-cert and --ca-key")
 
 
@@ -172,6 +180,8 @@ def _plan(name: str, options: dict[str, Any]) -> Plan:
     if not members and url is None:
         raise click.UsageError("--members is empty")
     return Plan(
+        # The cluster is named after its directory. A NAME such as "." has no last part. It is left
+        # unresolved, so that it cannot pass for the name of the current directory.
         directory=resolve_from_caller(Path(name)) if Path(name).name else Path(name),
         members=members,
         discovery="" if url is None else check_url(url),
@@ -212,7 +222,11 @@ def _metadata(lists: Sequence[str]) -> dict[str, str]:
 
 
 def _ssh_keys(given: str) -> list[str]:
-    """Return the public keys that an argument holds or names. Errors never quote a key."""
+    """Return the public keys of one --ssh-key, which is either a key or the path of a file.
+
+    A user may paste a private key by mistake. That text is not tried as a path, because the error
+    about the missing file would print it.
+    """
     text, source = given, "the value of --ssh-key"
     if not (is_public_key(given) or "PRIVATE KEY" in given):
         text, source = textfile.read(resolve_from_caller(Path(given).expanduser())), given
@@ -224,7 +238,11 @@ def _ssh_keys(given: str) -> list[str]:
 
 
 def _authority(name: str, options: dict[str, Any], now: float) -> ClusterCa:
-    """Return a new CA for the cluster, or one that rests on the user's own."""
+    """Return the cluster's CA.
+
+    Without --ca-cert, it is new and self-signed. With --ca-cert, it is new and the user's CA signs
+    it. With --ca-dedicated too, it is the user's CA itself.
+    """
     if not options["ca_cert"]:
         return new_authority(name, now)
     certificates, key = textfile.read(options["ca_cert"]), textfile.read(options["ca_key"])
@@ -252,6 +270,7 @@ def _warnings(plan: Plan, authority: ClusterCa, dedicated: bool) -> Iterator[str
 
 
 def _expiry(bootstrap: Bootstrap) -> str | None:
+    """Return when the first join token expires, or None if it never does."""
     expires = bootstrap.token_expires
     return f"{datetime.fromtimestamp(expires, UTC):%Y-%m-%dT%H:%M:%SZ}" if expires else None
 

@@ -84,6 +84,7 @@ def inventory(brand: str, flavor: str, root_tar: Path | None) -> None:
 
     Run this after you change the image or add packages to a brand, and commit the result.
     """
+    # The metal inventory has only what that flavor adds to the default one, whatever the brand.
     is_metal = flavor == flavors.METAL
     if is_metal and brand != "strake":
         raise click.UsageError("all brands share the inventory of a flavor: omit --brand")
@@ -112,7 +113,7 @@ def convert(file: Path, files_dir: Path | None) -> None:
     for finding in (*found.findings, *findings):
         click.echo(finding, err=True)
     click.echo(text, nl=False)
-    sys.exit(0 if text else 1)
+    sys.exit(0 if text else 1)  # A config with errors translates to no text.
 
 
 _input_file = CallerPath(dir_okay=False, exists=True)

@@ -40,7 +40,12 @@ test -x /usr/lib/strake/console || {
 }
 systemctl start cockpit.socket
 """
-"""Loads a local build of the extension. The machine adopts it at its next boot."""
+"""The script that loads a local build of the extension, which it reads from standard input.
+
+systemd-sysext ignores an extension that was built for another release. The console's program is
+then missing, and the script removes the file again. Otherwise the file stays, and the machine's
+extension manager adopts it at the next boot.
+"""
 
 
 @click.command()
@@ -93,7 +98,7 @@ def console(
         except NotEnabledError:
             if host is not None and not enable:
                 raise
-            _enable(tunnel, None if host else brand)
+            _enable(tunnel, brand=None if host else brand)
             show(tunnel)
         click.echo("connected; press Enter for a new link, or Ctrl-C to disconnect", err=True)
         while True:
@@ -113,7 +118,11 @@ def _local(name: str) -> SshTarget:
 
 
 def _enable(tunnel: Tunnel, brand: str | None) -> None:
-    """Load the extension from the machine's repository, or from a build of `brand`."""
+    """Load the web console's system extension, which is called cockpit, on the machine.
+
+    If `brand` is None, the machine downloads it from its release repository. A machine from
+    `./strake boot` runs an unreleased image, so the extension of `brand` is built here and copied.
+    """
     if brand is None:
         with spinner(f"enabling the extension cockpit on {tunnel.machine.name}"):
             tunnel.run("strakectl extension enable cockpit")
@@ -143,7 +152,7 @@ def _serve(tunnel: Tunnel, show: Callable[[Tunnel], None]) -> None:
     while tunnel.is_open:
         if not select.select(inputs, [], [], 0.5)[0]:
             continue
-        if not sys.stdin.readline():
+        if not sys.stdin.readline():  # After Ctrl-D, stay connected, but read no more.
             inputs = []
             continue
         try:
@@ -155,13 +164,17 @@ def _serve(tunnel: Tunnel, show: Callable[[Tunnel], None]) -> None:
 def _reconnect(
     stack: ExitStack, old: Tunnel, show: Callable[[Tunnel], None], *, local: bool
 ) -> Tunnel:
-    """Replace the connection in `stack` with one that has the same port, and show a new link."""
+    """Replace the connection in `stack` with one that has the same port, and show a new link.
+
+    The machine may be rebooting, so failures are retried for `_RECONNECT_S`. A refused SSH login is
+    not retried. `local` means that the machine is one from `./strake boot`.
+    """
     deadline = time.monotonic() + _RECONNECT_S
     while True:
         stack.close()
         time.sleep(_RETRY_S)
         if local:
-            running(vm_dir(), old.machine.name)  # A machine that is off does not come back.
+            running(vm_dir(), old.machine.name)  # Raises if it was powered off: no use waiting.
         try:
             machine = _local(old.machine.name) if local else old.machine
             tunnel = stack.enter_context(connected(machine, old.port))

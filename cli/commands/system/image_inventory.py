@@ -2,9 +2,12 @@
 
 An *inventory* lists the paths, units and users that an image has before it is provisioned.
 
-The inventory of the default image is generated and committed. A brand adds its overlay and kernel
-fragments, which are read directly, and an inventory of its own if it has packages. The metal
-flavor adds a committed inventory too.
+The inventory of the default image is generated from a build, and committed. The others are built on
+it, and each stores only what it adds:
+
+- The metal flavor adds os/inventory/metal.json.
+- A brand with packages of its own adds inventory.json in its directory.
+- A brand's overlay and kernel config fragments need no build, so they are read directly.
 """
 
 from __future__ import annotations
@@ -35,6 +38,7 @@ _DEFAULT_BRAND = "strake"
 
 def check(config: bytes, brand: str, flavor: str, files_dir: Path | None = None) -> ctl.CheckResult:
     """Check a config against a brand's image. Raises BrandError or ConfigError."""
+    # No machine exists yet, so variables such as $private_ipv4 have no values.
     context = Context(addresses=addresses.UNSUBSTITUTED, cmdline=kernel_arguments(flavor, brand))
     result = ctl.check(config, load(brand, flavor), context, files_dir)
     directory = _directory(brand)
@@ -59,6 +63,7 @@ def load(brand: str, flavor: str = flavors.DEFAULT) -> Inventory:
     scan.add_overlay(inventory, directory / "overlay")
     extensions = sorted(path.parent.name for path in directory.glob("extensions/*/overlay"))
     if selected:
+        # In this list, `-docker` means that the brand removes the standard extension docker.
         extensions += (f"-{name}" for name in selected.removed.parts if name in STANDARD)
     if extensions:
         scan.add_extensions(inventory, extensions)
@@ -88,6 +93,7 @@ def kernel_arguments(flavor: str = flavors.DEFAULT, brand: str = _DEFAULT_BRAND)
         a for name in names for a in cmdline.parse(textfile.read(repo_root() / name), name)
     )
     own = () if brand == _DEFAULT_BRAND else load_brand(_directory(brand)).kernel_arguments
+    # An argument with a {placeholder} gets its value from each build, so it is left out.
     return " ".join(argument for argument in (*arguments, *own) if "{" not in argument)
 
 
@@ -108,6 +114,7 @@ def regenerate(brand: str, root_tar: Path) -> tuple[Path, bool]:
     """Write the inventory of a built tree. Return its path, and whether it has changed."""
     inventory, path = scan.scan(root_tar), repo_root() / DEFAULT
     if brand != _DEFAULT_BRAND:
+        # A brand's file has only what the shared inventories lack.
         inventory, path = inventory.without(_read(path)), _directory(brand) / "inventory.json"
         if load_brand(path.parent).metal_only:
             inventory = inventory.without(_read(repo_root() / _METAL))

@@ -20,6 +20,7 @@ from services.lib.release import flavors
 
 _DEVICE = re.compile(r"/dev/[!-~]+")
 _PARTITION = re.compile(r"/dev/((s|v|xv)d[a-z]+\d+|(nvme\d+n\d+|mmcblk\d+)p\d+|disk/.*-part\d+)")
+"""Partitions, such as /dev/sda1, /dev/nvme0n1p1 and /dev/disk/by-id/NAME-part1."""
 
 
 @click.command()
@@ -75,6 +76,8 @@ def installer(
         )
     if output.exists() and not output.is_file():
         raise click.UsageError(f"{output} is not a file; write the finished ISO to a stick with dd")
+    # The flavor decides what the config is checked against. Without --flavor, the name of the ISO
+    # tells it: acme_400.0.0-metal.iso and acme_400.0.0-arm64.iso both have the metal flavor.
     is_metal = not is_given("flavor") and iso.stem.endswith(("-metal", "-arm64"))
     flavor = flavors.METAL if is_metal else flavor_of(brand, flavor)
     wanted = Settings(
@@ -82,6 +85,8 @@ def installer(
     )
     try:
         with iso.open("rb") as source:
+            # The ISO has a file of fixed size that is reserved for the settings. The copy differs
+            # from the ISO only in those bytes.
             offset, size = settings.locate(source)
             if offset + size > iso.stat().st_size:
                 raise SettingsError("it is truncated", "download it again")

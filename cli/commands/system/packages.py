@@ -1,4 +1,9 @@
-"""`./strake lock` and `./strake mirror`: lock package versions and mirror the packages."""
+"""`./strake lock` and `./strake mirror`: lock package versions and mirror the packages.
+
+A package *list* is a TOML file with the names of Debian packages, and its *lock* has their exact
+versions. The *base's* list, os/packages/packages.toml, is the one that all brands share. A *hold*
+in a brand's holds.toml keeps a package at its version. NATIVE is the architecture x86-64.
+"""
 
 from __future__ import annotations
 
@@ -88,6 +93,7 @@ def _lock(names: tuple[str, ...], as_json: bool, keep_versions: bool) -> None:
     root = repo_root()
     lists = commands.package_list_paths(root, names)
     has_base = commands.package_list_path(root) in lists
+    # If the base's new lock would break a hold, `relocking` restores the old one and fails.
     with HoldCheck(root, log).relocking() if has_base else nullcontext():
         packages, changes = _write_locks(root, lists, keep_versions)
     if as_json:
@@ -107,7 +113,8 @@ def _write_locks(
     all_holds = holds.load(map(brand_dir, brand_names(root)))
     for hold in all_holds:
         click.echo(f"note: {hold}", err=True)
-    for path, arch in [(each, arch) for each in lists for arch in commands.architectures_of(each)]:
+    for path, arch in [(file, arch) for file in lists for arch in commands.architectures_of(file)]:
+        # A list that was not edited needs no new lock, so its packages are only counted.
         if keep_versions and commands.is_locked(path, arch):
             packages += len(load_lock(commands.lock_file_of(path, arch)).packages)
             continue
@@ -121,7 +128,9 @@ def _write_locks(
             holds.kept, all_holds, load_lock(old_lock_file).packages if has_holds else ()
         )
         if has_holds and arch != NATIVE:
-            # A hold may name an x86-64 package. It then applies to that source here too.
+            # A hold may name a package that exists only on x86-64. It then applies to the packages
+            # from the same source on this architecture. If no brand is built for this architecture
+            # (`is_used`), a held package that the mirror has deleted may be updated.
             is_used = any(arch in debian_architectures(brand) for brand in _brands())
             held = partial(
                 held, native=load_lock(commands.lock_path(root)).packages, is_used=is_used
@@ -153,7 +162,8 @@ def _check(names: tuple[str, ...], as_json: bool) -> None:
     with download_bar("check") as (_, progress):
         found = commands.check(repo_root(), store_dir(), progress, names=names)
     has_edited_list = bool(found.stale)
-    edited = (each.id for each in _brands() if _has_stale_lock(each))
+    # The brands' own locks are checked too, unless the user has named particular lists.
+    edited = (brand.id for brand in _brands() if _has_stale_lock(brand))
     found = dataclasses.replace(found, stale=(*found.stale, *(() if names else edited)))
     if as_json:
         gone = [f"{package.name} {package.version}" for package in found.missing]
@@ -214,8 +224,8 @@ def sync(directory: Path, as_json: bool) -> None:
     with download_bar("sync") as (_, progress):
         done = commands.sync(repo_root(), store_dir(), directory, progress)
         for brand in _brands():
-            for each in debian_architectures(brand) if brand.packages else ():
-                own = load_brand_lock(brand, each)
+            for architecture in debian_architectures(brand) if brand.packages else ():
+                own = load_brand_lock(brand, architecture)
                 local_files.add_to_store(own.packages, brand.directory, store_dir())
                 done += sync_packages(own.packages, directory, store_dir(), progress)
             if for_modules := module_lock.load(brand).packages:

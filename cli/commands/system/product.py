@@ -42,7 +42,10 @@ from tools.brand import load_brand
 from tools.workspace import HOTFIX_TREE_ENV, cache_dir, code_root, repo_root
 
 _RUN_DIRECTLY = ("", "product", "base", "completion", "doctor", "clean")
-"""Commands that run directly, because they do not need the product's pinned base."""
+"""Commands that run directly, because they do not need the product's pinned base.
+
+"" stands for a call without a known command, such as `./strake --help`.
+"""
 
 _PACKAGE_SUFFIXES = (".whl", ".tar.gz")
 _PUSH_TAGS_NOTE = (
@@ -95,6 +98,7 @@ def new(
         raise click.UsageError("--from takes the flavors and formats from the brand's brand.toml")
     images = image_choice(metal_only, formats)
     if directory is None:
+        # With `--from CLONE/os/brands/acme`, the default is the directory acme next to CLONE.
         if moved is None or moved.parent.parts[-2:] != BRANDS.parts:
             raise click.UsageError("missing the product's NAME")
         directory = moved.parents[2].parent / moved.name
@@ -129,12 +133,21 @@ def _brand_directory(given: str) -> Path:
     here = resolve_from_caller(Path())
     candidates = (here / BRANDS / given, here / given, repo_root() / BRANDS / given)
     return next(
-        (each for each in candidates if (each / "brand.toml").exists()), here / given
+        (candidate for candidate in candidates if (candidate / "brand.toml").exists()), here / given
     ).resolve()
 
 
 def _first_base(bases: BaseCache, sources: str | None) -> tuple[Base, str]:
-    """Return the base that runs this command and its git URL, which is empty for a package."""
+    """Return the base for a new product, and the git URL from which to fetch later bases.
+
+    `sources` is the value of --sources. The first of these cases applies:
+
+    - This is a clone. The base is its HEAD. The URL is `sources`, else the clone's origin if HEAD
+      has been pushed there, else the clone's path.
+    - `sources` is given. The base is the HEAD of that repository.
+    - pip has installed Strake from git. The base is the commit that pip installed.
+    - Strake was installed from a package file, which is then the base. The URL is "".
+    """
     root = repo_root()
     if sources and resolve_from_caller(Path(sources)).exists():
         sources = str(resolve_from_caller(Path(sources)).resolve())
@@ -181,40 +194,50 @@ def update(requested: str) -> None:
     are printed. The product's extra packages are then resolved, and its kernel options are checked,
     against the new base.
     """
-    root, found = _product()
+    root, settings = _product()
     bases, product = BaseCache.in_cache(cache_dir()), WorkTree(root)
-    packaged = requested.endswith(_PACKAGE_SUFFIXES) or not found.sources
+    is_from_package = requested.endswith(_PACKAGE_SUFFIXES) or not settings.sources
     selected = (
-        _from_package(bases, requested) if packaged else bases.from_git(found.sources, requested)
+        _from_package(bases, requested)
+        if is_from_package
+        else bases.from_git(settings.sources, requested)
     )
-    newer = parse_version(selected.version) > parse_version(found.base.version)
-    # A package may have other contents under the same version.
-    rebuilt = packaged and selected.version == found.base.version
-    if selected == found.base or not (requested or newer or rebuilt):
-        where = "installed; install a newer strake first" if packaged else f"in {found.sources}"
+    newer = parse_version(selected.version) > parse_version(settings.base.version)
+    # A rebuilt package may have other contents under the same version, so it is an update too.
+    rebuilt = is_from_package and selected.version == settings.base.version
+    # Without BASE, never move to an older version. With BASE, any other base is accepted.
+    is_wanted = bool(requested) or newer or rebuilt
+    if selected == settings.base or not is_wanted:
+        where = (
+            "installed; install a newer strake first"
+            if is_from_package
+            else f"in {settings.sources}"
+        )
         state = "already the base" if requested else f"the newest release {where}"
-        click.echo(f"{found.base.version} is {state}")
-        _check_against_base(root, found.name, found.base)
+        click.echo(f"{settings.base.version} is {state}")
+        # This is how the user checks again, after fixing what an earlier update has reported.
+        _check_against_base(root, settings.name, settings.base)
         return
     # The product's holds.toml keeps Debian packages at their versions. Refuse a base that would
     # change a held package, and a hotfix branch that lacks a hold of the main branch.
-    hold_check = HoldCheck(root, log, product=root, brand=found.name)
+    hold_check = HoldCheck(root, log, product=root, brand=settings.name)
     hold_check.require_current()
     if holds.load([root]):
-        _fetch_current_base(bases, root, found)
-        hold_check.require_base(bases.git, found.base.commit, selected.commit)
-    if packaged:
+        _fetch_current_base(bases, root, settings)
+        hold_check.require_base(bases.git, settings.base.commit, selected.commit)
+    if is_from_package:
+        # No git URL supplies this base, so the product's own repository keeps it, under a tag.
         bases.store_in(selected, product)
     set_base(root, selected)
     product.commit(f"Update the base to {selected.version}", Path(FILE))
-    old, new = found.base.version, selected.version
+    old, new = settings.base.version, selected.version
     if old == new:
-        old, new = f"{old} ({found.base.commit[:12]})", f"{new} ({selected.commit[:12]})"
+        old, new = f"{old} ({settings.base.commit[:12]})", f"{new} ({selected.commit[:12]})"
     click.echo(f"updated the base from {old} to {new} and committed {FILE}")
-    if packaged:
+    if is_from_package:
         click.echo(_PUSH_TAGS_NOTE)
-    _print_upgrade_notes(bases, root, found, selected)
-    _check_against_base(root, found.name, selected)
+    _print_upgrade_notes(bases, root, settings, selected)
+    _check_against_base(root, settings.name, selected)
     suggest("see what changes", command="./strake diff")
 
 
@@ -225,6 +248,7 @@ def _fetch_current_base(bases: BaseCache, root: Path, found: Settings) -> None:
 
 
 def _print_upgrade_notes(bases: BaseCache, root: Path, found: Settings, selected: Base) -> None:
+    """Print the upgrade notes from the old base (`found`) to `selected`. A downgrade has none."""
     if parse_version(selected.version) < parse_version(found.base.version):
         return
     try:
@@ -290,7 +314,9 @@ def run_in_assembled_tree(root: Path, args: Sequence[str]) -> int:
     environment = {**os.environ, "STRAKE_BRAND": layout.settings.name, ASSEMBLED_FOR_ENV: str(root)}
     program = [str(layout.merged.root / "strake"), *args]
     if launcher.forwards(root, args):
-        # A hotfix's release commands run with the current tools, and not its old base's.
+        # This is a release command, such as `cut`, on a hotfix branch. The branch pins an old base,
+        # whose tools may not know the current keys and rules. So the current tools run, on the old
+        # tree.
         environment[HOTFIX_TREE_ENV] = str(layout.merged.root)
         program[0] = str(code_root() / "strake")
     where = os.environ.get("STRAKE_CALLER_DIR", ".")
@@ -298,7 +324,7 @@ def run_in_assembled_tree(root: Path, args: Sequence[str]) -> int:
         with subprocess.Popen(program, env=environment, cwd=where) as child:
             return _wait(child)
     finally:
-        layout.sync_back()
+        layout.sync_back()  # Copy what the command changed, such as a lock, into the product.
 
 
 def _wait(child: subprocess.Popen[bytes]) -> int:

@@ -1,8 +1,11 @@
 """`./strake push`: bring the work tree to a running machine, and keep the machine's data.
 
-`Facts` is what the machine says about itself. A *baseline* is the cached record of the sources from
-which its running image was built. With one, the changed files alone may be enough. `Sources` are
-the work tree's files for the machine's brand, flavor and architecture.
+`Facts` is what the machine says about itself. `Sources` are the work tree's files for the machine's
+brand, flavor and architecture.
+
+A *baseline* is this host's record of the sources from which an image was built. If the machine's
+image has a baseline, the work tree is compared with it, and sending the changed files may be
+enough. Otherwise a whole image is built and sent.
 """
 
 from __future__ import annotations
@@ -81,6 +84,7 @@ def push(
             machine.reset(facts)
             return
         sources = _sources(machine.session.name, facts)
+        # A remote machine may be in production, so the first push to it needs --enable.
         if host is not None and not enable and not facts.is_modified:
             raise PushError(
                 f"{host} runs the release {facts.version}, and is no development machine",
@@ -98,7 +102,7 @@ def _local(name: str) -> DevelopmentMachine:
     wait_for_ssh(state)
 
     def await_ssh() -> None:
-        running(vm_dir(), name)  # A machine that is off does not come back.
+        running(vm_dir(), name)  # Raises if it was powered off: no use waiting.
         if not wait_for_banner(state.ssh_port, _BANNER_S):
             raise Disconnected(f"the ssh server of {name} does not answer")
 
@@ -117,7 +121,8 @@ def _sources(name: str, facts: Facts) -> Sources:
     brands = [file.parent.name for file in root.glob(f"{BRANDS}/*/brand.toml")]
     if assembled_product():
         brands = [os.environ["STRAKE_BRAND"]]
-    # A brand's directory usually has its ID for a name. The other brands then need not be valid.
+    # The machine reports its brand's ID, which is usually also the name of the brand's directory.
+    # That directory is tried first, so that an error in another brand does not stop the push.
     for brand in sorted(brands, key=lambda brand: brand != facts.brand):
         if (found := Sources.of(root, brand, facts.variant)).brand.id == facts.brand:
             return found
@@ -142,7 +147,7 @@ def _push(
             click.echo(with_product_paths(f"building an image, because {reason}"))
     built = build_development(sources, facts.extensions)
     machine.push_image(facts, built.directory, built.extensions)
-    built.record()
+    built.record()  # as the baseline for later pushes
 
 
 def _watch(
@@ -162,13 +167,13 @@ def _watch(
         click.echo("waiting for changes; press Ctrl-C to stop", err=True)
         while _stats(sources) == seen and not machine.session.has_ended:
             time.sleep(_POLL_S)
-        # An editor or git may still be writing.
+        # An editor or git may still be writing. Wait until two readings in a row are equal.
         while seen != (seen := _stats(sources)):
             time.sleep(_POLL_S / 3)
 
 
 def _stats(sources: Sources) -> dict[str, tuple[int, int]]:
-    """Return what tells whether a file that the user edits has changed."""
+    """Return the change time and the size of each file that the user edits, by its path."""
     product, found = assembled_product(), {}
     for path in WorkTree(product).files() if product else sources.paths():
         with suppress(FileNotFoundError):

@@ -22,9 +22,11 @@ from tests.harness.measurements import Row, table
 from tools.workspace import cache_dir, repo_root, store_dir
 
 _UPDATE_PARTS = ("size", "download")
+"""The parts of `bench update` that can run alone. Only these are measured for the metal flavor."""
 
 
 def _note_record(context: click.Context, _: click.Parameter, given: bool) -> None:
+    """Keep the value of --record in the context, where `_record` finds it."""
     if given:
         results.load(repo_root() / results.FILE)  # Reject a damaged file before the slow part.
     context.meta["record"] = given
@@ -64,9 +66,10 @@ def bench() -> None:
     A limit must hold: a result that breaks it is marked FAILED, and the exit status is 1. A target
     is only reported as met or missed. Run benchmarks on an idle machine.
 
-    With --json, `value`, `limit` and `target` are costs, so lower is better: a rate is the time per
-    operation, and etcd's "2 times as fast" is 50 %. `met` is about the limit, and `target_met`
-    about the target.
+    With --json, `value`, `limit` and `target` are all given as costs, so that lower is better. A
+    rate appears as the time per operation. A result that is "2 times as fast" as upstream etcd
+    appears as 50 %. `met` says whether the limit holds, and `target_met` whether the target is
+    reached.
     """
 
 
@@ -340,12 +343,15 @@ def update(
     from tools.debian import commands, lock
 
     is_default = flavor == flavors.DEFAULT
+    # An empty `parts` runs the whole benchmark.
     parts = [only] if only else []
     if not (parts or is_default):
         parts = list(_UPDATE_PARTS)
     if parts and old is None and commit is None:
         given = "--only" if only else f"--flavor {flavor}"
         raise click.UsageError(f"{given} needs --old or --packages-of")
+    # What to update from: a built image (--old), a lock to build one from (--packages-of), or
+    # neither.
     earlier: Path | lock.Lock | None = old
     if commit is not None:
         if old is not None:
@@ -359,6 +365,7 @@ def update(
             )
         earlier = lock.parse(tree.read(commit, builds.LOCK), f"{commit}:{builds.LOCK}")
         if not is_default:
+            # A lock from before the metal flavor lacks Debian's kernel package, so that is added.
             earlier = builds.with_debians_kernel(
                 earlier, lambda: commands.open_catalogue(repo_root(), store_dir()).candidates
             )
@@ -530,7 +537,10 @@ def container_build(rounds: int, files: int, as_json: bool) -> None:
 
 
 def _of_flavor(row: Row, flavor: str) -> Row:
-    """Put any flavor but the default one into a row's name, by which the manual quotes it."""
+    """Prefix a row's name with its flavor, as in `metal: NAME`, except for the default flavor.
+
+    The manual quotes recorded results by their names, so those of the two flavors must differ.
+    """
     return row if flavor == flavors.DEFAULT else replace(row, name=f"{flavor}: {row.name}")
 
 
@@ -556,7 +566,10 @@ def _record(rows: list[Row]) -> None:
 
 
 def _given_options(context: click.Context) -> Iterator[str]:
-    """Yield the options that affect the results. A path is shown as DIR."""
+    """Yield the words of the options that the user has typed, except --json and --record.
+
+    A path is shown as DIR, and a switch that was turned off as its negative form, such as --no-tls.
+    """
     for option in context.command.params:
         name = str(option.name)
         source = context.get_parameter_source(name)
@@ -571,6 +584,10 @@ def _given_options(context: click.Context) -> Iterator[str]:
 
 
 def _simulated_fleet_rows(machines: int | None, units: int) -> list[Row]:
+    """Measure the standard cluster sizes and network partitions, or only one size of `machines`.
+
+    A size that the user chooses gets the target of the last standard size.
+    """
     from cli.caches.compiled import prepare
     from cli.caches.protos import activate
 

@@ -1,4 +1,8 @@
-"""`./strake try`: run end-to-end scenarios in virtual machines or namespaces."""
+"""`./strake try`: run end-to-end scenarios in virtual machines or namespaces.
+
+Each scenario has at least one row in the table of checks, tests/checks.toml. The row gives the
+scenario's group and its CPU minutes, which `--help` shows.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,7 @@ class ScenarioGroup(click.Group):
 
 
 def _usual_check(name: str) -> table.Check:
-    """Return the row that runs a scenario with the fewest options."""
+    """Return the scenario's row in the table of checks. Of several, take the shortest command."""
     rows = (check for check in table.load() if check.command[:2] == ("try", name))
     return min(rows, key=lambda check: len(check.command))
 

@@ -111,10 +111,11 @@ def remote(target: str | None) -> None:
 
     address = product_target(target or IMAGE)
 
-    def take(built: pants.BuildResult) -> Digests:
-        return {str(one.path.relative_to(repo_root())): one.sha256 for one in artifacts(built)}
+    def digests_of(built: pants.BuildResult) -> Digests:
+        return {str(file.path.relative_to(repo_root())): file.sha256 for file in artifacts(built)}
 
     def build(endpoint: Endpoint, watch: Callable[[str], None]) -> Digests:
+        """Build on the worker at `endpoint`, and pass each line of progress to `watch`."""
         options = remote_options.pants_options(endpoint)
         with Progress(Durations(cache_dir() / "durations-try-remote.json")) as progress:
 
@@ -122,7 +123,9 @@ def remote(target: str | None) -> None:
                 progress.report(line)
                 watch(line.text)
 
-            return take(pants.package(address, repo_root(), store_dir(), report, options=options))
+            return digests_of(
+                pants.package(address, repo_root(), store_dir(), report, options=options)
+            )
 
     with scenario() as context:
-        run(context, [*same_python(), "-m", "cli"], take(run_build(address)), build)
+        run(context, [*same_python(), "-m", "cli"], digests_of(run_build(address)), build)

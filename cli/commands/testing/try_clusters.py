@@ -115,9 +115,9 @@ def secure(backend: str, vm: bool, is_open: bool) -> None:
     minutes must renew under load, a bad config must stop at one machine, and two containers must
     talk by name while etcd is away and after a machine has died. The exit status is 1 otherwise.
 
-    With --securing, `fleetctl secure` is interrupted and run again on an open cluster of four. No
-    unit may restart, no write may fail, and the cluster must stay secure after reboots. --closing
-    is an alias.
+    With --securing, a cluster of four starts open: without TLS or access control. `fleetctl secure`
+    is run on it, interrupted, and run again. No unit may restart, no write may fail, and the
+    cluster must stay secure after reboots. --closing is an alias.
     """
     with scenario() as context:
         if is_open:
@@ -147,6 +147,8 @@ def cluster_life(
     may be missing unless a restore has undone it, and no unit may have stopped. A failure prints
     the seed and the steps, and the exit status is 1.
     """
+    # The steps are those of --only, or the fixed ones of --mixed-with. If `given` is empty, each
+    # seed draws its own.
     given = only.split(",") if only else life.MIXED_STEPS if mixed_with else ()
     if (step := life_plan.impossible(members, given)) is not None:
         known = ", ".join(life_plan.STEPS)
@@ -155,7 +157,10 @@ def cluster_life(
         backend = context.namespaces()
         if mixed_with:
             backend = life.mixed(backend, context.namespaces(mixed_with))
-        for each in range(seed, seed + seeds):
-            names = given or life_plan.draw(each, members, steps)
-            with context.step(f"seed {each}: {', '.join(names)}"), context.lab(backend) as lab:
-                life.live(lab, each, members, names, context.log)
+        for current_seed in range(seed, seed + seeds):
+            names = given or life_plan.draw(current_seed, members, steps)
+            with (
+                context.step(f"seed {current_seed}: {', '.join(names)}"),
+                context.lab(backend) as lab,
+            ):
+                life.live(lab, current_seed, members, names, context.log)

@@ -21,6 +21,7 @@ from tests.storage.metal import Medium
 from tools.workspace import repo_root
 
 _BUILT = CallerPath(file_okay=False, exists=True)
+"""The output directory of an earlier build. `scenario` uses it in place of building that target."""
 
 
 @click.command()
@@ -155,7 +156,7 @@ def arm64(parts: tuple[str, ...], image: Path | None) -> None:
 @firmware_option
 @click.option(
     "--medium",
-    type=click.Choice([each.value for each in Medium]),
+    type=click.Choice([medium.value for medium in Medium]),
     default=Medium.USB.value,
     show_default=True,
     help="Boot the installer from a USB stick, or over the network with iPXE.",

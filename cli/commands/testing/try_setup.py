@@ -40,7 +40,8 @@ def scenario(
     """Yield the context of a scenario. Exit with 77 or 78 if it cannot run or does not apply.
 
     Args:
-        built: the directories that the user has given in place of building these targets.
+        built: for each target, the directory of an earlier build that the user has given, as with
+            `--image`. A target whose value is None comes from the subject as usual.
         brand: the brand to build, if the subject is the work tree.
     """
     subject = current(partial(_build, brand))

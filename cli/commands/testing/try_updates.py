@@ -94,8 +94,11 @@ def update(
         raise click.UsageError("--break and --power-cuts are separate scenarios: choose one")
     if first > (cuts or 1):
         raise click.UsageError(f"--first {first} needs --power-cuts {first} or more")
-    if before and after and _parse_release(before)[1] == _parse_release(after)[1]:
-        raise click.UsageError(f"{before} and {after} are the same release")
+    if before and after:
+        _, old_version = _parse_release(before)
+        _, new_version = _parse_release(after)
+        if old_version == new_version:
+            raise click.UsageError(f"{before} and {after} are the same release")
     bios = firmware == "bios"
     with scenario(brand=brand) as context:
         if before and after:
@@ -106,9 +109,12 @@ def update(
                 context, source, root, old, new, brand_id=brand_id, bios=bios
             )
         else:
+            # --keys signs the derived releases, unless the subject is a published release that
+            # `./strake qualify` is testing.
             if keys and not isinstance(context.subject, PublishedSubject):
                 context.keys = open_keys(keys, brand)
             route = routes.from_subject(context, round_trip=bool(cuts), bios=bios)
+        # `route.versions` starts with the version that is installed. The updates follow, in order.
         if cuts:
             planned = power_cuts.plan_cuts(seed, cuts)[first - 1 :]
             power_cuts.run(route.setup, route.versions, planned, context.log)
@@ -117,6 +123,7 @@ def update(
 
 
 def _parse_release(text: str) -> routes.Published:
+    """Split CHANNEL:VERSION. The channel may be left out, and is then alpha."""
     channel, _, version = text.rpartition(":")
     return channel or CHANNEL, parse_version(version)
 
@@ -153,6 +160,7 @@ def upgrade(earlier: Path | None, previous: bool, encrypted: bool) -> None:
         raise click.UsageError("--from and --previous are separate scenarios: choose one")
     if encrypted and not previous:
         raise click.UsageError("--encrypted needs --previous")
+    # With --from, map each target to its output folder in that dist directory. All must exist.
     outputs = next_release.OUTPUTS.items()
     built = {target: earlier / folder for target, folder in outputs} if earlier else {}
     if missing := [folder for target, folder in outputs if built and not built[target].is_dir()]:
@@ -218,6 +226,8 @@ def rollout(machines: int | None, vm: bool, plain: bool, port: int, keep: bool |
         keep = sys.stdin.isatty()
     with scenario() as context:
         if plain:
+            # Build Strake's Python package. The server needs no source tree in it, so that archive
+            # is empty.
             wheel = contents.strake(repo_root(), prepare(repo_root(), cache_dir()), b"").pure()
             deployed.run(context, wheel)
         elif vm:
