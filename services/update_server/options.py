@@ -28,7 +28,13 @@ TASKS = {
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """A command of `TASKS`. Text is a database's URL, and a path is a directory or a backup."""
+    """A command of `TASKS`, which copies data from `source` to `target`.
+
+    Attributes:
+        source, target: a `str` is a database's URL. A `Path` is a data directory or a backup file.
+        replace: whether data that the target already has may be replaced.
+        pause: whether a restore pauses the groups of the backup.
+    """
 
     name: str
     source: Path | str
@@ -95,7 +101,7 @@ def parse_task(argv: list[str]) -> Task:
             text = f"the {about}: a data directory, or postgresql://USER@HOST/NAME"
             add(f"--{flag}", dest=about, metavar="DIR|URL", type=_place, required=True, help=text)
         args = parser.parse_args(argv[1:])
-        return Task(name, args.source, args.target, args.replace)
+        return Task(name, args.source, args.target, replace=args.replace)
     add("file", metavar="FILE", type=Path, help="the backup")
     _add_database(parser)
     if name == "restore":
@@ -105,7 +111,7 @@ def parse_task(argv: list[str]) -> Task:
         raise InvalidError(f"{name} needs a database", "pass --data-dir DIR or --database URL")
     if name == "backup":
         return Task(name, place, args.file)
-    return Task(name, args.file, place, args.replace, not args.no_pause)
+    return Task(name, args.file, place, replace=args.replace, pause=not args.no_pause)
 
 
 def _add_database(parser: argparse.ArgumentParser) -> None:
@@ -224,10 +230,12 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _place(text: str) -> Path | str:
+    """Return a database's URL as it is, and anything else as the path of a data directory."""
     return text if "://" in text else Path(text)
 
 
 def _repository(text: str) -> str:
+    """Turn a `file:` URL into its path. Other URLs, and paths, stay as they are."""
     if not text.startswith("file:"):
         return text
     path = text.removeprefix("file://").removeprefix("localhost")
@@ -237,7 +245,8 @@ def _repository(text: str) -> str:
 
 
 def _age(text: str) -> float:
-    # An `m` here is probably meant as months.
+    # `6m` would be six minutes, but is probably meant as months, so that unit is refused. The age
+    # must be between an hour and a hundred years.
     if text.endswith("m") or not 3600 <= _duration(text) <= 36500 * 86400:
         raise argparse.ArgumentTypeError(f"{text!r} is not an age in hours or days, such as 90d")
     return _duration(text)

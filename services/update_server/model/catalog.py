@@ -30,7 +30,7 @@ class Application:
 
 @dataclass(frozen=True, slots=True)
 class SlotFile:
-    """The root slot image of a release for one variant. `sha256` is in base64."""
+    """A release's root slot image for one flavor or architecture. `sha256` is in base64."""
 
     name: str
     size: int
@@ -43,12 +43,16 @@ class Offer:
 
     Attributes:
         percent: the share of machines that may take the release.
-        floor: the oldest version that can update to it directly.
-        withdrawn: the reason for its withdrawal, or None.
-        architectures: the files for architectures other than x86-64, whose file is the package's.
+        floor: the release's update barrier, which is the oldest version that can update to it
+            directly.
+        withdrawn: the reason for its withdrawal, or None if it is not withdrawn.
+        architectures: the files for architectures other than x86-64. The file for x86-64 is named
+            by the `Package` itself.
         flavors: the files for the flavors of x86-64 other than the default one.
         pruned: whether the repository's retention has removed its images.
-        cohort: the earlier release whose unfinished rollout a hotfix continues, or empty.
+        cohort: for a hotfix, the release whose unfinished rollout it continues, and otherwise
+            empty. If 401.0.1 has the cohort 401.0.0, it goes first to the machines that 401.0.0
+            went to first.
     """
 
     percent: int = 100
@@ -67,8 +71,9 @@ class Package:
     Attributes:
         url: the directory that holds the file `name`. For a signed package, it is relative to
             the repository.
-        sha1: the file's SHA-1 in base64, as Omaha sends it, or empty. So is `sha256`.
-        offers: for a signed package, the repository's channels that have or had it.
+        sha1, sha256: the file's hashes in base64, as Omaha sends them. An unknown one is empty.
+        offers: for a signed package, the `Offer` of each channel of the repository that has or had
+            the package, by the channel's name.
     """
 
     app_id: str
@@ -108,10 +113,14 @@ class Halt:
     """The stop or the cancellation of a version in a group. It outlasts the rollout.
 
     Attributes:
-        rollout: the version of the rollout that was halted. Another version was its barrier.
+        rollout: the version of the rollout that was halted. That is usually the halted version
+            itself. But if the rollout of 403.0.0 stops because machines roll back its update
+            barrier 402.0.0, both versions get a halt, and both halts name 403.0.0 here.
         note: why the rollout stopped.
-        back_to: the version to which an operator took the group back from this one, or empty.
-        recalled: whether that downgrade had reached all machines, and so outlasts its rollout.
+        back_to: if an operator downgraded the group from the halted version, the version to which
+            the group went back. Otherwise empty.
+        recalled: whether that downgrade had reached 100 % when a newer rollout replaced it. A
+            machine that turns up later with the halted version is then still sent to `back_to`.
     """
 
     rollout: str
@@ -124,14 +133,15 @@ class Halt:
 
 @dataclass(frozen=True, slots=True)
 class Group:
-    """Machines that share a channel and a policy. They send `id` as their track.
+    """Machines that share a channel and a policy. They send `id` as the `track` in Omaha requests.
 
     Attributes:
         paused_at: when an operator paused all updates of the group, or None.
         rollout_id: the latest rollout.
-        followed: the channel's version when that rollout was created.
+        followed: the channel's version when the group last started or kept a rollout. A group that
+            follows its channel acts when the channel's version differs from this.
         halts: the versions that no machine gets until an operator says so.
-        last_plan: the plan of the latest rollout that was no downgrade.
+        last_plan: the plan of the latest rollout that was not a downgrade.
         earlier: the versions, oldest first, whose rollouts go on although they were replaced.
             They serve the machines that the latest rollout has not reached.
     """

@@ -2,6 +2,9 @@
 
 An update begins when the server *grants* it, and passes through the states of `State`. Usually, the
 group's rollout decides that. An operator can also *order* a version for one machine.
+
+An *update barrier* is a release that a machine must install on its way to a later one. A *variant*
+is a flavor of x86-64, such as metal, or another architecture.
 """
 
 from __future__ import annotations
@@ -31,8 +34,9 @@ class State(enum.StrEnum):
     FAILED = "failed"
     ROLLED_BACK = "rolled-back"
     SILENT = "silent"
+    """It stopped reporting in the middle of an update."""
     GONE = "gone"
-    """It has not been seen for a long time, and is left out of all figures but exposure."""
+    """It has not been seen for a long time. Only the figures on vulnerabilities still count it."""
 
 
 BUSY = frozenset(
@@ -59,6 +63,7 @@ class Reason(enum.StrEnum):
     NOT_SIGNED = "not-signed"
     SIGNED_PERCENT = "signed-percent"
     FLOOR = "floor"
+    """The machine needs an update barrier first, which is withdrawn, pruned or halted."""
     MAX_VERSION = "max-version"
     OEM = "oem"
     ARCHITECTURE = "architecture"
@@ -113,8 +118,10 @@ class Event:
     """An entry of a machine's timeline.
 
     Attributes:
-        version: the version that the machine ran, and `target` the one that it was updating to.
-        event_type: Omaha's number, like `event_result`, if the machine sent the event.
+        version: the version that the machine ran.
+        target: the version that it was updating to.
+        event_type, event_result: Omaha's numbers for an event that the machine sent. They are None
+            for an entry that the server wrote itself.
         error_code: Omaha's error code, without its flags.
         detail: a sentence. It may come from the machine.
         event_id: the ID that the machine repeats if it sends the event again, or empty.
@@ -143,21 +150,26 @@ class MachineRecord:
         target: the version of its current or last update.
         changed_at: when `state` last changed.
         reason: a `Reason` from its last check, or empty. `reason_text` is the sentence.
-        cleared: whether the reboot into `target` has been counted towards the limit per period.
+        cleared: whether the server has allowed the reboot into `target`. That reboot has then been
+            counted towards the group's limit per period.
         failed_version: the version of its last error or rollback, which was at `failed_at`.
         error_code: Omaha's code for its last failure, if it sent one. `error_text` says more.
         ordered_version: the version that an operator ordered at `ordered_at`.
         interval: the time between its checks, if an operator set one for this machine.
         labels: the `KEY=VALUE` pairs that an operator set, separated by commas.
         granted_by: the group that granted `target`. The machine may have left it since.
-        granted_for: the version that it was on its way to. It differs if `target` is a barrier.
-        installed_in: the boot in which it installed `target`, until that update has an outcome.
-            It is empty for a client that sends no boot ID.
+        granted_for: the version that the machine was on its way to when `target` was granted. If
+            403.0.0 requires the barrier 402.0.0, this is 403.0.0 while `target` is 402.0.0.
+        installed_in: the ID of the boot in which the machine installed `target`, or empty if its
+            client sends no boot ID. It is None before the installation, and again once the update
+            has succeeded or failed.
         boots: its recent boots, in the format of `policy.clones`.
         shared_at: when there was last a sign that several machines use this ID.
-        logged: the entries that its timeline has gained since `logged_since`.
-        variant: its flavor on x86-64, which is empty if it reports none, or else its architecture.
-        left_version: the version from which an operator ordered it back, or empty.
+        logged: the number of entries that its timeline has gained since `logged_since`. That number
+            is limited per hour.
+        variant: on x86-64, its flavor, or empty if it reports none. Elsewhere, its architecture.
+        left_version: the version from which an operator ordered it back, or empty. Rollouts do not
+            bring the machine to that version again.
         updated_at: when it changed to `version`. None if it registered with that version.
     """
 

@@ -9,6 +9,10 @@ place.
 Each *variant* goes through the stages on its own. A variant is a flavor of x86-64, such as metal,
 or another architecture. An *update barrier* is a release that a machine must install on its way to
 a later one.
+
+A *ramp* is a plan without stages, whose share grows steadily with time. A *grant* is the server's
+permission for one machine to update. With a *reset*, an operator lets a rollout count its failures
+from zero again.
 """
 
 from __future__ import annotations
@@ -38,15 +42,19 @@ class Evidence:
     """What the machines of one variant have shown in a rollout's current share.
 
     Attributes:
-        members: the places of the stage.
-        updated: the machines that have updated and are not missing. Of them, `proofs` were heard
-            from after their soak, and `overdue` have missed a check.
+        members: the number of the stage's places.
+        updated: the machines that have updated, without those in `lost`.
+        proofs: those of the `updated` that were heard from after their soak time.
+        overdue: those of the `updated` that have missed a check.
         needed: the proofs that the stage needs.
-        confirmed: the proofs, once the stage has soaked.
+        confirmed: 0 until the stage's own soak time is over, and then the same as `proofs`.
         queued: the members that wait for one of the group's limits.
         deferred: the members that have installed the update, and put off the reboot themselves.
         lost: the machines that are missing: they may have booted the version, and are silent.
-        stuck: the machines that are missing or have rolled back, if the stage cannot spare them.
+        stuck: the number of machines that are missing or have rolled back, if that is more than the
+            stage tolerates. Otherwise 0.
+        stuck_reason: "rolled-back" if one of the `stuck` has rolled back, or else "silent". It is
+            empty while `stuck` is 0.
     """
 
     members: int = 0
@@ -67,11 +75,13 @@ class VariantStage:
     """How far a rollout has come for one variant. `Rollout` explains the fields that it also has.
 
     Attributes:
-        since: when the stage began to wait for its machines. None while it cannot go on.
+        since: when the stage began to wait for its machines. It is None while they are kept from
+            updating, for example because the group is paused.
         places: how many further machines of the share may update. None means all of them.
         substitutes: how many machines outside the share may update.
         retries: how many machines may try again.
-        grants: how many places were ever taken, which shows whether a count is out of date.
+        grants: how many places were ever taken. If this has grown by two since the machines were
+            last counted, two of the free places in that count are gone.
         hold: why no further machine gets the version at present, or empty.
         holds_reboots: whether the hold also applies to the updates that are under way.
     """
@@ -100,7 +110,14 @@ class VariantTally:
 
 @dataclass(frozen=True, slots=True)
 class BarrierTrial:
-    """The machine that tests an update barrier for one variant. `pilot` is its ID."""
+    """The machine that tests an update barrier for one variant, before other machines get it.
+
+    Attributes:
+        version: the barrier.
+        pilot: the machine's ID.
+        passed: whether the machine has gone on to the rollout's version, and is a proof for that.
+        missing: whether it fell silent after it may have booted the barrier or that version.
+    """
 
     version: str
     variant: str
@@ -116,37 +133,45 @@ class Rollout:
     Attributes:
         note: why it stopped, or why a paused one cannot continue, or empty.
         halted_at: when it was last paused, stopped or cancelled.
-        stage: the index of the current stage. Like the next two, it is that of the variant that
-            has come furthest. `by_variant` has each variant's own.
+        stage: the index of the current stage. `stage`, `percent` and `elapsed` are those of the
+            variant that has come furthest. `by_variant` has each variant's own.
         percent: the share of machines that it has reached.
         elapsed: the running time of a ramp, or the time for which the stage has soaked.
         ticked_at: when `elapsed` was last brought up to date.
-        members: the machines in that share at the last count, and `updated` those with the version.
-            Below 100 %, a machine that has the version without having updated is neither.
+        members: the machines in that share at the last count.
+        updated: those of the `members` that have the version. While the share is below 100 %, only
+            a machine that came to the version by an update is counted here. One that was newly
+            installed with the version shows nothing about the update.
         stuck: the sum of the variants' `Evidence.stuck`.
         had_members: whether the share has ever had a machine.
         skipped: the stages that an operator ended before they were done.
         granted: the machines that were granted the version or one of its barriers. Some have
             `succeeded`, and some have `failed`, even if a later attempt succeeded.
         rolled_back: the failures that were rollbacks. `silent` counts machines that fell silent.
-        brake_granted: like `brake_failed` and `brake_rolled_back`, a count since the last reset.
+        brake_granted, brake_failed, brake_rolled_back: like `granted`, `failed` and `rolled_back`,
+            but counted since the last reset. They decide whether the rollout stops.
         retry_before: machines that failed before this time may try again.
-        was_paused: whether it was paused when another rollout superseded it. For a pending or
-            halted one, whether it has inherited a pause.
+        was_paused: whether an operator's pause is in force although `state` is not `PAUSED`. The
+            rollout may have been paused when it was superseded. Or it has inherited a pause from
+            the rollout before it, and is pending, stopped or cancelled.
         resets: how often an operator has reset it.
         failed_barriers: the update barriers that have failed on machines since the last reset.
         creator_subject: the OpenID Connect subject of `created_by`, or empty.
         evidence: the last count of each variant that is below 100 %.
         unmatched: the entries of the plan's canaries that match no machine.
-        vacancies: the variants whose stage takes a substitute.
-        cleared: the variants that have left their first stage. None means that a variant which is
-            not in `by_variant` is as far as the rollout: that has not widened yet, or an operator
-            has waived the evidence.
-        moved_at: when a machine last updated, a stage soaked or a share grew, or when the wait for
-            that began. None while there is nothing to do.
+        vacancies: the variants whose stage has a free place for a substitute.
+        cleared: the variants that have left their first stage. A variant whose first machine
+            appears later is not among them, and starts in the first stage. The value is None until
+            some variant has left that stage, and again after an operator has ended all waits with
+            `rollout advance`. While it is None, a late variant starts in the rollout's own `stage`.
+        moved_at: when the rollout last made progress: a machine updated, soak time passed, or a
+            share grew. Before any progress, it is when the rollout began to wait. It is None while
+            no machine is left to update.
         stalled_at: when it was reported as stalled, or None if it is not.
-        soaked_at: like `pilots`, what a server before schema 0004 has left. No rule reads it.
-        cohort: the version that determines the order of machines. Empty means its own.
+        soaked_at, pilots: values that a server before schema 0004 has left. No rule reads them.
+        cohort: the version that is hashed with each machine's ID to put the machines in an order.
+            For a hotfix, it is the release whose rollout the hotfix continues. Empty means
+            `version`.
     """
 
     id: int
@@ -210,8 +235,11 @@ class Participant:
         ran_for: how long it had run the version when it changed to a newer one, or None.
         failure: its worst failure, as the name of a state, or empty. `error_code` and `detail`
             describe it.
-        strike: its worst failure since the rollout's reset with the number `resets`, or
-            `tally.CARRIED_OVER`, which outlasts a reset.
+        strike: its worst failure since the rollout's last reset. Only strikes can hold or stop the
+            rollout. An error of a machine that already failed with another release gets the
+            harmless strike "carried-over", which a reset does not clear.
+        resets: the rollout's `resets` when the record was written. If the rollout has been reset
+            since then, the two numbers differ, and `strike` is ignored.
     """
 
     app_id: str

@@ -22,11 +22,12 @@ _MAX_CANARIES = 200
 _MAX_LABELS = 32
 _LABEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]{0,62}=[A-Za-z0-9._/:-]{1,63}")
 _CANARY = re.compile(r"[!-+\--~]{1,255}")
+"""Printable ASCII without spaces and commas."""
 _DAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
 _DAY_RANGE = re.compile(r"\s*([a-z]{3,})\s*-\s*([a-z]{3,})\s+(\S+)\s*", re.I | re.ASCII)
 
 REPORTED_LABELS = ("zone", "oem", "board")
-"""The attributes of a machine that select it as labels do."""
+"""The attributes that a machine reports, and that a canary can name like a label: `zone=eu-1`."""
 
 
 def require_range(name: str, value: float | None, lowest: float, highest: float) -> None:
@@ -42,7 +43,8 @@ class Stage:
     Attributes:
         percent: the share of the group's machines in this stage and the earlier ones together.
             A first stage of 0 has only the plan's canaries.
-        success_percent: the share of that number of machines that must run the version.
+        success_percent: the share of the stage's machines that must run the version. In a group of
+            200, a stage of 10 % has 20 machines, and 90 means that 18 must run it.
         soak: how long they must run it, before the next stage.
         confirm: whether the next stage also waits for an operator.
     """
@@ -53,6 +55,7 @@ class Stage:
     confirm: bool = False
 
     def __post_init__(self) -> None:
+        # 0 is valid too, for a stage of canaries. `or None` skips the check for it.
         require_range("a stage's percent", self.percent or None, 0.001, 100)
         require_range("success_percent", self.success_percent, 0, 100)
         require_range("soak", self.soak, 0, _MAX_DURATION)
@@ -74,9 +77,15 @@ class Ramp:
 class Plan:
     """How a rollout proceeds: in stages, as a ramp or, with neither, to all machines at once.
 
-    If neither threshold is set, the first rollback stops the rollout, and it is on hold while at
-    least three and more than 5 % of a variant's updates have an error or have ended in silence.
-    With a threshold, only a rollback stops the rollout. Other failures only put it on hold.
+    Failures can *stop* a rollout, which lasts until an operator resets it. They can also put it *on
+    hold*, which ends when the machines work again. Holds are judged for each variant (a flavor of
+    x86-64, or another architecture). The two `stop_*` fields are the thresholds for both:
+
+    - If neither is set, the first rollback stops the rollout. A variant is on hold while at least
+      three of its updates, and more than 5 % of them, have an error or have ended in silence.
+    - If a threshold is set, a rollback stops the rollout once the failures have reached it. With
+      `stop_after_failures=3`, two errors and then a rollback stop the rollout, but three errors
+      only put it on hold.
 
     Attributes:
         stop_after_failures: the rollout stops when this many updates have failed.
@@ -96,7 +105,9 @@ class Plan:
     def __post_init__(self) -> None:
         if self.stages and self.ramp:
             raise InvalidError("a rollout has either stages or a ramp, not both")
-        if any(one.percent >= two.percent for one, two in itertools.pairwise(self.stages)):
+        if any(
+            earlier.percent >= later.percent for earlier, later in itertools.pairwise(self.stages)
+        ):
             raise InvalidError(
                 "each stage must have a higher percentage than the one before",
                 "a stage includes the earlier ones, as in 1, 10, 100",
@@ -127,18 +138,22 @@ class TimeWindow:
     length: str
 
     def starts(self) -> list[str]:
-        """Return the start once for each day of a range."""
+        """Return the start once for each day of a range, which may wrap around the weekend.
+
+        `Sun-Mon 09:00` gives `Sun 09:00` and `Mon 09:00`. Any other start is returned as it is.
+        """
         if match := _DAY_RANGE.fullmatch(self.start):
+            first_day, last_day, time = match.groups()
             ends = [
                 number
-                for name in (match[1], match[2])
+                for name in (first_day, last_day)
                 for number, day in enumerate(_DAYS)
                 if day.startswith(name.lower())
             ]
             if len(ends) == 2:
                 first, last = ends
                 days = range(first, first + (last - first) % 7 + 1)
-                return [f"{_DAYS[day % 7][:3].title()} {match[3]}" for day in days]
+                return [f"{_DAYS[day % 7][:3].title()} {time}" for day in days]
         return [self.start]
 
 
@@ -205,7 +220,7 @@ class Policy:
                 f"{self.timezone!r} is not a time zone", "use a name such as Europe/Berlin"
             ) from error
         try:
-            pairs = ((start, each.length) for each in self.windows for start in each.starts())
+            pairs = ((start, window.length) for window in self.windows for start in window.starts())
             return Windows(tuple(parse_window(start, length, zone) for start, length in pairs))
         except WindowError as error:
             raise InvalidError(f"invalid window: {error.message}", error.hint) from error
@@ -217,9 +232,10 @@ def require_interval(interval: int | None) -> None:
 
 
 def interval_warning(interval: int | None) -> str:
-    """Return what the update agent does in place of an interval that it cannot follow, or "".
+    """Return a warning if the update agent cannot follow an interval, or "" if it can.
 
-    Such an interval is valid, because other Omaha clients may follow it.
+    The warning says what the agent does instead. The interval is valid all the same, because other
+    Omaha clients may follow it.
     """
     if interval is not None and interval > DEFAULT_INTERVAL:
         return (

@@ -32,7 +32,12 @@ _NO_FILE = SlotFile("", 0, "")
 
 @lru_cache(maxsize=256)
 def named(board: str, reported: str = "") -> str:
-    """Return the architecture in a board such as `aarch64-metal` or `amd64-usr`, or `reported`."""
+    """Return the name of a machine's architecture.
+
+    A board such as `aarch64-metal` or `amd64-usr` begins with it. If the board names no known
+    architecture, the one that the request has `reported` is used. Without that too, a board of the
+    form `NAME-usr` gives NAME, and any other board means x86-64.
+    """
     prefix, _, suffix = board.rpartition("-")
     found = architectures.find(board) or architectures.find(prefix)
     fallback = prefix if prefix and suffix == "usr" else _DEFAULT

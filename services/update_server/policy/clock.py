@@ -1,8 +1,12 @@
 """Correct the stored times that are in the future, after the server's clock has been set back.
 
-Such a time becomes the present. The time of an operator's order or retry becomes a millisecond
-before the present. These override only an earlier stop, pause or failure, so one that may have
-followed them stays in force.
+A time in the future becomes the present, with two exceptions: the time at which an operator ordered
+a version for a machine, and the time at which an operator allowed failed machines to retry. Both
+become a millisecond before the present.
+
+The reason is that an order or a retry overrides only the stops, pauses and failures that came
+before it. Suppose that an order is dated 14:00 and a pause 14:05, and the clock is set back to
+12:00. The pause moves to 12:00 and the order to just before that, so the pause stays in force.
 """
 
 from __future__ import annotations
@@ -17,7 +21,9 @@ TOLERANCE = 2
 
 def rewind_group(group: Group, now: float) -> Group:
     """Return a group without times in the future."""
-    halts = {key: replace(each, time=min(each.time, now)) for key, each in group.halts.items()}
+    halts = {
+        version: replace(halt, time=min(halt.time, now)) for version, halt in group.halts.items()
+    }
     return replace(group, paused_at=group.paused_at and min(group.paused_at, now), halts=halts)
 
 
@@ -53,4 +59,5 @@ def rewind_machine(machine: MachineRecord, now: float) -> MachineRecord:
 
 
 def _before(time: float, now: float) -> float:
+    """Return `time`, or a millisecond before `now` if `time` is in the future."""
     return time if time <= now else now - 0.001

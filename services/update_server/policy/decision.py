@@ -20,8 +20,11 @@ Nothing is changed here, so `decide` also serves to explain why a machine would 
 `wanted` is the version meant for the machine, `step` is the next one to install on the way there,
 and `source` is the repository's channel that must have signed both.
 
-Only Strake's agent sends `report.channel`. A version is *staged* on a machine that has installed it
-and has not booted it yet. A *variant* is a flavor of x86-64, or another architecture.
+Only Strake's agent sends `report.channel`, so that field tells it from other Omaha clients. A
+version is *staged* on a machine that has installed it and has not booted it yet. A *variant* is a
+flavor of x86-64, or another architecture. A version is *halted* in a group after its rollout was
+stopped or cancelled. A *soak time* is how long updated machines must run a version before its
+rollout widens. `above(a, b)` says that version a is newer than b.
 """
 
 from __future__ import annotations
@@ -56,6 +59,7 @@ QUEUED = limits.REASONS | {Reason.REBOOT_HELD}
 _PACED = QUEUED | {Reason.WINDOW}
 """The reasons of a machine that may have a version, but not yet."""
 _SLOT_KEPT_FOR = 12 * 3600
+"""How long a machine that puts off its reboot keeps its slot."""
 _STAGED = frozenset({State.INSTALLED, State.DEFERRED, State.HELD})
 _AT_REST = {
     RolloutState.PENDING: (Reason.APPROVAL, "waits for approval"),
@@ -70,7 +74,8 @@ class GroupState:
     """Everything about a group that a decision, or the count of its outcome, depends on.
 
     Attributes:
-        earlier: the latest rollouts of other versions, as far as the machines at hand need them.
+        earlier: the latest rollout of each other version, by version. Only the rollouts that matter
+            for the machines being decided are loaded.
         participants: those machines' records, by the rollout's version and the machine's ID.
         steady_since: when the server's clock last jumped. The time for which a machine has tested
             a barrier counts only from then.
@@ -98,7 +103,11 @@ class GroupState:
             self.earlier[rollout.version] = rollout
 
     def may_widen(self, rollout: Rollout) -> bool:
-        """Return whether a rollout goes through its stages. A pause also holds the earlier ones."""
+        """Return whether a rollout may go on through its stages.
+
+        The current rollout may while it is running or finished. A replaced rollout may if the group
+        still lists it in `earlier`, and neither it nor the current rollout is paused.
+        """
         if self.rollout is None or rollout.version == self.rollout.version:
             return rollout.state in rollouts.SERVING
         is_paused = rollout.was_paused or rollouts.is_paused(self.rollout)
@@ -115,7 +124,8 @@ class Decision(NamedTuple):
 
     Attributes:
         staged: whether the machine has installed the package already.
-        order: identifies the operator's order or retry on which the package is given.
+        order: a token for the operator's order or retry on which the package is given, such as
+            `order-1798459200.0`. It is empty for an ordinary update.
         goal: the version that the machine is on its way to. The package may be a barrier before it.
     """
 
@@ -137,6 +147,7 @@ def decide(state: GroupState, machine: MachineRecord, report: Report, now: float
         newest = Decision(wait=wanted)
     else:
         newest = _decide_version(state, machine, report, wanted, now)
+        # A machine that had an error, and will try again at a known time, gets no older version.
         will_retry = newest.wait and newest.wait.reason is Reason.FAILED and newest.wait.until
         if will_retry or _may_have(state, machine, wanted, newest):
             return newest
@@ -150,7 +161,12 @@ def decide(state: GroupState, machine: MachineRecord, report: Report, now: float
 
 
 def _goes_on(state: GroupState, machine: MachineRecord, version: str) -> bool:
-    """Return whether an earlier rollout is still there for a machine."""
+    """Return whether the replaced rollout of a version still gives that version to a machine.
+
+    It does if it has reached 100 % of the machine's variant. Below that, it must still be free to
+    widen, and somebody must have tried the version: either this machine was granted it before, or
+    another machine has updated, or the rollout has left its first stage.
+    """
     if state.is_proven(version, machine):
         return True
     rollout = state.earlier.get(version)
@@ -168,7 +184,8 @@ def fallbacks(state: GroupState, running: str) -> list[str]:
     if rollout is None:
         return []
     found = [v for v in group.earlier[::-1] if above(v, running) and above(rollout.version, v)]
-    # A finished downgrade still takes late machines back from the version that it has left.
+    # Suppose that the group was downgraded from 402.0.0 to 401.0.0 while this machine was off. If
+    # that downgrade reached 100 % (`recalled`), the machine is still sent to 401.0.0.
     if (halt := group.halts.get(running)) and halt.recalled:
         found.append(halt.back_to)
     return found
@@ -185,7 +202,14 @@ def _may_have(state: GroupState, machine: MachineRecord, version: str, decision:
 def _decide_pinned(
     state: GroupState, machine: MachineRecord, report: Report, now: float
 ) -> Decision:
-    """Decide for a machine whose owner has pinned it to a version."""
+    """Decide for a machine whose owner has pinned it to a version.
+
+    The pinned version is first decided like any other, unless an operator has ordered a different
+    one. For most clients, that is the answer. But Strake's agent installs its pinned version by
+    itself, without waiting for a window or a limit, and obeys only a halt. If such a machine would
+    have to wait, it is told of the halt, or of what makes the version impossible for it, or else
+    that it is pinned.
+    """
     pin, catalog = report.pin, state.catalog
     pinned = Wait(Reason.PINNED, f"the machine is pinned to {pin}")
     if catalog.runs(machine.version, pin):
@@ -195,7 +219,7 @@ def _decide_pinned(
         decision = _decide_version(state, machine, report, pin, now)
     if decision.wait is None or not report.channel or catalog.refusal(report.channel, pin):
         return decision
-    # Strake's agent, which names its channel, waits for nothing but a halt when it is pinned.
+    # From here on, the client is Strake's agent, and can get the version from the repository.
     if report.staged == pin:
         return Decision(wait=Wait(Reason.PINNED, f"the machine's owner has installed {pin}"))
     step = catalog.next_step(report.channel, machine.version, pin)
@@ -209,7 +233,7 @@ def _decide_pinned(
 def _decide_version(
     state: GroupState, machine: MachineRecord, report: Report, wanted: str, now: float
 ) -> Decision:
-    """Ask the second and the third question about one version."""
+    """Decide whether a machine may have `wanted`, and may have it now (questions 2 and 3)."""
     source = report.channel or state.catalog.source(state.group.channel)
     package = _next_package(state, machine, report, source, wanted)
     if isinstance(package, Wait):
@@ -219,7 +243,9 @@ def _decide_version(
     no_files = _files_wait(state, machine, source, version, staged=staged)
     rollout = state.rollout if state.rollout and state.rollout.version == wanted else None
     if machine.ordered_version:
-        wait = _halt(state.group, rollout, wanted, version, machine.ordered_at or 0.0) or no_files
+        # An order overrides the pauses and stops that came before it, but not later ones.
+        ordered_at = machine.ordered_at or 0.0
+        wait = _halt(state.group, rollout, wanted, version, since=ordered_at) or no_files
         order = f"order-{machine.ordered_at}"
         return Decision(None if wait else package, wait, staged, order, wanted)
 
@@ -243,13 +269,12 @@ def _next_package(
     state: GroupState, machine: MachineRecord, report: Report, source: str, wanted: str
 ) -> Package | Wait:
     """Return the package of a version or of its barrier, or why the machine can have neither."""
-    catalog, machine_architecture = (
-        state.catalog,
-        architecture.named(machine.board, report.architecture),
-    )
+    catalog = state.catalog
+    machine_architecture = architecture.named(machine.board, report.architecture)
     version = _unusable(state, source, wanted) or catalog.next_step(source, machine.version, wanted)
     if isinstance(version, Wait):
         return version
+    # The machine does not start if a barrier further on lacks its architecture.
     later = [barrier for barrier in catalog.barriers(source, wanted) if above(barrier, version)]
     for step in (version, *later):
         if lacking := architecture.wait(catalog, source, step, machine_architecture):
@@ -266,7 +291,12 @@ def _turn_wait(
     step: str,
     now: float,
 ) -> Wait | None:
-    """Return why it is not a machine's turn yet. `rollout` is the current one, if of `wanted`."""
+    """Return why it is not a machine's turn yet, or None if it is.
+
+    `rollout` is the group's current rollout if that has the version `wanted`, and otherwise None.
+    With None, a pinned machine has no turn to wait for. A machine that falls back to an earlier
+    release waits for its turn in that release's replaced rollout.
+    """
     if rollout is None and report.pin:
         return None
     if rollout is None and above(wanted, machine.version):
@@ -279,7 +309,9 @@ def _turn_wait(
 def yields_slot(group: Group, machine: MachineRecord, report: Report, now: float) -> bool:
     """Return whether a machine has put off its reboot for so long that others get its slot.
 
-    That needs a client which names its channel, because only that asks again before it reboots.
+    With `max_concurrent=1`, one machine that never reboots would block the group. After twelve
+    hours, it therefore loses its slot and becomes `HELD`, and stays so while it puts off the
+    reboot. This is safe only with Strake's agent, which asks the server again before it reboots.
     """
     policy = group.policy
     has_slots = policy.max_concurrent or policy.max_per_zone or policy.max_zones
@@ -295,19 +327,21 @@ def poll_interval(group: Group, machine: MachineRecord, decision: Decision, now:
     chosen = machine.interval or group.policy.interval
     seconds: float = chosen or DEFAULT_INTERVAL
     if machine.state in BUSY:
+        # A machine that is updating checks three times before it would count as silent.
         seconds = min(seconds, group.policy.silence_timeout / 3)
     if decision.wait and decision.wait.reason in QUEUED:
         seconds = min(seconds, _QUEUED_INTERVAL)
     if decision.wait and decision.wait.until:
-        # Machines come back within the first half minute, so that no window is too short for them.
+        # The wait has a known end, such as the opening of a window. Machines come back within half
+        # a minute of that, spread by a hash of their IDs, so that no window is too short for them.
         seconds = min(seconds, decision.wait.until - now + 1 + shares.place(machine.id, "") % 30)
     return max(int(seconds), 1) if chosen or seconds < DEFAULT_INTERVAL else 0
 
 
 def needs(rollout: Rollout, running: str) -> bool:
     """Return whether a rollout would change the version of a machine that runs `running`."""
-    mine, theirs = version_key(running), version_key(rollout.version)
-    return mine < theirs or (rollout.plan.downgrade and mine > theirs)
+    running_key, rollout_key = version_key(running), version_key(rollout.version)
+    return running_key < rollout_key or (rollout.plan.downgrade and running_key > rollout_key)
 
 
 def futile_order(state: GroupState, machine: MachineRecord, report: Report) -> str:
@@ -324,6 +358,8 @@ def futile_order(state: GroupState, machine: MachineRecord, report: Report) -> s
     if not wait:
         own = architecture.named(machine.board, report.architecture)
         wait = architecture.wait(catalog, report.channel or source, version, own)
+    # A stop or a pause of the current rollout only delays the order. But if the ordered version's
+    # rollout has been replaced, a halt or a pause that came after the order ends the order.
     if not wait and not (state.rollout and state.rollout.version == version):
         ordered_at, replaced = machine.ordered_at or 0.0, state.earlier.get(version)
         wait = halts.wait(group, version, version, ordered_at)
@@ -350,7 +386,12 @@ def _rollout_version(state: GroupState, machine: MachineRecord, now: float) -> s
 
 
 def _end_of_soak(rollout: Rollout | None, machine: MachineRecord, now: float) -> float | None:
-    """Return when an updated machine should check again, so that its stage need not wait for it."""
+    """Return when an updated machine should check again, or None if that does not matter.
+
+    A stage passes only when its machines are heard from after the soak time. A machine that updated
+    at 10:00, with a soak of an hour, is therefore asked back at 11:00, but never sooner than five
+    minutes from now.
+    """
     if rollout is None or rollout.state not in rollouts.SERVING:
         return None
     end = stages.end_of_soak(rollout, machine)
@@ -360,14 +401,19 @@ def _end_of_soak(rollout: Rollout | None, machine: MachineRecord, now: float) ->
 def _evidence_wait(
     state: GroupState, rollout: Rollout, machine: MachineRecord, step: str, now: float
 ) -> Wait | None:
-    """Return what a machine with a place in its stage still waits for, or None."""
+    """Return what a machine still waits for although its stage includes it, or None.
+
+    Its variant may be on hold because of failures. Another machine may have to test the barrier
+    `step` first. Or the machine is itself still testing the release that it runs.
+    """
     record = state.participants.get((rollout.version, machine.id))
     if wait := stages.hold_wait(rollout, machine, record):
         return wait
     if step != rollout.version and not state.is_proven(step, machine):
         return stages.barrier_wait(rollout, machine, step)
-    # A machine first finishes the soak time of the release that it runs. Otherwise, if releases
-    # came faster than a stage soaks, no rollout would ever get past its first stage.
+    # The machine may have taken 401.0.0 in an early stage just before 402.0.0 appeared. It then
+    # finishes the soak time of 401.0.0 first. Otherwise, if releases came faster than a stage
+    # soaks, no rollout would ever get past its first stage.
     tested = state.earlier.get(machine.version)
     if tested and state.may_widen(tested) and stages.of_machine(rollout, machine).percent < 100:
         source = state.catalog.source(state.group.channel)
@@ -410,6 +456,8 @@ def _exclusion(group: Group, machine: MachineRecord, report: Report, version: st
     """Return the operator's choice that keeps a version from one machine, or None."""
     if machine.oem in group.policy.oem_blacklist:
         return Wait(Reason.OEM, f"the group gives no updates to machines of the OEM {machine.oem}")
+    # A machine that was ordered back from 402.0.0 to 400.0.0 gets neither 401.0.0 nor 402.0.0 from
+    # a rollout. It does get 403.0.0, a downgrade, or a version that its owner has pinned.
     left = machine.left_version
     if report.pin or not left or above(version, left) or not above(version, machine.version):
         return None
@@ -427,7 +475,9 @@ def _failure_wait(
 ) -> Wait | None:
     """Return the wait after a version's error or rollback on this machine, or None.
 
-    An operator has allowed another attempt after all failures before the time `retry_before`.
+    After an error, the machine tries again when the group's `retry_after` has passed. After a
+    rollback, it does not try again by itself. `retry_before` is the time of the last `rollout reset
+    --retry`, or 0. That command allows another attempt after any failure before it.
     """
     recorded = machine.failed_version == version
     if retry_before > (machine.failed_at if recorded else 0):
@@ -448,7 +498,13 @@ def _failure_wait(
 def _earlier_rollback(
     machine: MachineRecord, record: Participant | None, retry_before: float
 ) -> Wait | None:
-    """Return the wait for a rollback that the machine's record has lost to a later update."""
+    """Return a wait if the machine rolled a version back, and has been granted another since.
+
+    The machine's own row remembers only its latest failure, and forgets that after a successful
+    update. Suppose that it rolled back 402.0.0, and then updated to 401.0.0. Only `record`, its
+    outcome in the rollout of 402.0.0, still has the rollback, and keeps it from getting 402.0.0
+    again. A `rollout reset --retry` after the rollback ends the wait.
+    """
     if record is None or record.succeeded or record.failure != State.ROLLED_BACK:
         return None
     if machine.granted_for in ("", record.version) or retry_before > record.changed_at:
@@ -459,7 +515,11 @@ def _earlier_rollback(
 def _halt(
     group: Group, rollout: Rollout | None, wanted: str, step: str, since: float | None = None
 ) -> Wait | None:
-    """Return the pause or stop that is in force. With `since`, only a later one counts."""
+    """Return the pause, stop or cancellation that keeps a version from the group, or None.
+
+    A rollout that awaits approval causes a wait too. `since` is the time of an operator's order:
+    whatever was paused or halted before that time is ignored.
+    """
     if group.paused_at is not None and (since is None or group.paused_at > since):
         return Wait(Reason.PAUSED, f"updates are paused for group {group.id}")
     if (
@@ -473,7 +533,11 @@ def _halt(
 
 
 def _later_barrier_halt(state: GroupState, source: str, wanted: str, step: str) -> Wait | None:
-    """Return the halt of a barrier after `step`. No machine starts on a way that it cannot end."""
+    """Return the halt of a barrier between `step` and `wanted`, or None.
+
+    If the way to 404.0.0 leads through 402.0.0 and 403.0.0, and 403.0.0 is halted, the machine does
+    not get 402.0.0 either.
+    """
     for barrier in state.catalog.barriers(source, wanted):
         if above(barrier, step) and (wait := halts.wait(state.group, wanted, barrier)):
             return wait
@@ -498,6 +562,7 @@ def _share_wait(
     record = state.participants.get((version, machine.id))
     if rollout and not stages.admits(rollout, machine, record):
         percent = stages.of_machine(rollout, machine).percent
+        # The rollout is in its last stage, but this machine's variant is still in an earlier one.
         if percent < rollout.percent and rollouts.is_last_stage(rollout):
             variant = architecture.counted_as(machine.variant)
             return Wait(Reason.UNPROVEN, f"other {variant} machines try {version} first")
@@ -522,7 +587,8 @@ def _files_wait(
     """Return a wait if this replica cannot serve the files that the machine would download."""
     if not state.catalog.application.signed:
         return None
-    # A refusal would cancel an update that another replica has served.
+    # An update that is under way is not refused: another replica may have served its files, and a
+    # refusal would cancel it.
     under_way = staged or (machine.target == version and machine.state in BUSY)
     # A machine whose flavor the release lacks may switch to the default one.
     is_built = architecture.has_build(state.catalog, source, version, machine.variant)
@@ -536,7 +602,15 @@ def _files_wait(
 def _pace(
     state: GroupState, machine: MachineRecord, report: Report, version: str, now: float
 ) -> tuple[bool, Wait | None]:
-    """Return whether a machine may have the package now, and what it or its reboot waits for."""
+    """Return whether a machine may have the package now, and what it waits for.
+
+    (True, None)    it may install the package and reboot
+    (True, wait)    it may install the package, but must not reboot yet
+    (False, wait)   it must not download the package yet
+
+    The limit per period applies to downloads and to reboots separately. A machine that already has
+    a slot, or whose reboot has been counted, does not wait for the same limit again.
+    """
     policy, usage = state.group.policy, state.usage
     is_granted, staged = machine.target == version, _is_staged(machine, report, version)
     has_slot = is_granted and machine.state in BUSY

@@ -11,9 +11,11 @@ from after running it for the stage's soak time. It stays a proof when it is swi
    needs all of those, and always at least one.
 2. A machine that never installed the release shows nothing, and another takes its place.
 3. A machine that may have booted the release, and is silent without being a proof, is *missing*.
-   One is replaced, unless it is a named canary. With more than the stage can spare, the stage
-   waits until they are back.
-4. Enough errors, or machines that did not return from their reboot, put a variant on hold.
+   A stage tolerates as many missing or rolled-back machines as it has places beyond the proofs
+   that it needs. Even a stage without such places replaces one missing machine, unless that is a
+   named canary. With more, the stage is *stuck* until the machines are back.
+4. Enough errors, or machines that did not return from their reboot, put a variant *on hold*: no
+   further machine of it gets the release.
 
 For example, a stage has two places and needs both. web-2 is a proof, and web-5 is missing, so web-7
 takes its place. If web-7 goes missing too, no further machine is asked.
@@ -63,6 +65,7 @@ AGES = (HOUR, DAY, RESERVED_FOR)
 EXEMPT = (Reason.OEM, Reason.PINNED, Reason.ARCHITECTURE)
 """The reasons of the machines that a rollout is not meant for."""
 _UNABLE = (Reason.FAILED, Reason.ROLLED_BACK, Reason.NOT_SIGNED, Reason.FLOOR, Reason.MACHINE)
+"""The reasons of the machines that need the release, but cannot or will not install it."""
 
 
 class Count(NamedTuple):
@@ -101,10 +104,11 @@ class Alike(NamedTuple):
         forgiven: whether an operator has since reset the rollout, or deleted the machines.
         granted: whether their last grant was this group's, on the way to the rollout's version.
         installed: whether they have installed their last update, and not been seen to boot it.
-        ran: the longest of the plan's `soaks` that they are known to have run the version for
-            after an update, or -1 if they have not updated to it.
+        ran: how long they are known to have run the version after updating to it, rounded down to
+            one of the plan's `soaks`. With soaks of 0 and 3600, 5000 seconds give 3600. It is -1 if
+            they have not updated to the version.
         overdue: whether they have missed a check.
-        age: the longest of `AGES` for which their records have not changed, or 0.
+        age: how long their records have not changed, rounded down to one of `AGES`, or to 0.
         tester: the ID of a machine that tests an update barrier, or empty.
     """
 
@@ -151,9 +155,11 @@ class Snapshot:
     """A count of a group's machines, and the state of the rollout just before it.
 
     Attributes:
-        machines: all of them if `is_complete`, and otherwise those that have failed.
-        reboot_waits: the distinct reasons of the machines that put off their reboot and were seen
-            within a day. An empty one stands for those that are just fetching an update.
+        machines: all machines if `is_complete`, and otherwise only those that have failed.
+        unmatched: the entries of the plan's canaries that match no machine.
+        reboot_waits: the distinct reasons that machines give for putting off their reboot, if they
+            were seen within a day. It includes "" if some other machine has taken a step of its
+            update within the last hour.
     """
 
     rollout: Rollout
@@ -217,7 +223,10 @@ class Verdict(NamedTuple):
 
 
 def overdue_before(policy: Policy, now: float) -> float:
-    """Return the time before which a machine's last request means that it has missed a check."""
+    """Return a time such that a machine that was last seen before it has missed a check.
+
+    The machine must be late by a third of its interval, and silent for the group's timeout.
+    """
     interval = policy.interval or DEFAULT_INTERVAL
     return now - max(policy.silence_timeout, interval * 4 / 3)
 
@@ -257,10 +266,15 @@ def needs_complete_count(rollout: Rollout, whole: GroupCount) -> bool:
 
 
 def part_of(rollout: Rollout, alike: Alike, soak: float, waited: float) -> Part:
-    """Return the part of some machines in a stage that has waited for so many seconds."""
+    """Return the part that some machines have in a stage.
+
+    `soak` is the stage's soak time, and `waited` is how long the stage has waited for its machines.
+    Both are in seconds.
+    """
     if alike.strike == State.ROLLED_BACK and not alike.succeeded:
         return Part.ROLLED_BACK
-    # Cloned machines share an ID. One's success says nothing about the clone that failed.
+    # Cloned machines share an ID, and so one record. If one clone has failed and another runs the
+    # version, the record has a `failure` and has not `succeeded`, and proves nothing.
     has_run = alike.has_updated and (alike.succeeded or not alike.failure)
     if has_run and alike.ran >= soak:
         return Part.PROOF
@@ -280,20 +294,24 @@ def part_of(rollout: Rollout, alike: Alike, soak: float, waited: float) -> Part:
 def _part_before_update(rollout: Rollout, alike: Alike, waited: float) -> Part:
     """Return the part of machines that the rollout has yet to update."""
     if alike.is_updating:
+        # An update that has not ended after eight days no longer keeps its place.
         under_way_for = waited if alike.is_canary else min(alike.age, waited)
         return Part.UPDATING if under_way_for < RESERVED_FOR else Part.UNABLE
     # A named canary keeps its place for a day, whatever its state.
     if alike.is_canary and waited < DAY:
         return Part.EXPECTED
     if alike.state in UNDER_WAY and not alike.granted:
-        # The machine takes a newer release, or is about to give up an older one.
+        # The machines are updating under another rollout. If ours has ended, they are taking a
+        # newer release, and do not need ours. Otherwise, they are about to give up an older one.
         if rollout.ended_at is not None:
             return Part.EXEMPT
     elif alike.failure == State.FAILED or alike.reason in _UNABLE:
         return Part.UNABLE
-    # Its place was reserved for long enough.
+    # After eight days, the stage stops counting on the machines of its share that have not started,
+    # and on silent ones.
     if waited >= RESERVED_FOR and (alike.in_share or alike.is_silent):
         return Part.UNABLE
+    # A machine outside the share that has a record was a substitute before.
     is_invited = alike.in_share or alike.has_record
     return Part.EXPECTED if is_invited and not alike.is_silent else Part.SPARE
 
@@ -306,7 +324,8 @@ def judge(
     stalled_for = 0 if rollout.moved_at is None else now - rollout.moved_at
     soak = stages.settings(rollout.plan, stage_state.stage).soak
     parts = Parts({alike: part_of(rollout, alike, soak, waited) for alike in machines})
-    # If mainly the updated machines fall silent, the release may kill them after the soak time.
+    # A proof normally stays a proof when it falls silent. But if mainly the updated machines fall
+    # silent, the release may be killing them after the soak time, and they count as missing.
     for alike in _vanished(rollout, machines):
         if parts[alike] is Part.PROOF:
             parts[alike] = Part.EXEMPT if alike.forgiven else Part.MISSING
@@ -325,7 +344,12 @@ def judge(
 
 
 def _vanished(rollout: Rollout, machines: Sequence[Alike]) -> list[Alike]:
-    """Return the silent machines with the version, if silence singles out the updated ones."""
+    """Return the silent machines that run the version, if the release is the likely cause.
+
+    That is assumed if all updated machines are silent, or if more than half of them are, while less
+    than half of the machines on other versions are. If 6 of 10 updated machines are silent, and 2
+    of 90 others, the 6 are returned. If 60 of the 90 are silent too, as in an outage, none is.
+    """
 
     def silent_share(some: list[Alike]) -> float:
         return _machines(alike for alike in some if alike.is_silent) / max(_machines(some), 1)
@@ -340,9 +364,12 @@ def _vanished(rollout: Rollout, machines: Sequence[Alike]) -> list[Alike]:
 
 
 def _weigh(plan: Plan, stage_state: VariantStage, parts: Parts) -> Evidence:
-    """Return the proofs that a stage has and needs, and the losses that it cannot spare.
+    """Return the proofs that a stage has and needs, and whether the stage is stuck (rules 1 and 3).
 
-    `size` is the stage's number of places, and `taken` that of the machines which hold one.
+    For example, a stage with 20 places (`size`) and a `success_percent` of 90 wants 18 proofs. It
+    therefore tolerates two machines that are missing or have rolled back, and is stuck with three.
+    `taken` is the number of machines that have updated or are updating, and `able` adds those that
+    still could.
     """
     stage, is_for_canaries = stages.settings(plan, stage_state.stage), stage_state.percent == 0
     share = parts.only(lambda alike: alike.in_share)
@@ -350,7 +377,7 @@ def _weigh(plan: Plan, stage_state: VariantStage, parts: Parts) -> Evidence:
     able = taken + parts.count(Part.EXPECTED) + (0 if is_for_canaries else parts.count(Part.SPARE))
     wanted = max(math.ceil(size * stage.success_percent / 100), 1)
     missing, rolled_back = parts.count(Part.MISSING), parts.count(Part.ROLLED_BACK)
-    # A stage can spare the machines that it does not need as proofs, and a ramp a tenth.
+    # A ramp has no `success_percent` of its own, and tolerates a tenth of its share.
     tolerated = size // 10 if plan.ramp else max(size - wanted, 0)
     irreplaceable = rolled_back + (share.count(Part.MISSING) if is_for_canaries else 0)
     # Rule 3: one missing machine is replaced, but not one that rolled back, or a named canary.
@@ -380,10 +407,15 @@ def _free_places(
     waited: float,
     stalled_for: float,
 ) -> tuple[int | None, int, int]:
-    """Return how many more machines of the share, substitutes and retries a stage takes.
+    """Return how many more machines of the share, substitutes and retries a stage lets update.
 
-    The first number is None if all machines of the share may update. It is a limit only once
-    substitutes compete for their places.
+    The first number is normally None, which means that all machines of the share may update. It
+    becomes a limit once the stage has or needs substitutes, because the share's machines and the
+    substitutes together could otherwise exceed the stage's size.
+
+    For example, a stage has two places and needs both. web-2 has updated, and web-5 has failed.
+    The result is (1, 1, 0) if a machine outside the share is there to be the substitute. If none
+    has taken the place after the stage has waited a day, web-5 may retry: (1, 1, 1).
 
     Args:
         waited: the seconds for which this stage has waited.
@@ -393,13 +425,17 @@ def _free_places(
     size, taken = share.count(*_NOT_EXEMPT), parts.count(*_HAS_PLACE)
     has_outsiders = taken > share.count(*_HAS_PLACE)
     if _replaces_deferring_machine(stage_state, parts, waited=waited, stalled_for=stalled_for):
-        taken -= 1  # All of them may be waiting for the same window, so only one is replaced early.
+        # Only one place is freed, however many machines put off their reboot, because they may all
+        # be waiting for the same window.
+        taken -= 1
     substitutes = max(evidence.needed - taken - parts.count(Part.EXPECTED), 0)
-    if size and not stages.needs_proofs(plan, stage_state):  # No later stage waits for them.
+    # The last stage needs no substitutes, because no later stage waits for its proofs.
+    if size and not stages.needs_proofs(plan, stage_state):
         substitutes = 0
     free = 0 if evidence.stuck else max(max(size, 1) - taken, 0)
     places = free if (substitutes or has_outsiders) and not plan.ramp else None
-    # Machines that have not failed go first. Otherwise, they and the retries would share a place.
+    # Free places are promised to the machines that have not tried yet, and only the rest go to
+    # retries. Otherwise, a new machine and a retry could both take the same place.
     untried = parts.only(lambda alike: not alike.has_record and not alike.is_silent)
     promised = untried.count(Part.EXPECTED)
     if waited < DAY:
@@ -411,12 +447,17 @@ def _free_places(
 def _replaces_deferring_machine(
     stage_state: VariantStage, parts: Parts, *, waited: float, stalled_for: float
 ) -> bool:
-    """Return whether a machine loses its place because it has put off its reboot for a day."""
+    """Return whether a machine that puts off its reboot loses its place to a substitute.
+
+    Normally, that happens when the machine has put off the reboot for a day. It never happens in
+    the canaries' stage, or once a machine of the stage is missing or has rolled back.
+    """
     if stage_state.percent == 0 or parts.count(Part.MISSING, Part.ROLLED_BACK):
         return False
     deferring = parts.only(lambda alike: alike.reason == Reason.MACHINE)
-    # In a group that already stands still, another day's wait could outlast the group's window.
-    # A machine that never reboots would then take the place again with each release.
+    # If the group has not moved for a day already, the machine is replaced at once. Otherwise, a
+    # machine that never reboots could take the place with each new release, and the group's window
+    # could close during each day of waiting, so that no substitute would ever update.
     if stalled_for < DAY:
         deferring = deferring.only(lambda alike: min(alike.age, waited) >= DAY)
     return deferring.count(Part.UPDATING) > 0
@@ -426,7 +467,8 @@ def hold(rollout: Rollout, variant: str, machines: Sequence[Alike]) -> tuple[str
     """Return why a variant is on hold, or "", and whether silent machines are a cause."""
     failed = [alike for alike in machines if not alike.succeeded and not alike.forgiven]
     silent = _machines(a for a in failed if a.strike == State.SILENT and a.is_silent)
-    # Without the operator's own threshold, a few full disks must not keep everyone waiting.
+    # If the plan sets no threshold, an error counts only for an hour, so that a few full disks do
+    # not keep everyone waiting. With a threshold, errors count until the machines recover.
     errors_count_for = HOUR if rollouts.has_default_rules(rollout.plan) else math.inf
     recent = [a for a in failed if a.strike == State.FAILED and a.age < errors_count_for]
     errors = _machines(alike for alike in recent if _awaits_update(rollout, alike))
@@ -447,7 +489,7 @@ def is_enough(rollout: Rollout, machines: int, whole: GroupCount) -> bool:
 
 
 def is_wanted(rollout: Rollout, whole: GroupCount) -> bool:
-    """Return whether a rollout that has ended can still give its version to a machine."""
+    """Return whether a finished or replaced rollout still has a machine that needs its version."""
     is_needed = any(above(rollout.version, running) for running in whole.versions)
     return (is_needed or rollout.plan.downgrade) and whole.members > whole.updated
 

@@ -7,7 +7,8 @@ machines rolled it back.
 For example, 403.0.0 requires 402.0.0 first, and the rollout of 403.0.0 stops because machines roll
 back 402.0.0. Both are halted. A later rollout of 404.0.0 does not give 402.0.0 to any machine.
 
-A downgrade halts the versions that it leaves, and their `back_to` names its own.
+A downgrade halts the versions that the group leaves. After a downgrade from 403.0.0 to 401.0.0,
+402.0.0 and 403.0.0 are halted, and both halts have the `back_to` 401.0.0.
 """
 
 from __future__ import annotations
@@ -19,8 +20,12 @@ from services.update_server.policy.waits import Wait
 
 
 def add(group: Group, rollout: Rollout, note: str, now: float) -> Group:
-    """Halt a rollout's version, and the barriers that have failed in it."""
-    halt = Halt(rollout.version, now, note, rollout.state is RolloutState.CANCELLED)
+    """Halt a rollout's version, and the barriers that have failed in it.
+
+    `note` says which failures stopped the rollout. It is empty for a rollout that was cancelled
+    without such failures, and the barriers are then not halted.
+    """
+    halt = Halt(rollout.version, now, note, cancelled=rollout.state is RolloutState.CANCELLED)
     versions = (rollout.version, *(rollout.failed_barriers if note else ()))
     # An existing halt keeps its time and note, unless the rollout has just been cancelled.
     new = {version: halt for version in versions if version not in group.halts}
@@ -30,7 +35,7 @@ def add(group: Group, rollout: Rollout, note: str, now: float) -> Group:
 
 
 def extend(group: Group, new: dict[str, Halt]) -> Group:
-    """Add halts. The earlier rollout of a halted version ends."""
+    """Add halts. A halted version leaves `group.earlier`, so its replaced rollout ends."""
     earlier = tuple(version for version in group.earlier if version not in new)
     return replace(group, halts=group.halts | new, earlier=earlier)
 
@@ -42,13 +47,21 @@ def recall(group: Group, back_to: str) -> Group:
 
 
 def lift(group: Group, version: str) -> Group:
-    """Forget the halts of a version and of its rollout, because an operator wants it."""
-    kept = {key: each for key, each in group.halts.items() if version not in (key, each.rollout)}
+    """Forget the halt of a version, and those of the barriers that its rollout has halted."""
+    kept = {
+        halted: halt
+        for halted, halt in group.halts.items()
+        if version not in (halted, halt.rollout)
+    }
     return replace(group, halts=kept)
 
 
 def wait(group: Group, wanted: str, step: str, since: float | None = None) -> Wait | None:
-    """Return the halt of a version, or of the barrier `step`. `since` ignores earlier ones."""
+    """Return a wait if `wanted` or `step` is halted, and otherwise None.
+
+    `step` is the next version that the machine would install: a barrier, or `wanted` itself. With
+    `since`, the halts up to that time are ignored.
+    """
     for version in (wanted, step):
         halt = group.halts.get(version)
         if halt is None or (since is not None and halt.time <= since):

@@ -27,6 +27,8 @@ that share one ID, and their record has `shared_at` set. These fields of the rec
 Only Strake's agent sends `report.channel`. It also lists what it has staged and rolled back, while
 for other clients that has to be inferred. Throughout, `state` is the machine's group, `known` is
 its record before the request, and `change.machine` is the copy that the functions modify.
+`above(a, b)` says that version a is newer than b, and `catalog.runs(a, b)` that a machine which
+reports a has the version b. `BUSY` machines are those that count towards the group's limits.
 """
 
 from __future__ import annotations
@@ -73,12 +75,15 @@ UNEXPLAINED_WAIT = "the machine puts off the reboot"
 
 _HOUR = 3600
 _IDLE_TALK = (EventKind.OTHER, EventKind.REBOOTED)
-"""Some clients send these in every check. They may use only half of the entries."""
+"""Some clients send these events in every check. They are logged only up to half of the limit."""
 _RETURN_IS_ROLLBACK = 12 * _HOUR
-"""A later return to an older version is a reinstallation, unless the client reports a rollback."""
+"""A machine that is back on an older version within this time after its update has rolled back.
+
+A later return counts as a reinstallation, unless the client reports a rollback.
+"""
 _BEFORE_REBOOT = (State.DOWNLOADING, State.DEFERRED)
 HARMLESS_SILENCE = tuple(f"in the state {state}" for state in _BEFORE_REBOOT)
-"""How the text about a silence ends if the machine had not rebooted, and so has not failed."""
+"""The endings of the texts of `fall_silent` that are no failure: the machine had not rebooted."""
 _STEPS = {
     EventKind.DOWNLOAD_STARTED: State.DOWNLOADING,
     EventKind.DOWNLOAD_FINISHED: State.DOWNLOADED,
@@ -152,6 +157,7 @@ def handle(
             The outcome counts there.
     """
     if known and known.group_id == state.group.id and known.state in BUSY:
+        # The machine must not wait for its own slot. It is counted again below if it is still busy.
         state.usage.busy[known.zone] -= 1
     change = _arrive(known, report, now)
     machine = change.machine
@@ -187,7 +193,11 @@ def may_have_outcome(known: MachineRecord, report: Report) -> bool:
 
 
 def fall_silent(state: GroupState, known: MachineRecord, now: float, silence: float = 0) -> Change:
-    """Free the slot of a silent machine. If it may have rebooted, it counts until it is back."""
+    """Mark an updating machine as silent, so that it no longer counts towards the group's limits.
+
+    If it may have rebooted into the update, it counts as a failure until it is heard from again.
+    `silence` is the length that the timeline shows, in seconds. 0 means the group's timeout.
+    """
     change = Change(MachineRecord(*known.values()), now, origin=state)
     length = format_age(silence or state.group.policy.silence_timeout, prose=True)
     text = f"no contact for {length} in the state {known.state}"
@@ -238,6 +248,7 @@ def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
     machine.board = report.board or machine.board
     if report.check or report.architecture or not machine.variant:
         machine.variant = architecture.variant(machine.board, report.architecture)
+    # A check that names no zone clears the zone, but a request with only events keeps it.
     machine.zone = machine.assigned_zone or report.zone or ("" if report.check else machine.zone)
     return change
 
@@ -256,7 +267,13 @@ def _limit_timeline(change: Change) -> None:
 
 
 def _apply_event(state: GroupState, change: Change, event: Event) -> None:
-    """Log an event, and apply it to the machine if it concerns an update without an outcome."""
+    """Log an event, and apply it to the machine if it concerns an update without an outcome.
+
+    An event that names no version is about the machine's `target`.
+
+    A rollback is applied even if the update had completed, or was of another known version than
+    `target`. A repeated report of the same rollback is only logged.
+    """
     machine, kind = change.machine, event.kind
     is_about_target = not event.target or state.catalog.runs(event.target, machine.target)
     version = machine.target if is_about_target else event.target
@@ -272,7 +289,8 @@ def _apply_event(state: GroupState, change: Change, event: Event) -> None:
         return
     if is_about_target and kind is EventKind.DECLINED:
         machine.installed_in = None
-    # The machine may have been silent, been told to wait, or changed its group since the grant.
+    # An update can lack an outcome although it is no longer under way, because the machine fell
+    # silent or changed its group after the grant. Its error or its installation still counts.
     if not under_way and not (is_about_target and _awaits_outcome(change)):
         return
     if kind is EventKind.FAILED:
@@ -285,11 +303,13 @@ def _apply_event(state: GroupState, change: Change, event: Event) -> None:
         return
     if kind is EventKind.DECLINED:
         change.enter(State.WAITING)
-        # With a reason, the machine only follows the server's refusal.
+        # If the server has given the machine a reason to wait, the machine only obeys that.
+        # Otherwise, it has declined by its own choice, which also ends an order.
         if machine.reason in ("", Reason.MACHINE):
             machine.ordered_version = machine.ordered_at = None
             change.explain(Wait(Reason.MACHINE, event.detail or "the machine declined the update"))
     elif kind in _STEPS and machine.state is not State.HELD:
+        # A machine that has installed the update is held until the server allows its reboot.
         change.enter(State.HELD if installed and not machine.cleared else _STEPS[kind])
         if machine.state is State.DEFERRED:
             change.explain(Wait(Reason.MACHINE, event.detail or UNEXPLAINED_WAIT))
@@ -301,7 +321,8 @@ def _awaits_outcome(change: Change) -> bool:
     record = origin.participants.get((machine.granted_for, machine.id)) if origin else None
     if origin is None or record is None or origin.catalog.runs(machine.version, machine.target):
         return False
-    # A machine that its own group told to wait has given up the update.
+    # Only a change of group or a silence leaves a grant open. In any other case, such as a refusal
+    # by its own group, the machine has given up the update.
     has_moved = machine.group_id != machine.granted_by
     was_silent = State.SILENT in (machine.state, record.failure)
     has_outcome = record.succeeded or machine.failed_version == machine.target
@@ -318,8 +339,10 @@ def _booted_old_version(change: Change, known: MachineRecord, report: Report) ->
     if machine.installed_in is None or machine.target in (report.staged, machine.version):
         return False
     if report.channel:
-        # Such a client also discards staged updates, and says which versions failed.
+        # Strake's agent may also discard a staged update, so a new boot without the update proves
+        # nothing. The agent must list the version as failed.
         return machine.target in report.failed and report.boot_id != known.installed_in
+    # The request may come from a clone, whose boot ID differs without any reboot.
     if machine.shared_at is not None or machine.alias != known.alias:
         return False
     if known.installed_in and report.boot_id:
@@ -328,14 +351,17 @@ def _booted_old_version(change: Change, known: MachineRecord, report: Report) ->
 
 
 def _missed_rollback(state: GroupState, machine: MachineRecord, report: Report) -> str | None:
-    """Return a version of the rollout that a machine has rolled back, unless that is known.
+    """Return the version that a machine has rolled back without the server's knowing, or None.
 
-    A machine sends the event once, so a restored backup or a deleted record does not have it.
+    A machine sends the rollback's event only once, so the server loses the event if a backup is
+    restored or the record is deleted. But Strake's agent also lists the version in `report.failed`
+    at every check. Only the machine's next step in the current rollout is looked for there.
     """
     rollout = state.rollout
     if rollout is None or machine.ordered_version or not needs(rollout, machine.version):
         return None
-    if report.dry_run:  # It leaves out the machine's pending events, which name the cause.
+    # A dry run leaves out the machine's pending events. The real event, with its cause, may follow.
+    if report.dry_run:
         return None
     record = state.participants.get((rollout.version, machine.id))
     if record and record.failure not in ("", State.SILENT):
@@ -344,7 +370,8 @@ def _missed_rollback(state: GroupState, machine: MachineRecord, report: Report) 
     step = state.catalog.next_step(source, machine.version, rollout.version)
     if isinstance(step, Wait) or step not in report.failed:
         return None
-    # The record has only the latest failure, which may have replaced that of an older version.
+    # The machine's row has only its latest failure. If that is of `step` or of a newer version, the
+    # rollback of `step` may have been counted already.
     return step if not machine.failed_version or above(step, machine.failed_version) else None
 
 
@@ -358,6 +385,7 @@ def _infer_rollback(state: GroupState, change: Change, version: str, detail: str
 def _fail(state: GroupState, change: Change, event: Event, outcome: State) -> None:
     """Record an error or a rollback, and count it in each group that hands out the version."""
     machine, version, rollout = change.machine, event.target, state.rollout
+    # Pairs of a group and a goal: the failure counts in that group's rollout of that goal.
     counts_for: list[tuple[GroupState, str]] = []
     if change.origin and version == machine.target:
         counts_for.append((change.origin, machine.granted_for))
@@ -369,7 +397,8 @@ def _fail(state: GroupState, change: Change, event: Event, outcome: State) -> No
         counted = any(group is state and goal == rollout.version for group, goal in counts_for)
         if not counted:
             counts_for.append((state, rollout.version))
-    # An error that began with another release says little about this one.
+    # A machine with a full disk fails with every release. If it has an error from another release,
+    # and has not updated since, its next error says little about this release.
     last_failed = machine.failed_version
     is_unresolved = above(last_failed, machine.version) and not _has_rolled_back(
         machine, last_failed
@@ -391,10 +420,12 @@ def _apply_version(state: GroupState, change: Change, report: Report, last_seen:
     machine, catalog, version = change.machine, state.catalog, report.version
     previous, previous_since = machine.version, machine.updated_at
     machine.version = version
+    # 1.2.3 and 1.2.3+build5 can be two spellings of one version, which is no update.
     is_only_respelled = catalog.runs(previous, version) or catalog.runs(version, previous)
     if not is_only_respelled:
         machine.updated_at = change.now
     record = state.participants.get((previous, machine.id))
+    # The earlier rollout still needs to know how long the machine ran its version.
     if record and previous_since is not None and above(version, previous):
         ran_for = max(last_seen - previous_since, 0)
         state.participants[previous, machine.id] = replace(record, ran_for=ran_for)
@@ -407,8 +438,10 @@ def _apply_version(state: GroupState, change: Change, report: Report, last_seen:
     abandoned = _abandoned(state, machine, previous)
     is_soon = previous_since is not None and change.now - previous_since < _RETURN_IS_ROLLBACK
     predates_rollout = state.rollout and (previous_since or 0) < state.rollout.created_at
+    # In a downgrade, a move up can be a rollback. But a machine that had the older version before
+    # the rollout began never took the downgrade, and so cannot have rolled it back.
     if predates_rollout and above(version, previous):
-        is_soon = False  # It never took the downgrade, so it cannot have returned from that.
+        is_soon = False
     # A client that names its channel lists its rollbacks. For others, a quick return counts as one.
     is_rollback = abandoned in report.failed or (is_soon and not report.channel)
     is_clone = machine.shared_at is not None
@@ -422,7 +455,11 @@ def _apply_version(state: GroupState, change: Change, report: Report, last_seen:
 
 
 def _settle_order(state: GroupState, change: Change, previous: str) -> None:
-    """End the machine's order if its new version fulfils that, or is not on the way there."""
+    """End the machine's order if its new version is the ordered one, or is not on the way there.
+
+    This also maintains `left_version`. When a machine on 402.0.0 carries out an order for 400.0.0,
+    the field becomes 402.0.0. It is cleared once the machine runs 402.0.0 or a newer version again.
+    """
     machine = change.machine
     version, ordered = machine.version, machine.ordered_version
     if not above(machine.left_version, version):
@@ -440,7 +477,12 @@ def _settle_order(state: GroupState, change: Change, previous: str) -> None:
 
 
 def _abandoned(state: GroupState, machine: MachineRecord, previous: str) -> str | None:
-    """Return the version that a machine has gone back from, if it was meant to run that one."""
+    """Return the version that a machine may have rolled back by leaving `previous`, or None.
+
+    That is the version of the group's rollout, if the machine ran it and now needs it again. Or it
+    is the version that the machine was last granted, if the machine ran that and now runs an older
+    one.
+    """
     catalog, rollout = state.catalog, state.rollout
     if not is_version(machine.version) or catalog.runs(machine.version, previous):
         return None
@@ -492,7 +534,8 @@ def _apply_decision(state: GroupState, change: Change, decision: Decision, repor
             return
         _grant(state, change, decision, decision.package.version)
         if decision.staged and not wait:
-            # Other clients report a deferral only once, as an event.
+            # Strake's agent repeats its reason in every check. Other clients report a deferral only
+            # once, as an event, so for them the state has to last.
             is_still_deferred = machine.state is State.DEFERRED and not report.channel
             defers_reboot = report.wait_reason or is_still_deferred
             change.enter(State.DEFERRED if defers_reboot else State.INSTALLED)
@@ -506,7 +549,11 @@ def _apply_decision(state: GroupState, change: Change, decision: Decision, repor
 
 
 def _grant(state: GroupState, change: Change, decision: Decision, version: str) -> None:
-    """Grant a version, or renew its grant, and count that in the stage and the group's limits."""
+    """Grant a version, or renew its grant, and count that in the stage and the group's limits.
+
+    Each check during an update renews the grant. The download is counted at the first grant. The
+    reboot is counted at the first decision without a wait, which sets `cleared`.
+    """
     machine = change.machine
     is_renewal = machine.target == version and (machine.state in BUSY or decision.staged)
     if rollout := state.rollout_of(decision.goal):
@@ -560,9 +607,11 @@ def _count_failure(
     """Count a failure in the rollout of `goal`, and raise an alarm if it is a new or worse one.
 
     A record's `strike` is the machine's worst failure since the rollout's last reset.
+    `failed_before` says that the machine has not updated since an error with another release.
     """
     record, rollout = state.participants.get((goal, change.machine.id)), state.rollout_of(goal)
     old_strike = tally.in_this_round(record, rollout).strike if record else ""
+    # A second error ends a retry, whose place in the stage becomes free again.
     if rollout and event.kind is EventKind.FAILED and record and record.failure == State.FAILED:
         state.put(stages.end_retry(rollout, change.machine))
     rolled_back = event.target if event.kind is EventKind.ROLLED_BACK else ""
@@ -592,6 +641,7 @@ def _count(
     variant = architecture.counted_as(change.machine.variant)
     record = old or Participant(group.app_id, group.id, goal, machine_id, variant=variant)
     new = update(tally.in_this_round(record, rollout))
+    # An unchanged record needs no recount, unless a barrier has to be noted as failed.
     if new == old and rolled_back in ("", goal):
         return
     # A repeated error does not renew the record's time, whatever its text.
@@ -609,5 +659,6 @@ def _count(
         rollout = rollouts.brake(rollout, now) if is_current else rollout
         state.group = rollouts.remember(group, rollout, now, current=is_current)
     state.put(rollout)
+    # A success counts as progress of the current rollout, even if it belongs to a replaced one.
     if new.succeeded and is_new_outcome and state.rollout and state.rollout.moved_at is not None:
         state.rollout = replace(state.rollout, moved_at=now)

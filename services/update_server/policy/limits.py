@@ -19,8 +19,9 @@ REASONS = {Reason.MAX_CONCURRENT, Reason.MAX_PER_PERIOD, Reason.MAX_PER_ZONE, Re
 class Usage:
     """How much of its limits a group uses.
 
-    Downloads and reboots are counted separately, so that reboots which were held back keep the
-    same pace when they are allowed.
+    Downloads and reboots are counted separately. With a limit of 10 per hour, 100 machines may have
+    downloaded an update while the group held their reboots. Once the reboots are allowed, they too
+    happen at 10 per hour.
 
     Attributes:
         busy: the machines that are updating, by zone.
@@ -43,8 +44,9 @@ def slot_wait(policy: Policy, usage: Usage, zone: str) -> Wait | None:
         return Wait(
             Reason.MAX_PER_ZONE, f"the limit of {most} updating at once in zone {where} is reached"
         )
+    # The limit on zones only keeps a further zone from starting.
     if policy.max_zones is not None and usage.busy[zone] <= 0:
-        active = sorted(+usage.busy)
+        active = sorted(name for name, machines in usage.busy.items() if machines > 0)
         if len(active) >= policy.max_zones:
             most, names = counted(policy.max_zones, "zone"), ", ".join(map(_zone_name, active[:5]))
             return Wait(Reason.MAX_ZONES, f"only {most} may update at once, and now it is {names}")

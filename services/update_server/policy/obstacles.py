@@ -49,7 +49,12 @@ def suspension(state: GroupState, rollout: Rollout) -> Obstacle | None:
 def missing_files(
     state: GroupState, rollout: Rollout, variants: Collection[str]
 ) -> Obstacle | None:
-    """Return why this replica cannot serve the version to one of some variants, or None."""
+    """Return an obstacle if this replica of the server lacks files of the rollout's version.
+
+    `variants` are those that the caller needs. If only the arm64 files are missing, that is an
+    obstacle only if `variants` includes arm64. If the files of all variants are missing, it always
+    is. Unsigned packages are not in the repository, and so never lack files.
+    """
     catalog, files, version = state.catalog, state.files, rollout.version
     source = catalog.source(state.group.channel)
     if not catalog.application.signed:
@@ -59,7 +64,7 @@ def missing_files(
     if files.outage:
         return Obstacle(files.outage, REPAIR_REPOSITORY)
     if catalog.refusal(source, version):
-        return None
+        return None  # The version is withdrawn, pruned or not signed, which `suspension` reports.
     built = architecture.builds(catalog, source, version)
     missing = [variant for variant in built if not files.has(source, version, variant)]
     if missing == built or any(variant in variants for variant in missing):
@@ -69,7 +74,12 @@ def missing_files(
 
 
 def restriction(state: GroupState, rollout: Rollout, percent: float) -> Obstacle | None:
-    """Return what keeps machines in a share from booting a usable version, or None."""
+    """Return what keeps some of the first `percent` of the machines from booting the version.
+
+    For example, a stage of 50 % cannot fill while the group limits updates to 20 %. A limit of 0 %
+    is an obstacle even for a stage of 0 %, which has the canaries. Call this only for a version
+    that has no `suspension`. The result is None if nothing is in the way.
+    """
     policy, catalog = state.group.policy, state.catalog
     if policy.percent < percent or not policy.percent:
         return Obstacle(
@@ -91,9 +101,11 @@ def restriction(state: GroupState, rollout: Rollout, percent: float) -> Obstacle
 
 
 def backlog(found: Evidence) -> str:
-    """Return what the machines that a ramp has reached are queuing for, or "".
+    """Return what the machines that a ramp has reached are queuing for, or "" if they are not.
 
-    A ramp does not grow meanwhile, because the queued machines would later all update at once.
+    A ramp does not grow meanwhile, because the queued machines would later all update at once. Any
+    machine that waits for one of the group's limits makes a queue. Machines that put off their own
+    reboot make one only if they outnumber those that have updated.
     """
     if found.queued:
         return "the group's limits"

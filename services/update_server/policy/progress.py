@@ -14,7 +14,10 @@ the group grows steadily. Throughout, `whole` counts the whole group, and `names
 machines that the rollout waits for.
 
 Canaries are the machines that a plan names for its first stage. `rollout.evidence` has each
-variant's last count, and `moved_at` is when the rollout last made progress.
+variant's last count, and `moved_at` is when the rollout last made progress. `whole.members` are the
+machines that have or need the version, and `whole.reasons` counts those that need it by their
+reason to wait. `Reason.MACHINE` means that a machine puts off the update itself, and
+`Reason.UNPROVEN` that it waits for other machines to try the version or its update barrier first.
 """
 
 from __future__ import annotations
@@ -77,11 +80,12 @@ def describe(
         hint = _look_at(names) if needs_a_look else "the rollout goes on by itself"
     if rollout.moved_at and stands_still(rollout, whole, now):
         causes = [] if blocked else list(_causes(whole))
-        if names and not rollout.stalled_at:  # Without an alarm, nothing else names them.
+        # The report of a stall lists the awaited machines. Without a stall, the status names them.
+        if names and not rollout.stalled_at:
             causes.append(f"waiting for {names}")
         text = "; ".join((f"no progress since {moment(rollout.moved_at)}: {text}", *causes))
     is_current = state.group.rollout_id == rollout.id
-    found = _warnings(state, rollout, whole, names) if is_current else ()
+    warnings = _warnings(state, rollout, whole, names) if is_current else ()
     return Progress(
         total=whole.members,
         done=whole.updated,
@@ -89,7 +93,9 @@ def describe(
         status=text,
         seconds_left=seconds,
         hint=hint,
-        warnings=tuple(f"{about}; {way_on}" for about, way_on in found if about not in text),
+        warnings=tuple(
+            f"{problem}; {remedy}" for problem, remedy in warnings if problem not in text
+        ),
         machines=tuple(awaited[:MAX_NAMED]),
         earlier=tuple(_going_on(state, whole)) if is_current else (),
     )
@@ -114,6 +120,8 @@ def _needed(rollout: Rollout) -> int:
     success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
     if rollout.evidence and rollout.percent < 100:
         return sum(max(found.needed, 1) for found in rollout.evidence.values())
+    # A share without machines still needs one update if it has had machines before, or if it is the
+    # canaries' stage of 0 %.
     needs_one = rollout.had_members or not rollout.percent
     members = max(rollout.members, 1 if needs_one else 0)
     return math.ceil(members * success_percent / 100)
@@ -183,6 +191,7 @@ def blocker(
     if is_all_tried and whole.failed and not evidence.is_enough(rollout, whole.updated, whole):
         text = f"too few updates succeeded: {counted(whole.failed, 'machine')} failed"
         return Obstacle(text, f"{_look_at(names)}; `rollout reset --retry` tries again now")
+    # If all machines were installed with the version, no update can prove the stage.
     has_updated = any(found.updated for found in rollout.evidence.values())
     is_unneeded = whole.updated == whole.members and rollout.percent < 100 and not has_updated
     if not whole.members or is_unneeded:
@@ -190,6 +199,8 @@ def blocker(
             f"waiting for a machine that needs the update to {rollout.version}",
             "the rollout goes on by itself when one checks in",
         )
+    # The rollout is blocked if only left-out machines remain. Those of a missing architecture are
+    # not among the `members`, so they are not counted here.
     left_out = sum(whole.reasons[reason] for reason in _LEFT_OUT if reason != Reason.ARCHITECTURE)
     if left_out and whole.updated + whole.failed + left_out >= whole.members:
         return next(_left_out(whole))
@@ -197,7 +208,7 @@ def blocker(
 
 
 def _held_up(rollout: Rollout, names: str) -> Iterator[Obstacle]:
-    """Yield the holds, and the stages that cannot spare the machines that they have lost."""
+    """Yield each variant's hold, and each stage with too many silent or rolled-back machines."""
     hint = (
         f"{_look_at(names)}; the rollout goes on when they work again, or after `instance delete`"
         " for retired ones, or after `rollout reset`"
@@ -274,6 +285,7 @@ def _of_variant(rollout: Rollout, variant: str) -> str:
 def _warnings(
     state: GroupState, rollout: Rollout, whole: GroupCount, names: str
 ) -> Iterator[Obstacle]:
+    """Yield what an operator should know about the current rollout, besides its status."""
     if obstacle := obstacles.missing_files(state, rollout, rollout.evidence):
         yield obstacle
     if rollout.unmatched:
@@ -289,6 +301,8 @@ def _warnings(
             f"publish a fixed release, or if it is good, run `rollout start --version {head}`",
         )
     for version, halt in state.group.halts.items():
+        # The group was going back from `version`, and this rollout replaced the downgrade before
+        # that reached 100 %. The machines that are still on `version` no longer go back.
         is_ended = halt.back_to and not halt.recalled and not rollout.plan.downgrade
         if is_ended and (machines := whole.versions.get(version)):
             yield Obstacle(
@@ -317,6 +331,7 @@ def _untested(rollout: Rollout, whole: GroupCount) -> Iterator[Obstacle]:
 
 
 def _left_out(whole: GroupCount) -> Iterator[Obstacle]:
+    """Yield a sentence for each reason in `_LEFT_OUT` that some machines have."""
     for reason, text in _LEFT_OUT.items():
         if machines := whole.reasons.get(reason):
             hint = f"see `instance list --reason {reason}`"
@@ -351,6 +366,8 @@ def _is_predictable(state: GroupState, rollout: Rollout, whole: GroupCount, now:
     if policy.max_per_period:
         usual_gap += policy.period
     longest_gap = max(usual_gap, policy.silence_timeout)
+    # Progress is expected within two check intervals, plus the period of a limit per period. After
+    # a longer gap, the past pace says nothing about the rest.
     is_slow = rollout.moved_at is not None and now - rollout.moved_at > longest_gap
     needs_windows = policy.windows and (rollout.percent < 100 or limits.window_wait(policy, now))
     needs_operator = any(stage.confirm for stage in rollout.plan.stages[rollout.stage : -1])
@@ -363,7 +380,12 @@ def _is_predictable(state: GroupState, rollout: Rollout, whole: GroupCount, now:
 
 
 def _seconds_left(state: GroupState, rollout: Rollout, whole: GroupCount, now: float) -> float:
-    """Add the plan's own waits to the time for the updates, which the group's limit may extend."""
+    """Estimate the time until the rollout ends.
+
+    It is the plan's own waits (the soak times to come, or the rest of the ramp), plus the time that
+    machines need to update. A limit per period sets a minimum: at 10 machines per hour, the last of
+    25 machines starts after two hours.
+    """
     policy, plan = state.group.policy, rollout.plan
     if plan.ramp and rollout.percent < 100:
         waiting, updating = plan.ramp.duration - rollout.elapsed, 0.0
@@ -380,7 +402,12 @@ def _seconds_left(state: GroupState, rollout: Rollout, whole: GroupCount, now: f
 def _seconds_to_update(
     state: GroupState, rollout: Rollout, *, later_stages: int, now: float
 ) -> float:
-    """Estimate the time for the updates of all remaining stages, at the pace of the current one."""
+    """Estimate the time for the updates of all remaining stages, at the pace of the current one.
+
+    For example, the current stage has done half of its updates in 10 minutes, so a stage takes 20.
+    With two later stages, the estimate is 10 + 2 * 20 minutes. Until a machine has updated, a stage
+    is assumed to take one check interval.
+    """
     policy, plan = state.group.policy, rollout.plan
     previous_percent = plan.stages[rollout.stage - 1].percent if rollout.stage else 0
     # The share includes the machines of the earlier stages, which say nothing about this one.

@@ -13,8 +13,9 @@ A stop or a cancellation *halts* the version in the group, and that outlasts the
 downgrade halts the versions that it leaves. The group also remembers the last plan, for the next
 rollout that is given none.
 
-A rollout's `cohort` is the release whose unfinished rollout a hotfix continues. One that the group
-has started by itself is `AUTOMATIC`.
+The rollout of a hotfix has a `cohort`: the release whose unfinished rollout the hotfix continues.
+A rollout that the group has started by itself has `AUTOMATIC` as its `created_by`. `SERVING` means
+running or finished, and `above(a, b)` says that version a is newer than b.
 """
 
 from __future__ import annotations
@@ -44,11 +45,16 @@ _MAX_UNTRIED = 5
 def retire(
     group: Group, rollout: Rollout, new: Rollout, earlier: Mapping[str, Rollout], now: float
 ) -> Group:
-    """Return the group after `new` has replaced `rollout`. `earlier` has the rollouts before."""
+    """Return the group after `new` has replaced `rollout`, with the rollouts that still go on.
+
+    `earlier` has the rollouts that were replaced before, by version.
+    """
     group = rollouts.remember(group, rollout, now, current=False)
     version, versions = rollout.version, set(group.earlier)
     if rollouts.is_paused(rollout):
-        # An inherited pause was meant for another version.
+        # If an operator paused this rollout, it ends. But an automatic rollout is also created
+        # paused when the one before it was paused. That pause was meant for another version, so
+        # this version stays in `earlier` if it is there.
         is_automatic = rollout.created_by == rollouts.AUTOMATIC
         is_inherited = is_automatic and rollout.halted_at == rollout.created_at
         if not is_inherited:
@@ -71,6 +77,7 @@ def _still_useful(earlier: list[Rollout], new: Rollout) -> tuple[str, ...]:
     complete = [rollout for rollout in earlier if rollout.percent >= 100]
     staged = []
     for rollout in earlier:
+        # A complete rollout counts as overtaken too, so that it is not listed twice.
         is_overtaken = bool(complete) and not above(rollout.version, complete[-1].version)
         has_hotfix = new.cohort == (rollout.cohort or rollout.version)
         is_tried = rollout.succeeded > 0 or rollout in earlier[-_MAX_UNTRIED:]
@@ -81,7 +88,8 @@ def _still_useful(earlier: list[Rollout], new: Rollout) -> tuple[str, ...]:
 
 def adopt(catalog: Catalog, group: Group, rollout: Rollout) -> Group:
     """Return the group with `rollout` as its current one. The rollouts of newer versions end."""
-    # A rollout that resumes its version's old plan does not make that the group's plan.
+    # When the channel returns to an earlier version, the automatic rollout resumes the plan that
+    # this version had. That old plan must not become the plan of the group's next rollouts.
     is_continued = rollout.created_by == rollouts.AUTOMATIC and rollout.plan != group.next_plan
     return replace(
         group,
@@ -93,7 +101,16 @@ def adopt(catalog: Catalog, group: Group, rollout: Rollout) -> Group:
 
 
 def default_version(catalog: Catalog, group: Group, current: Rollout | None) -> str:
-    """Return the version of a rollout that names none. Raises InvalidError or ConflictError."""
+    """Return the channel's version, for an operator who starts a rollout without naming one.
+
+    A new rollout lifts its version's halt, which must not happen by accident. So if the channel's
+    version is halted, and the group has been downgraded or has a rollout of another version, the
+    operator has to name the version.
+
+    Raises:
+        InvalidError: the channel has no version.
+        ConflictError: the version has to be named.
+    """
     head = catalog.head(group.channel, group.policy.max_version)
     if head is None:
         raise InvalidError(
@@ -111,8 +128,11 @@ def default_version(catalog: Catalog, group: Group, current: Rollout | None) -> 
 def choose(catalog: Catalog, group: Group, previous: Rollout | None, rollout: Rollout) -> Group:
     """Return a group in which an operator has started a rollout.
 
-    Once approved, that allows its version again, which then has to be proven by the new plan. A
-    downgrade halts the versions that it leaves.
+    The version's halt is lifted, unless the rollout still awaits approval. A replaced rollout of
+    the same version ends, so that only the new plan decides which machines get the version.
+
+    A downgrade halts the versions that the group leaves. From 403.0.0 to 401.0.0, these are 402.0.0
+    and 403.0.0. A later 404.0.0 is not halted.
     """
     group = replace(group, earlier=tuple(v for v in group.earlier if v != rollout.version))
     if rollout.state is not RolloutState.PENDING:
@@ -132,7 +152,11 @@ def choose(catalog: Catalog, group: Group, previous: Rollout | None, rollout: Ro
 
 
 def outlasts(group: Group, rollout: Rollout, version: str) -> bool:
-    """Return whether a rollout stays in effect when the channel moves to `version`."""
+    """Return whether a rollout stays in effect when the channel moves to `version`.
+
+    It does if that is its own version. A downgrade also stays if the channel moves to a halted
+    version, such as one that the downgrade has left.
+    """
     return rollout.version == version or (rollout.plan.downgrade and version in group.halts)
 
 
@@ -151,13 +175,19 @@ def steered(group: Group, old: Rollout, new: Rollout) -> Group:
 def restored(
     group: Group, rollout: Rollout | None, later: Group, now: float
 ) -> tuple[Group, Rollout | None]:
-    """Return a backup's group and rollout, with the halts and the pause of the `later` group."""
+    """Return a backup's group and rollout, with the halts and the pause of the `later` group.
+
+    `later` is the same group in the database that the backup replaces. A restore must not release a
+    version that was stopped or held back after the backup was made.
+    """
     group = halts.extend(replace(group, paused_at=later.paused_at or group.paused_at), later.halts)
     if rollout is None:
         return group, None
     rollout = rollouts.under_halt(group, rollout, now)
     if (later.rollout_id or 0) > rollout.id:
-        # A rollout that ended after the backup must not resume: an operator may have held it back.
+        # Another rollout has started since the backup, so the backup's rollout had been replaced.
+        # Only the rollouts that still went on in the later group go on now. If the backup's rollout
+        # is not among them, an operator may have held it back, so it is paused.
         known = {*group.earlier, rollout.version}
         group = replace(group, earlier=tuple(v for v in later.earlier if v in known))
         if rollout.state in rollouts.SERVING and rollout.version not in later.earlier:

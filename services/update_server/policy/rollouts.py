@@ -3,7 +3,12 @@
 A rollout takes one version to a group of machines, in stages or as a steadily growing *ramp*. Each
 *variant* (a flavor of x86-64, or another architecture) has a stage of its own, in `by_variant`. The
 rollout's `stage` and `percent` are those of the furthest one. `cleared` lists the variants that
-have left their first stage. While it is None, a variant that appears late starts with the others.
+have left their first stage, and a variant whose first machine appears after that starts in the
+first stage. While `cleared` is None, such a variant starts in the rollout's own stage instead.
+
+`evidence` has each variant's last count of machines. A *proof* is an updated machine that was heard
+from after the stage's *soak* time. Errors and silent machines put a variant *on hold*, which ends
+when the machines work again. An *update barrier* is a release that cannot be skipped.
 
 Rollbacks *stop* a rollout, and its `note` then says why. The `brake_*` totals count the updates
 since the last reset. A stop or a cancellation also *halts* the version in the group, which outlasts
@@ -38,6 +43,7 @@ _INHERITED = (
 )
 """The counts that a new rollout takes over from an earlier one of the same version."""
 _PROGRESS = ("stage", "percent", "skipped", "cleared", "barriers")
+"""The fields that it also takes over if it continues where the earlier rollout was."""
 _CURRENT = (*SERVING, RolloutState.PENDING, RolloutState.PAUSED, RolloutState.STOPPED)
 
 
@@ -89,19 +95,24 @@ def version_to_follow(catalog: Catalog, group: Group) -> str | None:
 def follow(
     group: Group, previous: Rollout | None, version: str, now: float, earlier: Rollout | None = None
 ) -> Rollout:
-    """Return the rollout that a group starts by itself.
+    """Return the rollout that a group starts by itself when its channel moves to `version`.
 
-    It inherits a pause from the `previous` rollout, the progress and the pause of an
-    `earlier` rollout of the same version, and the version's stop or cancellation.
+    `previous` is the group's current rollout, and `earlier` is its last rollout of the same
+    version, if there was one. The new rollout is paused if either of them is. It takes over the
+    counts of `earlier`, and usually its progress. If the version is halted, it is stopped or
+    cancelled at once.
     """
     paused = previous is not None and is_paused(previous)
     paused = paused or (earlier is not None and earlier.was_paused)
     rollout = new(group, version, group.next_plan, AUTOMATIC, now, paused=paused)
     if previous and previous.state is RolloutState.RUNNING and previous.stalled_at is None:
-        # Otherwise, frequent releases would hide that nothing moves.
+        # The time of the last progress is kept. Otherwise, each new release would restart the wait
+        # after which a stall is reported, and frequent releases would hide that nothing moves.
         rollout = replace(rollout, moved_at=previous.moved_at or now)
     if previous and not (previous.percent or previous.succeeded or rollout.percent):
-        # The wait for the canaries goes on. Otherwise, each release would give them new time.
+        # Both rollouts are in the canaries' stage of 0 %, and no canary has updated. The time that
+        # the stage has waited is kept. Otherwise, each release would give the canaries another day
+        # before other machines may stand in for them.
         waits = {
             name: VariantStage(since=stage_state.since)
             for name, stage_state in previous.by_variant.items()
@@ -114,12 +125,21 @@ def follow(
 
 
 def _continued(group: Group, rollout: Rollout, earlier: Rollout) -> Rollout:
-    """Give a rollout the plan that its version had. Only the soak of its stage starts again."""
+    """Let a new automatic rollout continue an `earlier` one of the same version.
+
+    For example, 401.0.0 was at 10 % when 402.0.0 replaced it, and 402.0.0 is then withdrawn. The
+    new rollout of 401.0.0 has the old plan, and goes on at 10 %. Only the stage's soak starts
+    again.
+
+    That applies if the earlier rollout still serves machines, or had not reached 100 % and went in
+    the same direction (upgrade or downgrade). Otherwise, the new rollout starts from the beginning.
+    """
     is_still_serving = rollout.version in group.earlier and not rollout.plan.downgrade
     was_under_way = earlier.percent < 100 and earlier.plan.downgrade == rollout.plan.downgrade
     plan = replace(earlier.plan, downgrade=rollout.plan.downgrade)
     if is_still_serving or was_under_way:
         progress = {name: getattr(earlier, name) for name in _PROGRESS}
+        # The thresholds that an operator chose for a downgrade do not apply to an upgrade.
         if earlier.plan.downgrade and not plan.downgrade:
             plan = replace(plan, stop_after_failures=None, stop_above_percent=None)
         by_variant = {
@@ -130,7 +150,9 @@ def _continued(group: Group, rollout: Rollout, earlier: Rollout) -> Rollout:
         }
         elapsed = earlier.elapsed if plan.ramp else 0
         return replace(rollout, **progress, plan=plan, elapsed=elapsed, by_variant=by_variant)
-    # The group's plan stays, unless that would give the version to all at once only by default.
+    # The new rollout normally keeps the group's plan. But that plan may start at 100 %, and be only
+    # what the last rollout used, not the group's policy. The version's old plan is then used,
+    # unless it was a downgrade.
     if rollout.percent < 100 or earlier.plan.downgrade or group.policy.plan:
         return rollout
     return replace(rollout, plan=plan, percent=stages.first_percent(plan))
@@ -157,7 +179,7 @@ def under_halt(group: Group, rollout: Rollout, now: float) -> Rollout:
 
 
 def supersede(rollout: Rollout, now: float) -> Rollout:
-    """End a rollout because the group has a newer one. One that had ended keeps its state."""
+    """End a rollout because the group has a newer one. A finished or cancelled one is unchanged."""
     if rollout.state in (RolloutState.FINISHED, RolloutState.CANCELLED):
         return rollout
     paused = is_paused(rollout)
@@ -167,9 +189,11 @@ def supersede(rollout: Rollout, now: float) -> Rollout:
 
 
 def remember(group: Group, rollout: Rollout, now: float, *, current: bool = True) -> Group:
-    """Return a group that keeps a rollout's stop or cancellation.
+    """Return a group in which a rollout's version is halted, if the rollout calls for that.
 
-    A rollout that is no longer `current` cannot stop, so its failures halt the version directly.
+    A stopped or cancelled rollout does, and so does a paused one whose `note` says that machines
+    rolled it back. A replaced rollout, which is not `current`, never enters the stopped state. Its
+    version is halted as soon as its rollbacks would have stopped it.
     """
     if rollout.state in (RolloutState.STOPPED, RolloutState.CANCELLED):
         return halts.add(group, rollout, rollout.note or excess(rollout), now)
@@ -180,7 +204,11 @@ def remember(group: Group, rollout: Rollout, now: float, *, current: bool = True
 
 
 def approve(rollout: Rollout, by: str, now: float) -> Rollout:
-    """Start a pending rollout. One that was created paused stays paused."""
+    """Start a pending rollout.
+
+    If it was created paused, it stays paused. If it has a `note`, because its version was stopped
+    before, it becomes stopped.
+    """
     _require(rollout, "approved", [RolloutState.PENDING])
     if by == rollout.created_by:
         raise ConflictError(
@@ -248,9 +276,12 @@ def reset(rollout: Rollout, now: float, *, retry: bool) -> Rollout:
 def advance(rollout: Rollout, now: float, expected: int | None = None) -> Rollout:
     """Go to the next stage, whether or not the current one has succeeded.
 
-    Of the variants in that stage, only the best tested ones go on: those that have passed it, or
-    else those with a live machine on the version, or else all. In the last stage, this ends the
-    wait of the variants that stayed behind, and that for update barriers.
+    Of the variants in the current stage, only the best tested ones go on: those that have passed
+    it, or else those with an updated machine that still checks in, or else all. For example, if a
+    metal machine has updated and no arm64 machine has, metal goes on and arm64 stays behind.
+
+    If the rollout is in its last stage already, the variants that stayed behind catch up, and
+    machines no longer wait for another machine to test an update barrier.
 
     Args:
         expected: the stage that the operator has seen. The rollout must still be in it.
@@ -290,6 +321,7 @@ def _waive(rollout: Rollout) -> Rollout:
     has_untested = rollout.cleared is not None and not all(t.passed for t in rollout.barriers)
     if not behind and not has_untested:
         raise ConflictError(f"rollout {rollout.id} has no further stage")
+    # With `cleared` set to None, a variant that is not in `by_variant` is in the rollout's stage.
     ahead = {
         name: stage_state for name, stage_state in rollout.by_variant.items() if name not in behind
     }
@@ -299,17 +331,18 @@ def _waive(rollout: Rollout) -> Rollout:
 def _has_live_update(rollout: Rollout, variant: str) -> bool:
     """Return whether some machine of a variant has updated, and still checks in."""
     found, tally = rollout.evidence.get(variant, Evidence()), rollout.variants.get(variant)
-    # The last count may be older than the first success.
+    # `found` is counted periodically, and may not have the first success yet. `tally` is always
+    # current, but includes the machines that have gone missing since (`lost`).
     updated = max(found.updated, tally.succeeded - found.lost if tally else 0)
     return updated > found.overdue
 
 
 def with_variants(rollout: Rollout, by_variant: dict[str, VariantStage], now: float) -> Rollout:
-    """Return a rollout whose variants have moved by themselves. It shows the furthest one."""
+    """Return a rollout with its variants' new stages, and the furthest of them as its own."""
     widened = [
-        v
-        for v, stage_state in by_variant.items()
-        if stage_state.percent > rollout.by_variant[v].percent
+        variant
+        for variant, stage_state in by_variant.items()
+        if stage_state.percent > rollout.by_variant[variant].percent
     ]
     rollout = replace(rollout, by_variant=by_variant, cleared=_cleared(rollout, widened))
     for stage_state in by_variant.values():
@@ -342,7 +375,8 @@ def _cleared(rollout: Rollout, widened: list[str]) -> tuple[str, ...] | None:
 def brake(rollout: Rollout, now: float) -> Rollout:
     """Stop a rollout whose rollbacks exceed a threshold.
 
-    A stopped or paused one only gets the note. The latter stays paused if an operator resets it.
+    A rollout that is stopped or paused already keeps its state, and only gets the `note` with the
+    reason. So a paused rollout is still paused after an operator has reset it.
     """
     if not (note := excess(rollout)):
         return rollout
@@ -379,7 +413,13 @@ def has_default_rules(plan: Plan) -> bool:
 
 
 def excess(rollout: Rollout) -> str:
-    """Return why a rollout has to stop, or "". That needs a rollback, which errors can add to."""
+    """Return why a rollout has to stop, or "" if it need not.
+
+    Without a rollback, it never stops. If the plan sets no threshold, one rollback is enough.
+    Otherwise, rollbacks and errors together are compared with the threshold, and silent machines
+    are left out. A variant with three or more rollbacks is also compared on its own: 3 of 3 arm64
+    updates exceed a threshold of 5 %, even if 1000 other updates have succeeded.
+    """
     plan, rollbacks = rollout.plan, rollout.brake_rolled_back
     if not rollbacks:
         return ""

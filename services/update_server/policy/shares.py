@@ -48,11 +48,14 @@ def is_selected(machine: MachineRecord, canary: str) -> bool:
         return any(_pattern(canary).fullmatch(name) for name in (machine.id, machine.alias))
     if key.lower() in REPORTED_LABELS:
         return bool(_pattern(value).fullmatch(getattr(machine, key.lower())))
+    # `labels` is a text such as "rack=3,role=web". With commas around it, every pair is between
+    # two.
     return bool(_pattern(f"*,{canary},*").fullmatch(f",{machine.labels},"))
 
 
 @functools.lru_cache(maxsize=1024)
 def _pattern(text: str) -> re.Pattern[str]:
+    """Compile a pattern in which `*` stands for any text, and the case of letters is ignored."""
     first, *rest = map(re.escape, text.split("*"))
     # Atomic groups keep the time linear, however many stars there are.
     middle = "".join(f"(?>.*?{part})" for part in rest[:-1])

@@ -67,7 +67,13 @@ def ramp_percent(ramp: Ramp, elapsed: float) -> float:
 
 
 def of_variant(rollout: Rollout, variant: str) -> VariantStage:
-    """Return how far a variant has come. One that appears late starts in the first stage."""
+    """Return how far a variant has come, even if the rollout has no state for it yet.
+
+    Suppose that the first arm64 machine appears when the other variants are at 50 %. arm64 then
+    starts in the first stage, with a place for one substitute, so that a machine can try the
+    version at once. But while `cleared` is None, or if it lists the variant, the variant is as far
+    as the rollout.
+    """
     if variant in rollout.by_variant:
         return rollout.by_variant[variant]
     if rollout.cleared is None or variant in rollout.cleared:
@@ -95,6 +101,7 @@ def enter(plan: Plan, stage_state: VariantStage, index: int) -> VariantStage:
         percent=plan.stages[index].percent,
         elapsed=0.0,
         since=None,
+        # If the places were limited, none is free until the next count.
         places=None if stage_state.places is None else 0,
         substitutes=0,
         retries=0,
@@ -126,11 +133,12 @@ def admits(rollout: Rollout, machine: MachineRecord, record: Participant | None)
     in_share = shares.includes(stage_state.percent, machine.id, rollout.cohort or rollout.version)
     if in_share and (stage_state.places is None or not needs_proofs(rollout.plan, stage_state)):
         return True
-    if record:
+    if record:  # The machine has tried before (rule 3).
         return stage_state.retries > 0
     if in_share and stage_state.places:
         return True
-    # While a fleet registers, the share's own machines may yet arrive.
+    # In the first stage, a machine cannot be a substitute at its very first request. While a new
+    # fleet registers, the share only looks empty, and its own machines may yet arrive.
     may_substitute = machine.first_seen < machine.last_seen or rollout.cleared is not None
     return may_substitute and stage_state.substitutes > 0
 
@@ -138,7 +146,9 @@ def admits(rollout: Rollout, machine: MachineRecord, record: Participant | None)
 def _has_place(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> bool:
     """Return whether a machine is already updating under this rollout.
 
-    A grant without a record is from before `rollout start`, whose plan may be a narrower one.
+    `rollout start` deletes the version's records. So a machine that has a grant but no record got
+    the grant from an earlier rollout of the same version. It has no place, because the new plan may
+    cover fewer machines.
     """
     is_granted = (machine.granted_by, machine.granted_for) == (rollout.group_id, rollout.version)
     if record is None or not is_granted:
@@ -155,6 +165,7 @@ def take_place(rollout: Rollout, machine: MachineRecord, record: Participant | N
     if record:
         stage_state = replace(stage_state, retries=max(stage_state.retries - 1, 0))
     else:
+        # None (no limit) and 0 stay as they are.
         places = stage_state.places and stage_state.places - 1
         stage_state = replace(
             stage_state, places=places, substitutes=max(stage_state.substitutes - 1, 0)
@@ -176,7 +187,12 @@ def _with_stage(rollout: Rollout, machine: MachineRecord, stage_state: VariantSt
 
 
 def hold_wait(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> Wait | None:
-    """Return the hold of a machine's variant. The machines that caused it may go on, and end it."""
+    """Return a wait if a machine's variant is on hold, because too many of its updates have failed.
+
+    A hold keeps out the machines that have not been granted the version. Updates that are under way
+    wait only if the hold `holds_reboots`. A machine that has failed never waits for the hold,
+    because its success on another attempt is what ends the hold.
+    """
     stage_state = of_machine(rollout, machine)
     if not stage_state.hold or (record and (record.failure or not stage_state.holds_reboots)):
         return None
@@ -184,7 +200,12 @@ def hold_wait(rollout: Rollout, machine: MachineRecord, record: Participant | No
 
 
 def barrier_wait(rollout: Rollout, machine: MachineRecord, barrier: str) -> Wait | None:
-    """Return the wait for the machine that tests an update barrier, after the first stage."""
+    """Return a wait if another machine of the variant is testing an update barrier (rule 4).
+
+    Nobody waits while the rollout is in its first stage, after an operator has ended all waits, or
+    once a tester has passed. The tester itself does not wait, and neither does the machine that is
+    about to become the tester.
+    """
     trials = _trials(rollout, machine, barrier)
     if rollout.cleared is None or any(t.passed or t.pilot == machine.id for t in trials):
         return None
@@ -196,7 +217,11 @@ def barrier_wait(rollout: Rollout, machine: MachineRecord, barrier: str) -> Wait
 
 
 def try_barrier(rollout: Rollout, machine: MachineRecord, barrier: str) -> Rollout:
-    """Return a rollout after its grant of an update barrier that is not proven."""
+    """Return a rollout in which a machine that is granted a barrier has become its tester.
+
+    Nothing changes if the variant has a tester already. A second tester is added only if the first
+    has gone missing, and never a third.
+    """
     trials = _trials(rollout, machine, barrier)
     if len(trials) >= 2 or any(not t.missing or t.pilot == machine.id for t in trials):
         return rollout

@@ -68,7 +68,12 @@ def watch(
 
 
 def _is_held_up(rollout: Rollout, still_for: float) -> bool:
-    """Return whether a hold needs an operator. By default, one for chance errors ends by itself."""
+    """Return whether a rollout is on hold in a way that counts as a stall.
+
+    `still_for` is the time since it last moved. Under the default thresholds, a hold for errors
+    alone gets an hour to end by itself. `holds_reboots` marks a hold that silent machines have
+    caused.
+    """
     has_silence = any(own.holds_reboots for own in rollout.by_variant.values())
     may_end = rollouts.has_default_rules(rollout.plan) and not has_silence and still_for < HOUR
     return bool(rollouts.held(rollout)) and not may_end
@@ -77,10 +82,12 @@ def _is_held_up(rollout: Rollout, still_for: float) -> bool:
 def _has_work(rollout: Rollout, whole: GroupCount) -> bool:
     """Return whether a rollout still has machines to update."""
     if rollout.state is RolloutState.FINISHED:
+        # These machines wait for others to try the version or its update barrier first.
         return whole.reasons[Reason.UNPROVEN] > 0
     if rollout.plan.stages and rollouts.is_last_stage(rollout) and rollout.percent < 100:
         return rollout.updated < rollout.members
-    # Machines that are gone leave the count, but a rollout that they have left has not ended.
+    # If all machines of the group have been silent for so long that they count as gone, `whole` is
+    # empty. The rollout has not ended then, and must still be able to stall.
     return whole.updated < whole.members or (rollout.had_members and not whole.versions)
 
 
@@ -93,17 +100,28 @@ def _only_waits(state: GroupState, rollout: Rollout, whole: GroupCount, snapshot
 
 
 def _is_own_window(reason: str) -> bool:
-    """Return whether a machine names its window as the reason to wait, or names no reason."""
+    """Return whether a machine's reason for putting off its reboot is its own reboot window.
+
+    The reason is free text. It counts if it has the word "window" and not the word "lock". A
+    machine that gives no reason is assumed to wait for its window.
+    """
     words = re.findall(r"\w+", reason.lower())
     return reason in ("", UNEXPLAINED_WAIT) or ("window" in words and "lock" not in words)
 
 
 def _is_overdue(policy: Policy, moved_at: float, now: float) -> bool:
-    """Return whether a day has passed since the last move, and a window too if there are any."""
+    """Return whether a rollout that last moved at `moved_at` should have moved again by now.
+
+    It gets a day, or the period of the group's limit plus an hour if that is longer. If the group
+    has windows, the next window must also have opened at least six hours ago. With a window on
+    Saturdays at 22:00, a rollout that last moved in one window is overdue at 04:00 on the Sunday of
+    the following weekend.
+    """
     pace = policy.period + HOUR if policy.max_per_period else 0
     if now < moved_at + max(DAY, pace):
         return False
-    # Find the first window that opened after the one of the last move.
+    # Step forward from the last move to a time when no window is open. The wait at that time ends
+    # when the next window opens. Without such a time within a day, windows are no excuse.
     for minutes in range(0, 24 * 60, 15):
         if closed := limits.window_wait(policy, moved_at + 60 * minutes):
             return now >= (closed.until or 0) + _WINDOW_GRACE

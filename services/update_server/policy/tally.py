@@ -16,13 +16,19 @@ from services.update_server.model import Event, Participant, Rollout, State, Var
 from services.update_server.policy.stages import MAX_VARIANTS
 
 CARRIED_OVER = "carried-over"
-"""The strike for errors that began with another release. It counts towards no hold or stop."""
+"""The strike for an error of a machine that was already failing with another release.
+
+A machine with a full disk fails with every release, so its errors count towards no hold or stop.
+"""
 _HARMLESS = ("", CARRIED_OVER)
 _SEVERITY = (*_HARMLESS, State.SILENT, State.FAILED, State.ROLLED_BACK)
 
 
 def in_this_round(participant: Participant, rollout: Rollout | None) -> Participant:
-    """Return a record without the failure that a reset of the rollout has forgiven."""
+    """Return a record as it counts now: a strike from before the last reset is cleared.
+
+    Such a record is recognized by its `resets`, which differs from the rollout's number of resets.
+    """
     if rollout is None or participant.resets == rollout.resets:
         return participant
     strike = participant.strike if participant.strike in _HARMLESS else ""
@@ -49,9 +55,10 @@ def failed(participant: Participant, event: Event, *, failed_before: bool) -> Pa
 
 
 def heard_from(participant: Participant) -> Participant:
-    """Return the record of a machine that went on with its update, and so was not silent."""
+    """Return the record of a machine that is heard from again, whose silence is thus no failure."""
     failure, strike = (
-        "" if each == State.SILENT else each for each in (participant.failure, participant.strike)
+        "" if outcome == State.SILENT else outcome
+        for outcome in (participant.failure, participant.strike)
     )
     return replace(participant, failure=failure, strike=strike)
 
@@ -60,7 +67,8 @@ def recount(rollout: Rollout, old: Participant | None, new: Participant) -> Roll
     """Return a rollout whose counts have one machine's new record in place of its old one."""
     before, after = _counts(old and in_this_round(old, rollout)), _counts(new)
     changes = {name: after[name] - before[name] for name in after}
-    # A reset keeps only the updates under way in the total. The others return with a new attempt.
+    # At a reset, `brake_granted` keeps only the updates that are under way. A machine that had
+    # succeeded or failed by then is added again when its record first changes in the new round.
     if old and old.resets != new.resets and (old.succeeded or old.failure):
         changes["brake_granted"] = 1
     totals = {name: max(getattr(rollout, name) + by, 0) for name, by in changes.items() if by}

@@ -99,7 +99,11 @@ class World:
         plan = plan or state.group.next_plan
         self._replace(rollouts.new(state.group, version, plan, "author", self.now))
         state.group = replacement.choose(state.catalog, state.group, previous, self.rollout)
-        state.participants = {k: v for k, v in state.participants.items() if k[0] != version}
+        state.participants = {
+            (goal, name): record
+            for (goal, name), record in state.participants.items()
+            if goal != version
+        }
 
     def follow(self) -> None:
         """Start a rollout if the channel has moved, as the server does."""
@@ -138,13 +142,18 @@ class World:
         self.machines[machine].ordered_at = self.now
 
     def delete(self, machine: str) -> None:
+        """Delete a machine, as an operator does. Its records stay, but no stage waits for it."""
         del self.machines[machine]
         for key, record in self.state.participants.items():
             if record.machine_id == machine:
                 self.state.participants[key] = replace(record, member=False)
 
     def age(self, *, gone: bool, after: float = 0) -> None:
-        """Notice the machines that were silent for too long, and perhaps mark them as gone."""
+        """Do what the server's sweeps do to the machines that have not been seen for a while.
+
+        `after` is that time in seconds, and 0 means the group's silence timeout. A machine that was
+        updating falls silent. With `gone`, all unseen machines are also marked as gone.
+        """
         for name, machine in self.machines.items():
             if machine.last_seen >= self.now - (after or self.state.group.policy.silence_timeout):
                 continue
@@ -191,14 +200,15 @@ class World:
         self.send(machine, version, events=(Event(kind, **fields),))
 
     def roll_back(self, machine: str) -> None:
+        """Let a machine report a rollback, for which 44 is the error code."""
         self.report(machine, EventKind.ROLLED_BACK, error_code=44)
 
     def update(self, machines: list[str]) -> list[str]:
-        """Let machines check, and install what they get. Return those that did."""
-        running = {each: getattr(self.machines.get(each), "version", OLD) for each in machines}
-        granted = [each for each in machines if self.check(each, running[each]) == NEW]
-        for each in granted:
-            self.report(each, EventKind.REBOOTED, NEW)
+        """Let machines check, and boot `NEW` if they are offered it. Return those that did."""
+        running = {name: getattr(self.machines.get(name), "version", OLD) for name in machines}
+        granted = [name for name in machines if self.check(name, running[name]) == NEW]
+        for name in granted:
+            self.report(name, EventKind.REBOOTED, NEW)
         return granted
 
     def interval(self, machine: str) -> int:
@@ -228,21 +238,32 @@ class World:
 
     def snapshot(self, rollout: Rollout) -> evidence.Snapshot:
         """Count as `store.evidence` does in SQL. A test compares the two."""
-        records = {k[1]: v for k, v in self.state.participants.items() if k[0] == rollout.version}
+        records = {
+            name: record
+            for (goal, name), record in self.state.participants.items()
+            if goal == rollout.version
+        }
         waits = self._reboot_waits(rollout)
         if not evidence.needs_complete_count(rollout, self._whole(rollout)):
             names = [name for name, record in records.items() if record.failure]
-            return evidence.Snapshot(rollout, self._count(rollout, names), (), False, waits)
+            return evidence.Snapshot(
+                rollout, self._count(rollout, names), is_complete=False, reboot_waits=waits
+            )
         unmatched = tuple(
             canary
             for canary in rollout.plan.canaries
             if not any(shares.is_selected(machine, canary) for machine in self.machines.values())
         )
         return evidence.Snapshot(
-            rollout, self._count(rollout, {*self.machines, *records}), unmatched, True, waits
+            rollout,
+            self._count(rollout, {*self.machines, *records}),
+            unmatched,
+            is_complete=True,
+            reboot_waits=waits,
         )
 
     def _reboot_waits(self, rollout: Rollout) -> frozenset[str]:
+        """Return why machines put off their reboot, with "" for one that has just taken a step."""
         waits = set()
         for machine in self.machines.values():
             if machine.state not in UNDER_WAY or not needs(rollout, machine.version):
@@ -258,7 +279,11 @@ class World:
         return [alike._replace(machines=machines) for alike, machines in found.items()]
 
     def _facts(self, rollout: Rollout, name: str) -> evidence.Alike:
-        """Return the facts about one machine that decide its part in a stage."""
+        """Return the facts about one machine that decide its part in a stage.
+
+        The machine may have been deleted, or may have no record in the rollout. A blank one then
+        takes the place of what is missing, as the outer join does in SQL.
+        """
         stored = self.state.participants.get((rollout.version, name))
         record = stored or Participant("os", "g", rollout.version, name, self.now)
         is_known = name in self.machines
@@ -266,6 +291,8 @@ class World:
             "os", name, "", "", 0, self.now, state=State.GONE, variant=record.variant
         )
         ran = record.ran_for
+        # A downgrade counts only the machines that came to its version after it began. A machine
+        # that registered with the version has no `updated_at`, and never counts.
         earliest = rollout.created_at if rollout.plan.downgrade else 0
         if (
             same_version(machine.version, rollout.version)

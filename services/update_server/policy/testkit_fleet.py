@@ -1,7 +1,11 @@
 """Random fleets that get good releases for weeks, without an operator, and what must happen.
 
 The machines behave as Strake's agent does: they check, download, ask again, and reboot. They are
-off at night or for the weekend, wait for windows of their own, and have bad luck.
+off at night or for the weekend, or wait for windows of their own.
+
+`live_through` runs one fleet. It draws a plan, a *habit* that all machines share, and one *mishap*,
+such as a full disk. It then checks the `RULES` day by day, until 2.0.0 has reached every machine
+that is able to update. Time is simulated by `testkit.World`.
 """
 
 from __future__ import annotations
@@ -70,11 +74,17 @@ class Host:
     was_off: bool = False
     is_dead: bool = False
     is_unlucky: bool = False
-    """Nobody can expect it to update."""
+    """Whether a mishap has struck it, so that the rule "arrives" does not apply to it."""
 
 
 class Fleet:
-    """A group whose machines check once per `step`."""
+    """A group whose machines check once per `step`, which is in seconds.
+
+    Attributes:
+        deadly: the versions that kill a machine when it boots them.
+        outage_until: the time before which every download fails.
+        updated_at: when a machine last booted a new version and survived.
+    """
 
     def __init__(self, hosts: list[Host], plan: Plan, step: int = HOUR, **policy: Any) -> None:
         self.hosts, self.step = hosts, step
@@ -97,6 +107,7 @@ class Fleet:
 
     def run(self, seconds: float) -> None:
         world = self.world
+        # The policy takes a gap of over `MAX_TICK` between ticks for an outage of the server.
         with mock.patch.object(widening, "MAX_TICK", self.step):
             for _ in range(int(seconds // self.step)):
                 world.age(gone=False)
@@ -222,6 +233,8 @@ def live_through(seed: int, counts: Counter[str]) -> None:
         fleet.deadly.add("2.0.0")
         fleet.run(3 * WEEK)
         first = sum(shares.includes(plan.stages[0].percent, host.id, "2.0.0") for host in hosts)
+        # The first stage has at least one place, and replaces one machine that goes missing. The
+        # plan with canaries names one machine, which is not replaced.
         most = 1 if plan.canaries else max(first, 1) + 1
         expect("contained", sum(host.is_dead for host in hosts) <= most)
         expect("says so", fleet.world.rollout.stalled_at)
@@ -246,6 +259,7 @@ def live_through(seed: int, counts: Counter[str]) -> None:
         quiet_for = world.now - max(fleet.updated_at, world.rollout.created_at)
         if quiet_for >= 3 * DAY and not policy.get("windows"):
             shown = world.progress()
+            # Machines that wait for their own weekly window get eight days before a stall.
             is_excused = quiet_for <= 8 * DAY + fleet.step and "put off by" in shown.status
             expect("says so", world.rollout.stalled_at or is_excused)
             expect("says so", shown.seconds_left is None)

@@ -6,6 +6,13 @@ A history keeps its own record of what machines and operators did, and judges th
 A *variant* is a flavor of x86-64, or another architecture. A *floor* is the update barrier of a
 release. Each update has a random *fate*, such as an error or a rollback. The `_judge_*` methods
 compare what the server has offered with the history's own record.
+
+For example, a history draws "publish", "update" and "steer". 3.0.0 appears, one machine installs it
+and rolls it back, and an operator tries to resume the rollout. The rule "rollback" expects the
+rollout to stop, and from then on the rule "halt" expects that no machine is offered 3.0.0.
+
+A *fallback* is the version of a replaced rollout, offered to a machine that cannot have the current
+rollout's version. A *ramp* is a plan whose share of the group grows steadily with time.
 """
 
 from __future__ import annotations
@@ -99,6 +106,7 @@ _PLANS = (
 )
 _FATES = ("works",) * 8 + ("error", "rollback", "never boots", "dies later", "dies later")
 _CLOSURES = ({"windows": (TimeWindow("Sat 03:00", "1h"),)}, {"hold_reboots": True}, {"percent": 0})
+"""Settings that keep all machines from rebooting. A group that has one of them is *closed*."""
 _FILE = SlotFile("root", 1, "AAAA")
 
 
@@ -119,25 +127,28 @@ class _Host:
 
 @dataclass
 class _Memory:
-    """What the server must know, and what a restore takes back."""
+    """The part of the history's own record that mirrors the database, and so is restored too."""
 
     plan: Plan = Plan()
     paused: bool = False
     last_paused: int | None = None
-    """The rollout that an operator paused. Its successors only inherit the pause."""
+    """The ID of the rollout that an operator paused. Its successors only inherit the pause."""
     forced: set[str] = field(default_factory=set)
     """The versions whose rollout an operator has advanced."""
     unfinished: dict[str, tuple[Plan, float] | None] = field(default_factory=dict)
-    """Each replaced version, with its plan and percentage if it has stages left."""
+    """Each replaced version, with its plan and percentage, or None if it has no stages left."""
     finished: set[str] = field(default_factory=set)
     held: set[str] = field(default_factory=set)
     """The versions that must not serve as a fallback."""
     opened_later: set[str] = field(default_factory=set)
     """The versions whose rollout went on after the backup that was restored."""
     exposed: set[tuple[str, str]] = field(default_factory=set)
-    """The versions, each with a machine that has installed it since an operator last stepped in."""
+    """Pairs of a version and a machine outside the first stage that has installed it.
+
+    A reset, a new rollout of the version, or the machine's deletion removes a pair.
+    """
     soaked: set[tuple[str, str]] = field(default_factory=set)
-    """The versions, each with a variant on which a machine has outlasted the soak time."""
+    """Pairs of a version and a variant on which a machine has run it for the soak time."""
 
 
 class History:
@@ -155,8 +166,10 @@ class History:
         self.floors: dict[str, str | None] = {}
         self.withdrawn: set[str] = set()
         self.missing: set[tuple[str, str]] = set()
+        """Pairs of a version and a variant whose files the repository has lost."""
         self.halted: set[str] = set()
         self.left_behind: set[str] = set()
+        """The versions from which an operator has started a downgrade."""
         self.ways_back: set[str] = set()
         """The versions to which an operator has started a downgrade."""
         self.doubtful: set[str] = set()
@@ -220,6 +233,7 @@ class History:
         return bool(dead)
 
     def leave(self) -> bool:
+        """Let a machine vanish from the group for good, without an operator's deleting it."""
         if host := self._living_host():
             host.dead = True
             self.world.machines.pop(host.id, None)
@@ -227,6 +241,7 @@ class History:
         return host is not None
 
     def reinstall(self) -> bool:
+        """Bring a machine to the rollout's version by hand, without a grant."""
         host, version = self._living_host(), self.world.rollout.version
         if host is None or host.version >= version or host.troubled:
             return False
@@ -251,7 +266,11 @@ class History:
         return True
 
     def calm(self) -> bool:
-        """Let everything work for longer than a stage needs."""
+        """Let everything work for longer than a stage needs.
+
+        The rollout must then have widened, or else show no estimate of the time left. `_observe`
+        checks that a rollout without an estimate has a hint.
+        """
         self.open()
         self.revive()
         before = self.world.rollout
@@ -311,7 +330,8 @@ class History:
     def close(self) -> bool:
         """Keep all machines from rebooting: by a window, a hold or a limit of 0 %."""
         if self.world.rollout.plan.ramp:
-            self.calm()  # Only a ramp that has its evidence could go on.
+            # A ramp without an updated machine stands still anyway, and would not test "idle time".
+            self.calm()
         self.closed = True
         self.world.set(**self.random.choice(_CLOSURES))
         return True
@@ -333,6 +353,7 @@ class History:
         return True
 
     def go_back(self) -> bool:
+        """Start a downgrade to one of the two versions before the rollout's."""
         bad = self.world.rollout.version
         older = sorted(version for version in self.builds.keys() - self.withdrawn if version < bad)
         if not older:
@@ -394,7 +415,8 @@ class History:
             return False
         later = self.memory
         backup, self.memory = self.backup
-        # The replaced database knows which versions went on to reach all machines.
+        # A restore reads from the database that it replaces which replaced rollouts still went on.
+        # Those versions may serve as fallbacks, even if the backup had them as held.
         self.memory.opened_later = (later.unfinished.keys() - later.held) | later.opened_later
         self.backup = None
         self.memory.held -= self.memory.opened_later
@@ -404,7 +426,8 @@ class History:
         self._follow()
         for host in self.hosts:
             host.troubled = True
-            # These clients list no rollbacks, so a change that the server forgot can look like one.
+            # The backup may have another version for the machine than it now runs. These machines
+            # do not list their rollbacks, so the server may take that difference for one.
             if (known := self.world.machines.get(host.id)) and known.version != host.version:
                 self.rolled_back.add(known.version)
         self.memory.exposed.clear()
@@ -432,6 +455,11 @@ class History:
         self.world.serve(built - self.missing, moved=self.moved)
 
     def _follow(self) -> None:
+        """Let the group follow its channel, and check the plan of a rollout that this starts.
+
+        A version whose rollout was replaced with stages left must go on with its old plan, from at
+        least its old percentage. A version that has had no rollout must get the group's last plan.
+        """
         before = self.world.rollout
         for version, replaced in self.world.state.earlier.items():
             if replaced.percent >= 100 and version in self.memory.unfinished:
@@ -441,9 +469,8 @@ class History:
             self._replaced(before)
             rollout = self.world.rollout
             if unfinished := self.memory.unfinished.get(rollout.version):
-                self.expect(
-                    "plan", rollout.plan == unfinished[0] and rollout.percent >= unfinished[1]
-                )
+                old_plan, old_percent = unfinished
+                self.expect("plan", rollout.plan == old_plan and rollout.percent >= old_percent)
             elif rollout.version not in self.memory.unfinished:
                 self.expect("plan", rollout.plan == self.memory.plan)
 
@@ -458,7 +485,11 @@ class History:
         self.memory.opened_later.discard(version)
 
     def _replaced(self, rollout: Rollout) -> None:
-        """Note what must become of a rollout that another has replaced."""
+        """Note what must become of a rollout that another has replaced.
+
+        Its version must not be a fallback if an operator paused this very rollout. Nor must any
+        version that is newer than the new rollout's.
+        """
         is_paused = rollout.state == "paused"
         if is_paused and rollout.id == self.memory.last_paused:
             self.memory.held.add(rollout.version)
@@ -480,9 +511,11 @@ class History:
         }
 
     def _forget_exposure(self, name: str) -> None:
+        """Remove the pairs of `exposed` that have `name`, which is a version or a machine's ID."""
         self.memory.exposed = {pair for pair in self.memory.exposed if name not in pair}
 
     def _allow(self, version: str) -> None:
+        """Note that an operator has asked for a version again, which also allows its barrier."""
         self.halted -= {version, self.floors[version]}
         self.left_behind.discard(version)
 
@@ -496,6 +529,11 @@ class History:
                 self.memory.soaked.add((host.version, host.variant))
 
     def _update(self, host: _Host, fate: str, *, ordered: bool = False) -> bool:
+        """Let a machine check, judge the answer, and install what is offered with the given fate.
+
+        Return whether the machine tried to install something. The offer to a machine that has an
+        operator's order is not judged, because an order overrides the stages and the halts.
+        """
         self._send(host, check=True)
         decision = self.world.last
         if not ordered:
@@ -553,12 +591,19 @@ class History:
         self.expect("pause", not self.memory.paused)
 
     def _judge_exposure(self, host: _Host, goal: str) -> None:
-        """Check that an untested version reaches few machines outside its first stage."""
+        """Check that an untested version reaches few machines outside its first stage.
+
+        Until a machine of the variant has been heard from after the soak time, each place of the
+        first stage may have one substitute, and one more machine may replace a missing one. A first
+        stage of two machines thus allows three others. Forced rollouts, and replaced downgrades,
+        are not checked.
+        """
         rollout = self.world.state.rollout_of(goal)
         is_recall = goal != self.world.rollout.version and goal in self.ways_back
         if rollout is None or is_recall or goal in self.memory.forced:
             return
         plan = rollout.plan
+        # The ramp in `_PLANS` has four steps, so its first is 25 %.
         first = plan.stages[0].percent if plan.stages else 25 if plan.ramp else 100
         alike = {other.id for other in self.hosts if other.variant == host.variant}
         share = {
@@ -572,7 +617,13 @@ class History:
         self.expect("variant", is_within or host.variant in self.witnessed[goal])
 
     def _judge_fallback(self, host: _Host, goal: str) -> None:
-        """Check that a machine is offered no less than a version whose rollout has finished."""
+        """Check that a machine is offered no less than a version whose rollout has finished.
+
+        If the rollout of 2.0.0 has finished and that of 3.0.0 is running, a machine on 1.0.0 must
+        get one of the two. `goal` is the version that it was offered, or "" for none. Whatever
+        gives the server a good reason to refuse, such as missing files or a barrier, excuses it
+        from this check.
+        """
         if self.closed or self.moved or host.troubled:
             return
         for version in self.memory.finished - self.memory.held - self.withdrawn - self.doubtful:

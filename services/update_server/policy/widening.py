@@ -59,7 +59,8 @@ def tick(
 ) -> Rollout:
     """Take a new count, let time pass, and widen the rollout where the evidence allows it.
 
-    The time before `since` does not count, because nobody has watched it.
+    Soaks and ramps advance by the time since the rollout's last tick. `since` is the earliest time
+    from which the server has been watching the machines, and the time before it does not count.
     """
     seconds = now - max(rollout.ticked_at, since)
     if not 0 < seconds <= MAX_TICK:
@@ -102,13 +103,18 @@ def _with_times(old: Rollout, rollout: Rollout, now: float) -> Rollout:
     if has_moved:
         rollout = replace(rollout, moved_at=now)
     is_recounted = (rollout.members, rollout.updated) != (old.members, old.updated)
-    if has_moved or is_recounted or old.ticked_at <= old.stage_started_at:
+    is_first_tick_of_stage = old.ticked_at <= old.stage_started_at
+    if has_moved or is_recounted or is_first_tick_of_stage:
         rollout = replace(rollout, ticked_at=now)
     return rollout
 
 
 def can_use(snapshot: Snapshot, rollout: Rollout) -> bool:
-    """Return whether a count still describes a rollout's stages. A ramp is always in one stage."""
+    """Return whether a count, which may be some seconds old, still applies to a rollout.
+
+    It does not if the rollout has since been replaced or reset, has entered another stage, or has
+    other barrier tests. The growth of a ramp is no change of stage.
+    """
 
     def key(counted: Rollout) -> object:
         indexes = [stages.of_variant(counted, variant).stage for variant in rollout.by_variant]
@@ -154,6 +160,8 @@ def _widen(
     by_variant = dict(rollout.by_variant)
     for variant, verdict in verdicts.items():
         stage_state, stage_evidence = by_variant[variant], verdict.evidence
+        # A suspended stage cannot pass. An idle one, for example in a group that holds its reboots,
+        # takes no substitutes, and the time does not count as time that it has waited for machines.
         is_suspended = _cannot_start(state, rollout, variant, verdicts)
         is_idle = is_suspended or obstacles.restriction(state, rollout, stage_state.percent)
         # The count may be some seconds old, and each grant since then has taken a place.
@@ -173,6 +181,7 @@ def _widen(
             elif not is_idle and not limits.window_wait(state.group.policy, now):
                 stage_state = _climb(rollout.plan.ramp, stage_state, stage_evidence, seconds)
         by_variant[variant] = stage_state
+    # The evidence of a variant that has just entered its next stage is out of date, and is dropped.
     counted = {
         variant: verdict.evidence
         for variant, verdict in verdicts.items()
@@ -198,14 +207,17 @@ def _cannot_start(
     if rollouts.lacks_canaries(rollout) or obstacles.missing_files(state, rollout, [variant]):
         return True
     if rollout.stage == 0 and not verdicts[variant].has_canaries:
-        # The canaries are of another variant, or have gone on to a newer release.
-        # A replaced rollout goes on without them only if their substitute has updated.
+        # No named canary is active for this variant, so other machines would stand in. They must
+        # not while another variant has active canaries. Nor must they in a replaced rollout that is
+        # still in its canaries' stage without any success: its canaries have gone on to the newer
+        # release, and no other machine should be the first to try this one.
         is_replaced = rollout.ended_at is not None
         have_left = is_replaced and not rollout.percent and not rollout.succeeded
         if have_left or any(verdict.has_canaries for verdict in verdicts.values()):
             return True
     source = state.catalog.source(state.group.channel)
     is_built = architecture.has_build(state.catalog, source, rollout.version, variant)
+    # A flavor that the release lacks starts only after the other variants have reached 100 %.
     return not is_built and rollout.percent < 100
 
 
@@ -216,8 +228,10 @@ def _soak(
     if found.updated < found.needed:
         return stage_state
     stage, before = rollout.plan.stages[stage_state.stage], rollout.evidence.get(variant)
+    # The seconds since the last tick count only if enough machines had updated at that tick too.
     if before and before.updated >= before.needed:
         stage_state = replace(stage_state, elapsed=min(stage_state.elapsed + seconds, stage.soak))
+    # If another variant is in a later stage, an operator has already confirmed this stage.
     is_confirmed = not stage.confirm or rollout.stage > stage_state.stage
     if stage_state.elapsed < stage.soak or found.proofs < found.needed or not is_confirmed:
         return stage_state
@@ -235,10 +249,12 @@ def _climb(ramp: Ramp, stage_state: VariantStage, found: Evidence, seconds: floa
 def _barriers(
     state: GroupState, rollout: Rollout, snapshot: Snapshot, now: float
 ) -> tuple[BarrierTrial, ...]:
-    """Pass the barriers whose tester is a proof, and free those whose tester has dropped out.
+    """Return the tests of update barriers, brought up to date with their testers' state.
 
     An *update barrier* is a release that cannot be skipped. One machine, the trial's `pilot`, goes
-    through it first. The soak counts only since the server's clock last jumped (`steady_since`).
+    through it first. The test has passed when that machine is a proof for the rollout's version.
+    The soak counts only since the server's clock last jumped (`steady_since`). If the machine has
+    failed, left the group or given up the update, its test is dropped, so that another may try.
     """
     testers = {alike.tester: alike for alike in snapshot.machines if alike.tester}
     soak = max(stages.longest_soak(rollout), stages.settings(rollout.plan, 0).soak)
@@ -263,6 +279,7 @@ def _finish(rollout: Rollout, whole: GroupCount, now: float) -> Rollout:
     )
     all_failed = (whole.failed or rollout.failed) and not whole.updated
     success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
+    # A group that has had machines counts as at least one, so it does not finish by losing them.
     is_enough = 100 * whole.updated >= success_percent * max(whole.members, rollout.had_members)
     if not all_tried or all_failed or not is_enough:
         return rollout
