@@ -7,8 +7,9 @@ Several replicas share the database, and each reads the repository itself. One w
 than what is stored changes nothing. If the repository cannot be read, the stored releases stay, but
 this replica starts no update.
 
-What this replica can serve is kept in `server.files`. Its `outage` is the reason that machines are
-told, and its `problem` fails the health check, so that a load balancer prefers another replica.
+What this replica can serve is kept in `server.files`. If `files.outage` is set, machines are given
+it as the reason why they get no update. If `files.problem` is set, the health check fails, so that
+a load balancer prefers another replica.
 """
 
 from __future__ import annotations
@@ -71,7 +72,11 @@ class Mirror:
             await self.refresh()
 
     async def refresh(self, *, strict: bool = False) -> None:
-        """Store the repository's contents if it is time to. After an error, the old ones stay."""
+        """Read the repository and store its contents, if it has changed or the interval is over.
+
+        If the reading fails, the stored contents stay, and the error is logged. With `strict`, the
+        error is raised instead.
+        """
         async with self._lock:
             now, timestamp = self._server.clock(), self._location.fingerprint()
             interval = _RETRY if await self._is_behind() else self._interval
@@ -116,7 +121,8 @@ class Mirror:
             warnings.append(
                 f"{self._location} is older than the repository that the database knows"
             )
-            # Machines that are redirected download from the same place, whichever replica asks.
+            # With a `public_url`, machines are redirected there for their downloads. Any replica
+            # would send them to the same place, so this one need not fail its health check.
             files.problem = "" if self._location.public_url else "the repository's copy is behind"
         self._warn("; ".join(warnings))
         self._interval = _RETRY if contents.missing and self._location.directory else _INTERVAL
@@ -146,14 +152,16 @@ class Mirror:
         self._server.advisories.problem = "the server cannot read the repository now"
         files, expired = self._server.files, isinstance(error, trust.ExpiredError)
         files.served, self._interval = frozenset(), _INTERVAL if expired else _RETRY
-        # Other replicas can do no better with a URL, or with expired metadata.
+        # Only an unreadable local directory fails the health check. If a URL is down, or the
+        # metadata has expired, the other replicas have the same problem.
         is_local_fault = self._location.directory is not None and not expired
         files.problem = "the repository cannot be read" if is_local_fault else ""
         files.outage = "the update server cannot read the release repository"
         files.moved = files.moved or isinstance(error, RepositoryMovedError)
         if files.moved:
             files.problem = files.outage = _MOVED
-        # Machines would reject expired metadata too, and their failures would stop rollouts.
+        # Machines would reject expired metadata too, and their updates would fail. The problem is
+        # therefore stored with the application, so that no replica offers an update.
         if isinstance(error, trust.ExpiredError):
             async with self._server.db.write() as conn:
                 marked = await conn.execute(
@@ -166,6 +174,7 @@ class Mirror:
 
 
 async def _store(conn: AsyncConnection, contents: reader.Contents, now: float) -> None:
+    """Write a reading to the database, unless another replica has stored a newer snapshot."""
     await conn.execute(
         insert(conn, applications)
         .values(id=OS_APP_ID, label="Operating system", signed=True)
@@ -201,7 +210,8 @@ async def _store_packages(
     for version in sorted({*known.packages, *contents.packages}):
         old, new = known.packages.get(version), contents.packages.get(version)
         if new and not new.name:
-            # Only the record of its withdrawal is left.
+            # The release is withdrawn from all channels, so the repository no longer names its
+            # file. What the database knows of the package is kept, with the new offers.
             new = replace(old or replace(new, created_at=now), offers=new.offers)
         if new == old:
             continue
@@ -233,10 +243,19 @@ def _offered_in(package: Package | None) -> set[str]:
 async def _add_channels(
     conn: AsyncConnection, known: Catalog, contents: reader.Contents, now: float
 ) -> bool:
-    """Give each new channel a group of its name. What an operator has deleted stays deleted."""
-    seen = {*known.channels, *(name for each in known.packages.values() for name in each.offers)}
+    """Add the repository's new channels, each with a group of its name. Return whether any was new.
+
+    A channel is not new if a stored package has an offer in it. So a channel that an operator has
+    deleted from the database does not come back.
+    """
+    seen = {
+        *known.channels,
+        *(name for package in known.packages.values() for name in package.offers),
+    }
     new = [name for name in contents.channels if name not in seen]
-    # A restored backup does not know what was stopped in the channels that came after it.
+    # After a restore, a channel may look new only because it is younger than the backup. Its group
+    # may have had a stopped rollout that is now forgotten, so the group is created paused. That
+    # ends after the first reading that has all channels.
     restored = (await restore_history.load(conn)).pause_new_groups
     for name in new:
         channel = Channel(OS_APP_ID, name, source=name)

@@ -44,10 +44,13 @@ class Contents:
     """What a repository offers.
 
     Attributes:
-        root_digest: identifies the repository, and `snapshot` its version.
+        root_digest: the hash of the trusted TUF root, which identifies the repository.
+        snapshot: the version of the repository's TUF snapshot, which grows with each change.
         left_out: a sentence for each channel that machines would reject.
-        served: the pairs of a channel and a version whose files are there, and `missing` the rest.
-            A version of which only some variants are there is listed with each of them.
+        served: the releases whose files are there. A complete one is listed as ("stable",
+            "401.0.0"). If only some variants are there, each has an entry such as ("stable",
+            "401.0.0", "metal") instead.
+        missing: the pairs of a channel and a version of which no variant can be downloaded.
     """
 
     root_digest: str
@@ -90,6 +93,8 @@ def read(
         served: set[tuple[str, ...]] = set()
         missing: set[tuple[str, str]] = set()
         unchanged = previous is not None and previous.snapshot == session.snapshot.version
+        # At a URL, each look for a file costs a request. While the snapshot is the same, the
+        # releases that were complete at the previous reading are assumed to be so still.
         known_served = previous.served if previous and unchanged and not location.directory else ()
         for channel in channels:
             offers = sorted(channel.offers, key=lambda offer: offer.version, reverse=True)
@@ -99,7 +104,9 @@ def read(
                 key, package = (channel.name, version), packages[version]
                 if package.offers[channel.name].pruned:
                     continue
-                # The files of a release that is not looked at count as present.
+                # `rank` is 0 for the channel's newest release. In a directory, all releases are
+                # looked for, and at a URL only the `_NEWEST` and the update barriers (`floor`). The
+                # files of a release that is not looked for count as present.
                 present = signed = {files.variant.name for files in offer.all_files}
                 is_relevant = location.directory or rank < _NEWEST or offer.version in barriers
                 if is_relevant and (rank < _WATCHED or key not in known_served):
@@ -128,14 +135,19 @@ def read(
 
 
 def completed(location: Location, contents: Contents, known: Mapping[str, Package]) -> Contents:
-    """Keep the notes of older releases, and add the SHA-1 that foreign Omaha clients verify.
+    """Return a reading with the notes and SHA-1 hashes that `read` leaves out.
 
-    TUF does not list it. It is computed once, for each channel's newest releases in a directory.
+    `known` has the packages in the database. `read` reads only the notes of the newest releases, so
+    the others keep their stored notes.
+
+    Other Omaha clients verify a file's SHA-1, which TUF does not list. If the repository is a
+    directory, that hash is computed for each channel's three newest releases. A stored hash is
+    kept.
     """
     packages = dict(contents.packages)
     newest: set[str] = set()
     for channel in contents.channels if location.directory else ():
-        listed = [version for version, each in packages.items() if channel in each.offers]
+        listed = [version for version, package in packages.items() if channel in package.offers]
         newest.update(sorted(listed, key=version_key)[-_HASHED_RELEASES:])
     for version, package in contents.packages.items():
         old, sha1, notes = known.get(version), "", package.release_notes
@@ -148,6 +160,7 @@ def completed(location: Location, contents: Contents, known: Mapping[str, Packag
 
 
 def _sha1(source: trust.Source, package: Package) -> str:
+    """Return the SHA-1 of a package's file in base64, or "" if the file is not all there yet."""
     digest, size = hashlib.new("sha1"), 0
     # A mirror may get the file later than the metadata.
     with contextlib.suppress(DownloadError, trust.TrustError):
@@ -170,7 +183,7 @@ def _present(source: trust.Source, channel: str, offer: trust.Offer) -> set[str]
 
 def _is_pruned(session: trust.Session, channel: str, offer: trust.Offer) -> bool:
     """Return whether retention has removed a release's images, which also pauses the release."""
-    if offer.rollout:
+    if offer.rollout:  # The signed percentage, which is 0 for a pruned release.
         return False
     with contextlib.suppress(trust.TrustError):  # An export may lack the role, and then the files.
         role = session.role(release_role(channel, offer.version))
@@ -183,7 +196,8 @@ def _notes(
 ) -> str:
     """Return what a release changes in each of its channels, or else its own notes.
 
-    `old` is the release at the previous reading. A promotion since then has added notes.
+    `old` is the release at the previous reading, or None. Its notes are reused if the repository is
+    `unchanged`. Otherwise they are read again, because a promotion to another channel adds notes.
     """
     if old and unchanged:
         return old.release_notes
@@ -255,8 +269,10 @@ def _packages(session: trust.Session, channels: list[trust.Channel]) -> dict[str
             offers.setdefault(version, {})[channel.name] = Offer(0, withdrawn=withdrawal.why)
         for offer in channel.offers:
             version, floor = str(offer.version), str(offer.floor) if offer.floor else None
-            others = {each.architecture.name: _slot_file(each.slot) for each in offer.architectures}
-            flavors = {each.flavor: _slot_file(each.slot) for each in offer.flavors}
+            others = {
+                files.architecture.name: _slot_file(files.slot) for files in offer.architectures
+            }
+            flavors = {files.flavor: _slot_file(files.slot) for files in offer.flavors}
             pruned = _is_pruned(session, channel.name, offer)
             cohort = str(offer.cohort or "")
             signed = Offer(

@@ -41,7 +41,11 @@ NEXT_ID = sa.select(
         else_=_HIGHEST + 1,
     )
 ).scalar_subquery()
-"""An ID that no entry has had, not even one that a restore has lost."""
+"""The ID of the next entry: one above the highest, but at least `first_audit_id`.
+
+A restore loses the entries that followed its backup. It sets `first_audit_id` above their IDs, so
+that no ID is used twice.
+"""
 
 
 class Actor(NamedTuple):
@@ -82,11 +86,13 @@ async def record(
         "details": dict(details or {}),
     }
     add = sa.insert(audit).values({**entry, "subject": actor.subject})
-    if conn.dialect.name == "sqlite":  # PostgreSQL's sequence is set when data is loaded.
+    # PostgreSQL takes the ID from a sequence, which a restore or a move sets to the right value.
+    if conn.dialect.name == "sqlite":
         add = add.values(id=NEXT_ID)
     entry["id"] = await conn.scalar(add.returning(audit.c.id))
     # The lock keeps a webhook from being deleted before its delivery is inserted.
     hooks = await conn.execute(sa.select(webhooks).with_for_update(read=True, key_share=True))
+    # A webhook without an application or a group gets the entries of all of them.
     queued = [
         {"webhook_id": hook.id, "body": message(entry), "due_at": now}
         for hook in hooks
@@ -109,5 +115,6 @@ def message(entry: Mapping[str, Any]) -> str:
             for machine in details["machines"]
         )
         line = "\n".join((f"{line}: {details['reason']}", *machines))
-    # Chat services treat <...> as a link or a mention, and a machine chooses its own ID.
+    # The line is escaped, because chat services treat <...> as a link or a mention, and a machine
+    # could put that into its own ID.
     return json.dumps({**entry, "text": html.escape(line, quote=False)})

@@ -11,6 +11,10 @@ machine's worst failure since the rollout's last reset.
 A *variant* is a flavor of x86-64, or another architecture, and has its own stage. A *proof* is an
 updated machine that was heard from after the stage's soak time. Each condition here mirrors a rule
 of `policy` in SQL.
+
+A *grant* is the server's permission for a machine to update. A machine is *overdue* when it has
+missed a check. A rollout is *stuck*, or a variant on *hold*, while too many updated machines are
+silent or have failed. *Canaries* are the machines that a plan names for every stage.
 """
 
 from __future__ import annotations
@@ -54,7 +58,11 @@ async def of_group(conn: AsyncConnection, rollout: Rollout) -> rules.GroupCount:
 async def snapshot(
     conn: AsyncConnection, state: GroupState, rollout: Rollout, now: float
 ) -> rules.Snapshot:
-    """Count a rollout's machines. Once none waits for proofs, only those that failed are read."""
+    """Count a rollout's machines.
+
+    While some machines may still wait for proofs, all machines are counted, and the count is
+    *complete*. After that, only failures can affect the rollout, so only failed machines are read.
+    """
     counts = await machines.counts(conn, rollout.app_id, rollout.group_id)
     is_complete = rules.needs_complete_count(rollout, rules.of_group(rollout, counts))
     facts = sa.select(*_facts(conn, state, rollout, counts, now))
@@ -78,7 +86,10 @@ async def snapshot(
 async def _reboot_waits(
     conn: AsyncConnection, rollout: Rollout, counts: Sequence[rules.Count], now: float
 ) -> frozenset[str]:
-    """Return the reasons for which machines put off their reboot, with "" for a recent start."""
+    """Return the reasons that machines seen within a day give for putting off their reboot.
+
+    The set also has "" if some other machine has taken a step of its update within the last hour.
+    """
     older = {c.version for c in counts if c.state in UNDER_WAY and needs(rollout, c.version)}
     if not older:
         return frozenset()
@@ -157,12 +168,18 @@ def _facts(
     counts: Sequence[rules.Count],
     now: float,
 ) -> list[sa.ColumnElement[Any]]:
-    """Return the fields of an `Alike` for a machine and its record. Either may be missing."""
+    """Return the fields of an `Alike` for a machine and its record.
+
+    They come from an outer join. A machine that was never granted the version has no record, and a
+    deleted machine has only its record.
+    """
 
     def flag(name: str, *conditions: _Condition) -> _Condition:
+        """Return a column that is true if all conditions are, and false in place of NULL."""
         return sa.func.coalesce(sa.and_(*conditions), sa.false(), type_=sa.Boolean).label(name)
 
     def longest(seconds: Any, steps: Sequence[float], default: float) -> sa.ColumnElement[Any]:
+        """Round `seconds` down to one of the ascending `steps`, or else return `default`."""
         cases = ((seconds >= step, float(step)) for step in reversed(steps))
         return sa.cast(sa.case(*cases, else_=float(default)), sa.Double)
 
@@ -171,6 +188,7 @@ def _facts(
     ran = sa.case((_has_updated(rollout, counts), running_for), else_=_record.ran_for)
     is_of_this_round = sa.func.coalesce(_record.resets, 0) == rollout.resets
     is_deleted = _machine.id.is_(None) & ~_record.member
+    # The IDs of the machines that test an update barrier, a release that cannot be skipped.
     testers = [trial.pilot for trial in rollout.barriers if not trial.passed]
     return [
         variant.label("variant"),
@@ -204,21 +222,28 @@ def _granted(rollout: Rollout) -> _Condition:
 
 def _has_updated(rollout: Rollout, counts: Sequence[rules.Count]) -> _Condition:
     """Return the condition that a machine runs the version, and came to it by an update."""
+    # Machines can report one version in several ways, such as 1.2.3 and 1.2.3+build5.
     spellings = {c.version for c in counts if same_version(c.version, rollout.version)}
-    # An earlier update to the version says nothing about the way back to it.
+    # In a downgrade, only the machines that came to the version after the rollout began count. One
+    # that updated to it long ago, and never left it, has not tested the downgrade.
     earliest = rollout.created_at if rollout.plan.downgrade else 0
     runs = _machine.version.in_(sorted({rollout.version, *spellings}))
     return runs & (_machine.updated_at >= earliest)
 
 
 def _counted_as(variant: sa.ColumnElement[str]) -> sa.ColumnElement[str]:
+    """Return a variant's name. A machine that reports none has the default flavor."""
     return sa.func.coalesce(sa.func.nullif(variant, ""), flavors.DEFAULT)
 
 
 def _in_share(
     conn: AsyncConnection, rollout: Rollout, variant: sa.ColumnElement[str]
 ) -> _Condition:
-    """Return the condition that the share of a machine's variant includes it."""
+    """Return the condition that the share of a machine's variant includes the machine.
+
+    The first four bytes of a hash of the machine's ID and the version put all machines in an order.
+    A share of 10 % has the machines in the first tenth of that range, and the canaries.
+    """
     rank_hash = sha256(conn, _machine.id + f" {rollout.cohort or rollout.version}")
 
     def ranked(name: str) -> _Condition:
@@ -229,6 +254,7 @@ def _in_share(
 
     known = sorted({*rollout.by_variant, *(rollout.cleared or ())})
     own = (sa.and_(variant == name, ranked(name)) for name in known)
+    # All variants that the rollout does not know yet have the same share, which "" stands for.
     return sa.or_(sa.and_(variant.not_in(known), ranked("")), *own, is_canary(rollout))
 
 
@@ -236,6 +262,7 @@ def _selected(canary: str) -> sa.ColumnElement[bool]:
     """Return the condition that a canary's pattern matches a machine's ID, alias or label."""
 
     def like(text: sa.ColumnElement[str], pattern: str) -> sa.ColumnElement[bool]:
+        """Match a pattern in which `*` is the only wildcard. SQL's `%` and `_` are escaped."""
         return text.ilike(re.sub(r"[%_!]", r"!\g<0>", pattern).replace("*", "%"), escape="!")
 
     key, is_label, value = canary.partition("=")
@@ -243,4 +270,6 @@ def _selected(canary: str) -> sa.ColumnElement[bool]:
         return like(_machine.id, canary) | like(_machine.alias, canary)
     if key.lower() in REPORTED_LABELS:
         return like(_machine[key.lower()], value)
+    # `labels` is a text such as "rack=3,role=web". With commas around it, every pair is between
+    # two.
     return like("," + _machine.labels + ",", f"*,{canary},*")

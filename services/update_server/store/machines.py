@@ -44,6 +44,7 @@ def _listed(conn: AsyncConnection, column: sa.Column[Any]) -> sa.ColumnElement[b
 
 
 def _add_to_tally(conn: AsyncConnection) -> sa.Executable:
+    """Return the statement that adds a number, which may be negative, to a row of `tallies`."""
     add = insert(conn, tallies).values(_parameters(_TALLY_FIELDS))
     total = {"machines": tallies.c.machines + add.excluded.machines}
     return add.on_conflict_do_update(index_elements=tallies.primary_key, set_=total)
@@ -89,10 +90,14 @@ async def lock_unseen(
     most: int,
     *conditions: sa.ColumnElement[bool],
 ) -> list[MachineRecord]:
-    """Lock up to `most` machines of a group that are in one of `states` and unseen since then."""
+    """Lock up to `most` machines of a group that are in one of `states`, and unseen after `since`.
+
+    Machines that another transaction has locked are skipped.
+    """
+    app_id, group_id = group
     query = _SELECT.where(
-        machines.c.app_id == group[0],
-        machines.c.group_id == group[1],
+        machines.c.app_id == app_id,
+        machines.c.group_id == group_id,
         machines.c.state.in_(sorted(states)),
         machines.c.last_seen < since,
         *conditions,
@@ -129,12 +134,14 @@ async def save(
     seen: dict[tuple[str, float], list[str]] = {}
     difference: Counter[_Tally] = Counter()
     for old, new in changes:
+        # Most checks change only `last_seen`. Those machines share one statement for each time.
         if old and _without_time(old) == _without_time(new):
             seen.setdefault((new.app_id, new.last_seen), []).append(new.id)
             continue
         difference[_tally(new)] += 1
         if old:
             difference[_tally(old)] -= 1
+            # "" fills the column `lock_id`, which `_UPDATE` does not write to an existing row.
             updated.append((*new.values(), ""))
         else:
             added.append((*new.values(), _lock_id(new.id)))
@@ -184,7 +191,11 @@ async def total(conn: AsyncConnection) -> int:
 
 
 async def protected_groups(conn: AsyncConnection, lock_id: str) -> list[tuple[str, str]]:
-    """Return the groups that require a credential, and have the machine behind a lock's client."""
+    """Return the groups that require a credential and contain the client of a reboot lock.
+
+    `lock_id` is the ID that the client sends to FleetLock: a machine ID, or the ID that Zincati
+    derives from one. Each group is returned as its application's ID and its own.
+    """
     query = sa.select(groups.c.app_id, groups.c.id).join(machines)
     named = machines.c.lock_id.in_((lock_id, _lock_id(lock_id)))
     found = await conn.execute(query.where(named, groups.c.require_credential))
@@ -192,6 +203,10 @@ async def protected_groups(conn: AsyncConnection, lock_id: str) -> list[tuple[st
 
 
 def _lock_id(machine_id: str) -> str:
+    """Return the ID under which a machine takes reboot locks.
+
+    Zincati derives that from a machine ID of 32 hexadecimal digits. Any other ID is used as it is.
+    """
     return node_id(machine_id) if _MACHINE_ID.fullmatch(machine_id) else machine_id
 
 
@@ -202,6 +217,10 @@ def _machine(row: Sequence[Any]) -> MachineRecord:
 
 
 def _tally(machine: MachineRecord) -> _Tally:
+    """Return the key of the row of `tallies` that counts a machine.
+
+    The zone matters only for the limits on updating machines, and so is empty for all others.
+    """
     zone = machine.zone if machine.state in BUSY else ""
     return machine.app_id, machine.group_id, machine.state, machine.version, machine.reason, zone
 

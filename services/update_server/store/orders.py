@@ -21,7 +21,11 @@ from services.update_server.store import catalog, groups, machines, participants
 async def order(
     conn: AsyncConnection, app_id: str, machine_id: str, version: str | None, now: float, by: str
 ) -> MachineRecord:
-    """Order an update to a version, or to the group's. It takes effect at the next check."""
+    """Order an update for one machine. It takes effect at the machine's next check.
+
+    Without `version`, that of the group's rollout is ordered, or else that of its channel. In a
+    group that requires approval, only the version of the approved current rollout can be ordered.
+    """
     machine = await _lock(conn, app_id, machine_id)
     group = await groups.get(conn, app_id, machine.group_id)
     releases, rollout = await catalog.load(conn, app_id), await rollouts.current(conn, group)

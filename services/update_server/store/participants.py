@@ -29,7 +29,8 @@ _OF_MACHINES = Prepared(
     lambda conn: sa.select(*(_table.c[name] for name in _FIELDS)).where(
         one_of(conn, _table.c.machine_id, "ids"),
         _table.c.app_id == sa.bindparam("app"),
-        # The expression keeps the planner to the primary key, whatever its statistics say.
+        # `trim` changes no version. It keeps the query planner from using the index on `version`,
+        # which would read a whole rollout, in place of the primary key.
         one_of(conn, sa.func.trim(_table.c.version, type_=sa.Text), "versions"),
     )
 )
@@ -73,7 +74,15 @@ async def forgive(conn: AsyncConnection, app_id: str, machine_id: str) -> None:
 
 
 async def delete_old(conn: AsyncConnection, before: float, most: int) -> int:
-    """Delete up to `most` old records that no stage depends on, and return their number."""
+    """Delete up to `most` records that last changed before the time `before`. Return how many.
+
+    A record is kept, however old, in these cases:
+
+    - It belongs to a group's current rollout, and its machine still exists.
+    - It belongs to a current rollout below 100 %, and is a `member`. The stage may be waiting for
+      a machine that updated and then vanished.
+    - It is a `member` that has failed, and has not succeeded since.
+    """
     columns, known, latest = _table.c, schema.machines.c, schema.rollouts.c
     has_machine = sa.exists().where(known.app_id == columns.app_id, known.id == columns.machine_id)
     is_current = sa.exists().where(
@@ -83,7 +92,6 @@ async def delete_old(conn: AsyncConnection, before: float, most: int) -> int:
         latest.version == columns.version,
     )
     holds_back = columns.member & ~columns.succeeded & (columns.failure != "")
-    # A stage keeps waiting for a machine that updated and then vanished.
     holds_back |= columns.member & is_current.where(latest.percent < 100)
     old = sa.select(*_table.primary_key).where(
         columns.changed_at < before, ~holds_back, ~(has_machine & is_current)

@@ -17,16 +17,22 @@ from services.update_server.store.schema import restore_history
 
 @dataclass(frozen=True, slots=True)
 class RestoreHistory:
-    """The one row of the table `lineage`.
+    """The one row of the table `restore_history`, whose name in the database is `lineage`.
 
     Attributes:
-        loaded_at: the time of the last restore or move. Of two copies, the later one is current.
+        loaded_at: the time of the last restore or move, or 0. Of two copies of the data, the one
+            with the later time is the current one.
         moved_to: the database that has replaced this one, or empty.
-        first_audit_id: the lowest ID for new audit entries. A restore has lost some below it.
-        pause_new_groups: whether new channels get paused groups. A restore that pauses the groups
-            sets it, until the repository has been read.
-        restored_at: the time of the last restore. Its backup knew requests up to `heard_until`.
-        lost_at: the time of the last restore that could not read what followed its backup.
+        first_audit_id: the lowest ID for new audit entries. A restore loses the entries that
+            followed its backup, and sets this above their IDs, so that no ID is used twice.
+        pause_new_groups: whether the group of a new channel is created paused. A restore normally
+            pauses all groups, but its backup lacks the channels that were added later. This stays
+            set until the server has read the repository, and so has found those channels.
+        restored_at: the time of the last restore, or 0.
+        heard_until: the time of the last machine's request that the restored backup contains.
+        lost_at: the time of the last restore that lost changes, or 0. A restore takes over later
+            stops and pauses from the database that it replaces. If that database is gone, or does
+            not continue the backup, those changes are lost.
     """
 
     loaded_at: float = 0.0
@@ -49,7 +55,13 @@ async def change(conn: AsyncConnection, **values: object) -> None:
 
 
 async def require_current(conn: AsyncConnection, name: str) -> RestoreHistory:
-    """Like `load`, for any schema. Raises ConflictError if the data has moved elsewhere."""
+    """Like `load`, but also for a database whose schema is too old to have the table.
+
+    `name` names the database in the error.
+
+    Raises:
+        ConflictError: the data has moved to another database.
+    """
     if not await conn.run_sync(lambda sync: sa.inspect(sync).has_table(restore_history.name)):
         return RestoreHistory()
     found = await load(conn)

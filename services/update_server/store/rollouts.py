@@ -36,7 +36,10 @@ _table = schema.rollouts
 _COLUMNS = _table.columns.keys()
 _GET = Prepared(lambda _: sa.select(_table).where(_table.c.id == sa.bindparam("rollout_id")))
 _SMALL_GROUP = 20_000
-"""A larger group is searched for the machines that it waits for only if it does not move."""
+"""Below this number of machines, a running rollout's progress names machines that it waits for.
+
+In a larger group, that search is expensive, so it runs only if the rollout is stuck or stalled.
+"""
 _UPDATE = _table.update().where(_table.c.id == sa.bindparam("rollout_id"))
 
 
@@ -78,7 +81,9 @@ async def create(
 ) -> Rollout:
     """Create a rollout of a version, or of the channel's. It supersedes the group's current one.
 
-    An operator asks for it, so it counts from zero, and an earlier stop of the version ends.
+    This is for a rollout that an operator starts. Unlike in `follow`, the machines' earlier
+    outcomes with the version are forgotten, and an earlier stop of the version ends. `subject` is
+    the OpenID Connect subject of the operator `by`.
     """
     group = await groups.lock(conn, app_id, group_id)
     state = GroupState(await catalog.load(conn, app_id), group, await current(conn, group))
@@ -95,7 +100,12 @@ async def create(
 
 
 async def follow(conn: AsyncConnection, state: GroupState, now: float) -> None:
-    """Start a rollout if a locked group follows its channel, and that has another version now."""
+    """Start a rollout if a group follows its channel, and the channel has moved to another version.
+
+    The caller must have locked the group. The current rollout stays if it has that version already,
+    or if it is a downgrade and that version is halted. A rollout of a version that the group has
+    had before takes over the earlier counts.
+    """
     version = rules.version_to_follow(state.catalog, state.group)
     if version is None:
         return
@@ -157,6 +167,7 @@ async def progress(
     if group.rollout_id == rollout.id:
         state.earlier = await latest_of(conn, group, replaced)
         return await _describe(conn, state, rollout, now)
+    # This rollout has been replaced. It is described with the counts that were last stored in it.
     if rollout.version in group.earlier:
         state.earlier = await latest_of(conn, group, [rollout.version])
     return progress_rules.describe(
@@ -181,7 +192,11 @@ async def _describe(
 async def announce_stall(
     conn: AsyncConnection, state: GroupState, old: Rollout, now: float
 ) -> None:
-    """Record that a group's current rollout has stalled, or has recovered, if that is new."""
+    """Add an audit entry if a group's current rollout has just stalled, or has just recovered.
+
+    `old` is the same rollout before the change. A finished rollout can stall too, if some machines
+    still wait. Its status is only "finished", so its warnings are given as the reason.
+    """
     rollout = state.rollout
     if rollout is None or (rollout.stalled_at is None) == (old.stalled_at is None):
         return
@@ -223,6 +238,7 @@ async def _change(
 
     It must be the current rollout, or with `also_earlier`, a replaced one that goes on.
     """
+    # This first reading only finds the group. The rollout is read again under the group's lock.
     unlocked = await get(conn, rollout_id)
     group = await groups.lock(conn, unlocked.app_id, unlocked.group_id)
     if group.rollout_id != rollout_id:

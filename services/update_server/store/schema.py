@@ -59,9 +59,11 @@ applications = sa.Table(
     _key("id"),
     *_default(sa.Text, "", "label", "description", "problem"),
     *_default(sa.Boolean, False, "signed"),
-    # It changes with the application's packages and channels, which replicas keep in memory.
+    # `revision` changes whenever the application's packages or channels do. Replicas keep those in
+    # memory, and see from `revision` when to load them again.
     *_default(sa.Text, "", "revision"),
-    # The repository's first root and newest snapshot, so that a lagging replica changes nothing.
+    # The hash of the repository's TUF root, and the version of the newest snapshot that was stored.
+    # A replica that has read an older snapshot of the same repository stores nothing.
     *_default(sa.Text, "", "root_digest"),
     *_default(sa.BigInteger, 0, "snapshot"),
 )
@@ -104,7 +106,7 @@ groups = sa.Table(
     *_optional(sa.Text, "followed"),
     *_default(sa.JSON, {}, "halts", "last_plan"),
     *_default(sa.JSON, [], "earlier"),
-    # Only replicas from before schema 0004 use it, until they are restarted.
+    # Only replicas from before schema 0004 use `proven`, until they are restarted.
     *_default(sa.JSON, {}, "proven"),
     _of_application(),
 )
@@ -134,7 +136,8 @@ rollouts = sa.Table(
     sqlite_autoincrement=True,
 )
 
-# Its rows outlive their machines. The key starts with the machine, by which checks look them up.
+# Each machine's outcome in a rollout. The rows outlive their machines. The key starts with
+# `machine_id`, because an update check looks the rows up by machine.
 participants = sa.Table(
     "participants",
     metadata,
@@ -149,8 +152,9 @@ participants = sa.Table(
     sa.Index(None, "version", "group_id", "failure"),
 )
 
-# `last_seen` has no index, so that recording a check changes no index. The group's index does not
-# start with `app_id`, so that a planner without statistics cannot use it to find a machine.
+# `last_seen` has no index, so that recording a check changes no index. The index for groups starts
+# with `group_id`, not `app_id`. Otherwise, a query planner without statistics might use that index,
+# in place of the primary key, to look up one machine by `app_id` and `id`.
 machines = sa.Table(
     "machines",
     metadata,

@@ -1,11 +1,13 @@
 """Schema 0004: a stage for each variant, replaced rollouts that go on, and locks that expire.
 
-A variant is a flavor of x86-64, or another architecture. No rollout changes its stage here. The
-server gives each variant the stage that its rollout was in, or the first one if it was waiting for
-a test of its own, and starts that stage's soak time again.
+A variant is a flavor of x86-64, or another architecture. The migration leaves the new column
+`by_variant` empty. The server later gives each variant the stage that the rollout was in, and
+starts that stage's soak time again. A variant that was still waiting for a test on one of its own
+machines gets the first stage instead.
 
-In this schema, only a rollback stops a rollout. One that was stopped for errors or silence
-therefore runs again, and the server holds it for as long as those failures last.
+From this schema on, only a rollback stops a rollout. A rollout that was stopped for errors or
+silence therefore runs again. While those failures last, the server keeps it *on hold*, which means
+that no further machine gets the version.
 
 New columns have defaults, so that replicas of the previous version work until they are restarted.
 
@@ -30,7 +32,10 @@ _COLUMNS: tuple[tuple[str, Any, str | None, str], ...] = (
     ("participants", sa.Double, None, "ran_for"),
     ("lock_groups", sa.Double, None, "expire_after"),
 )
-# A machine's timeline may have been cut, and its state then tells the latest possible time.
+"""The new columns: table, type, default (None for a nullable column), and names."""
+# `updated_at` is when a machine changed to its present version, which its events show. If those
+# have been deleted, and the machine runs the target of its last update, the time of its last change
+# of state is used instead, because the update cannot have been later.
 _UPDATED_AT = """UPDATE machines SET updated_at = coalesce(
     (SELECT max(e.time) FROM events e WHERE e.app_id = machines.app_id
         AND e.machine_id = machines.id AND e.version = machines.version
@@ -43,6 +48,7 @@ _ROLLBACKS = """SELECT variant, count(*) FROM participants
 
 
 def _table(name: str, plain: str, as_json: str) -> sa.TableClause:
+    """Return a table. `plain` and `as_json` are its columns' names, separated by spaces."""
     documents = (sa.column(column, sa.JSON) for column in as_json.split())
     return sa.table(name, *map(sa.column, plain.split()), *documents)
 
@@ -73,12 +79,15 @@ def upgrade() -> None:
                 _count_rollbacks(rollout)
             elif rollout.brake_failed:
                 halts = _end_stop(rollout, halts)
+        # Schema 0003 kept in `proven` the versions that machines could still get after a newer
+        # rollout had begun. Those that have a rollout become the group's `earlier` versions.
         earlier = sorted(group.proven.keys() & latest.keys(), key=_order)
         chosen = _GROUPS.update().filter_by(app_id=group.app_id, id=group.id)
         conn.execute(chosen.values(halts=halts, earlier=earlier))
 
 
 def _order(version: str) -> tuple[list[int], bool, str]:
+    """Return a key that sorts versions by number, with 1.2.3-rc1 before 1.2.3."""
     release, _, prerelease = version.partition("+")[0].partition("-")
     return [int(number) for number in re.findall(r"\d+", release)], not prerelease, prerelease
 
@@ -97,7 +106,8 @@ def _count_rollbacks(rollout: sa.Row[Any]) -> None:
 def _end_stop(rollout: sa.Row[Any], halts: dict[str, Any]) -> dict[str, Any]:
     """End a stop for errors or silence, and return the halts that remain.
 
-    The server puts the rollout on hold for as long as those failures last.
+    A halt remains if it is for a cancellation, a downgrade (`back_to`) or a rollback. If the
+    rollout's own version has such a halt, the rollout and all halts stay as they are.
     """
     ended = [
         version
@@ -112,7 +122,8 @@ def _end_stop(rollout: sa.Row[Any], halts: dict[str, Any]) -> dict[str, Any]:
     if rollout.state == "stopped" and rollout.was_paused:
         _change(rollout, state="paused", was_paused=False)
     elif rollout.state == "stopped":
-        # The stop was announced, so the hold that replaces it is no news.
+        # Operators were told of the stop. With `stalled_at` set, the server does not announce the
+        # hold that replaces the stop as a new stall.
         _change(rollout, state="running", moved_at=rollout.halted_at, stalled_at=rollout.halted_at)
     return remaining
 
