@@ -21,7 +21,7 @@ The parts, from top to bottom:
     sandbox                 runs hermetic build steps in Linux namespaces
     brand                   a brand's settings
     module_settings, package_settings
-                            those of its kernel modules, and of its packages
+                            a brand's settings for its kernel modules, and for its packages
     install_lock            the IDs of the accounts that a brand's packages create
     optional_parts          what a brand can leave out of the base
     pylock, wheel_licences  Python lock files, and the licences of locked wheels
@@ -31,6 +31,6 @@ The parts, from top to bottom:
     selinux                 builds the SELinux policy in os/selinux, and labels file system images
     errors                  re-exports the base class of all user-facing errors
 
-Of the other layers, they import only `services.lib`, which has the helpers for errors, files and
-subprocesses.
+From outside `tools`, these parts import only `services.lib`, which has the helpers for errors,
+files and subprocesses.
 """

@@ -2,7 +2,8 @@
 
 A brand is a directory with a `brand.toml`. Every file that brand.toml refers to must be inside that
 directory. No code or other data refers to a particular brand, so adding a brand only takes adding a
-directory.
+directory. The *base* is the distribution before a brand's additions and removals. A *line* is a
+channel that a brand defines besides alpha, beta and stable, such as one with long-term support.
 
 The issue and motd templates may use `$name`, `$id`, `$version`, `$channel` and `$pretty_name`. `$$`
 is a literal dollar sign. The issue template may also use the escapes of agetty(8), such as `\\4`
@@ -127,7 +128,7 @@ class Keys:
     test: bool
     key_uri: str = ""
     sign_shim: bool = False
-    """Whether the key also signs Debian's shim, with which the disk images then begin."""
+    """Whether the key also signs Debian's shim. If so, disk images boot through that shim."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,8 +177,10 @@ class Brand:
         kernel_arguments: what the brand adds to the signed kernel command line.
         default_config: the config of a machine that is given none, or None.
         slot_mib: the size of a new machine's root slots.
-        oldest_slot_mib: that of the smallest slots that any machine has, which releases must fit.
+        oldest_slot_mib: the size of the smallest root slots that any existing machine has. Releases
+            must fit into those.
         licence: the SPDX expression for the brand's own files, or empty if unspecified.
+        clean: the rules for the scan that finds leftovers of another brand.
     """
 
     directory: Path
@@ -263,9 +266,11 @@ def removed_packages(brand: Brand) -> frozenset[str]:
 
 
 def load_for_image(directory: Path, version_file: Path) -> tuple[Brand, Version]:
-    """Load a brand and the version to build. The image then follows the version file's line.
+    """Load a brand and the version to build, and set the brand's `line` from the version file.
 
-    Other brands share that file. One that does not define the line follows stable.
+    All brands share the version file. If the file names the line `lts`, the image of a brand that
+    defines `[channels.lts]` follows that channel. For any other brand, `line` stays empty, and the
+    image follows stable.
 
     Raises:
         BrandError, VersionError: a file is missing or invalid.
@@ -281,7 +286,9 @@ def read_brand(top: Table, directory: Path) -> Brand:
     lines = read_lines(channels)
     drivers = modules.read(top)
     extensions = (*add.strings("extensions", _EXTENSION, ()), *modules.extensions(drivers))
-    top.ignore("metal_only", "formats")  # so that the error about a misspelt key lists them
+    # These keys are read only if present. `ignore` marks them as known all the same, so that the
+    # error about a misspelt key lists them.
+    top.ignore("metal_only", "formats")
     metal_only = "metal_only" in top and top.boolean("metal_only")
     more_flavors = add.strings("flavors", _FLAVOR, ())
     if metal_only:
@@ -395,13 +402,16 @@ def _images(top: Table) -> tuple[CarriedImage, ...]:
 
 
 def _keys(table: Table, directory: Path) -> Keys:
-    address = table.string("secure_boot_key", LINE)
+    """Read `[keys]`. Its `secure_boot_key` is a URI such as `pkcs11:...`, or else a file's path."""
+    key_uri = table.string("secure_boot_key", LINE)
     private = None
-    if not _KEY_URI.match(address):
-        private, address = _file(table, "secure_boot_key", directory), ""
+    if not _KEY_URI.match(key_uri):
+        private, key_uri = _file(table, "secure_boot_key", directory), ""
     certificate = _file(table, "secure_boot_certificate", directory)
     sign_shim = "sign_shim" in table and table.boolean("sign_shim")
-    return Keys(private, certificate, table.boolean("test"), address, sign_shim)
+    return Keys(
+        private, certificate, test=table.boolean("test"), key_uri=key_uri, sign_shim=sign_shim
+    )
 
 
 def _template(table: Table, key: str) -> str:
@@ -448,7 +458,10 @@ def _inside(table: Table, text: str, directory: Path) -> Path:
 DEFAULT_CONFIG = "usr/lib/strake/default-config"
 """The brand's default config in an image, which `services.config` reads."""
 SLOT_SIZES = "usr/lib/strake/slot-sizes"
-"""`slot_mib` and `oldest_slot_mib`, for the steps after the tree, unless both have the default."""
+"""A file in an image with `slot_mib` and `oldest_slot_mib`, such as "2048 1024".
+
+Later build steps read the sizes from it. It is left out if both sizes are the default.
+"""
 PINNED_ROOT = "usr/lib/strake/trust/root.json"
 """The pinned TUF root in an image, which `services.lib.trust` reads."""
 
@@ -468,6 +481,8 @@ def render_files(brand: Brand, version: Version, flavor: str = flavors.DEFAULT) 
     }
     if brand.oldest_slot_mib != DEFAULT_SLOT_MIB or brand.slot_mib != DEFAULT_SLOT_MIB:
         files[SLOT_SIZES] = f"{brand.slot_mib} {brand.oldest_slot_mib}\n".encode()
+    # The list of published extensions has the brand's own, and as `-NAME` each standard extension
+    # that the brand removes.
     removed = [f"-{name}" for name in brand.removed.parts if name in extension_names.STANDARD]
     if brand.extensions or removed:
         names = "".join(f"{name}\n" for name in (*brand.extensions, *removed))
@@ -540,11 +555,16 @@ def loader_release(brand: Brand, version: Version) -> str:
 
 
 def _unquoted(value: str) -> str:
-    plain = _UNESCAPE.sub(r"\1", value[1:-1])
-    needs_quotes = (
-        plain == value[1:-1] or "\\" in plain or plain[:1] in "\"'" or plain != plain.strip()
-    )
-    return value if needs_quotes else plain
+    """Return a quoted value of os-release without its quotes and escapes, if that is safe.
+
+    The name Bob "B" Linux is written as it is, so that systemd-boot shows no backslashes. A value
+    stays quoted if it has no escapes, or if it would be misread without quotes: it contains a
+    backslash, starts with a quote, or starts or ends with a space.
+    """
+    escaped = value[1:-1]
+    plain = _UNESCAPE.sub(r"\1", escaped)
+    needs_quotes = "\\" in plain or plain[:1] in "\"'" or plain != plain.strip()
+    return value if plain == escaped or needs_quotes else plain
 
 
 _UNESCAPE = re.compile(r"\\(.)")

@@ -27,6 +27,7 @@ _RESULTS = (
     "pants/sandboxes",
     "protos",
 )
+"""Directories in the cache that are always deleted, because a build soon makes them again."""
 _KERNELS_AND_DOWNLOADS = (
     "eslint",
     "kubernetes",
@@ -41,12 +42,14 @@ _KERNELS_AND_DOWNLOADS = (
     "test-packages",
     "test-programs",
 )
+"""Directories in the cache that are slow to make again, and so are deleted only on request."""
 _WORKING_DIRECTORIES = ("bench", "reproduce")
 _PANTS_STORE = "pants/store"
 _OTHER_OUTPUTS = ("codegen", "python", "test")
 """The build's directories in `dist/` that are not named after a source directory."""
 _REPOSITORY_OR_KEY = re.compile(r"timestamp\.json|keyring\.toml|.*\.(key|pem)")
 _REMOVING = ".removing-"
+"""The prefix that a directory's name has while the directory is being deleted."""
 
 
 class CacheBusyError(StrakeError):
@@ -55,7 +58,13 @@ class CacheBusyError(StrakeError):
 
 @dataclass(frozen=True, slots=True)
 class CleanupPlan:
-    """The directories to delete, in order, and outputs that stay for the sake of a key in them."""
+    """What a cleanup deletes, and what it spares.
+
+    Attributes:
+        disposable: the directories to delete, in order.
+        protected: the directories in `dist/` that stay, because someone has put a release
+            repository or a key into them, which no build can make again.
+    """
 
     disposable: tuple[Path, ...]
     protected: tuple[Path, ...]
@@ -63,6 +72,7 @@ class CleanupPlan:
 
 def plan(root: Path, cache: Path, *, everything: bool) -> CleanupPlan:
     """Choose the directories to delete. `everything` includes kernels and downloads."""
+    # A vendor's product is built in a source tree in the cache, which has its own `dist/`.
     trees = [root, *sorted(cache.glob("products/*"))]
     outputs = dict.fromkeys(path for tree in trees for path in _outputs(tree))
     protected = tuple(filter(_has_repository_or_key, outputs))
@@ -70,16 +80,22 @@ def plan(root: Path, cache: Path, *, everything: bool) -> CleanupPlan:
     paths += (cache / name for name in (*_RESULTS, *_WORKING_DIRECTORIES))
     if everything:
         paths += (cache / name for name in _KERNELS_AND_DOWNLOADS)
+        # These are the Python environments of `./strake`. The one that runs this program stays.
         environments = sorted(cache.glob("cli/[!.]*"))
         paths += (path for path in environments if not path.samefile(sys.prefix))
-    paths.append(cache / _PANTS_STORE)  # Last, because its lock keeps builds from starting.
+    # The store comes last, because the lock that `unused` holds on it keeps builds from starting.
+    paths.append(cache / _PANTS_STORE)
     parents = {path.parent for path in paths} | {tree / "dist" for tree in trees}
     interrupted = sorted(path for parent in parents for path in parent.glob(f"{_REMOVING}*"))
     return CleanupPlan(tuple(filter(_is_directory, (*interrupted, *paths))), protected)
 
 
 def _outputs(tree: Path) -> Iterator[Path]:
-    """Yield the build's directories in `dist/`. The outputs of `os/image` are in `os.image`."""
+    """Yield the directories in `dist/` that the build has written, as opposed to the user.
+
+    Pants names an output after its source directory: the outputs of `os/image` are in
+    `dist/os.image`. So that directory is the build's if `os/image/BUILD` exists.
+    """
     for path in filter(_is_directory, sorted(tree.glob("dist/[!.]*"))):
         build_file = tree / path.name.replace(".", "/") / "BUILD"
         if path.name in _OTHER_OUTPUTS or ("." in path.name and build_file.exists()):
@@ -132,6 +148,10 @@ def disk_usage(directory: Path) -> int:
 
 
 def remove(directory: Path) -> None:
-    """Delete a directory. It is renamed first, so an interruption leaves no half of it in use."""
+    """Delete a directory.
+
+    It is renamed first, so that after an interruption no build uses a half-deleted directory. The
+    next `plan` finds the rest by its name.
+    """
     name = _REMOVING + directory.name.removeprefix(_REMOVING)
     remove_tree(directory.rename(directory.with_name(name)))

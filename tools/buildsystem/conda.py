@@ -1,8 +1,11 @@
 """Download packages from conda-forge, which has the test programs that Debian lacks.
 
-The channel's URL comes from rattler, the library behind conda's and pixi's clients. The user's
-settings for those clients apply: `channel_alias`, `custom_channels` and `mirrored_channels` in a
-`.condarc`, the variable `CONDA_CHANNEL_ALIAS`, and `mirrors` in pixi's config.
+The channel's URL comes from the first of these that is set:
+
+1. The user's settings for conda: `mirrored_channels` or `custom_channels` in a `.condarc`, the
+   variable `CONDA_CHANNEL_ALIAS`, or `channel_alias` in a `.condarc`.
+2. `mirrors` in pixi's config.
+3. The default of rattler, the library behind conda's and pixi's clients.
 """
 
 from __future__ import annotations
@@ -35,7 +38,7 @@ print(next((mirror for mirror in urls if mirror.startswith("http")), url))
 """
 _MAX_BYTES = 100 << 20
 ACTIONLINT = "actionlint-1.7.12-h8bc977c_0"
-"""The package that the change tier needs."""
+"""The package that the tests of every change need (the change tier). It also probes the channel."""
 
 
 def download(package: str, sha256: str) -> bytes:
@@ -84,7 +87,9 @@ def _condarc_paths(env: Mapping[str, str]) -> list[Path]:
 
 
 def _read_condarc(path: Path) -> dict[str, Any]:
-    import yaml  # A first `doctor` has not installed it, and few users need it here.
+    # Imported here, because `./strake doctor` may run before PyYAML is installed, and only users
+    # with a .condarc need it.
+    import yaml
 
     try:
         document = yaml.safe_load(textfile.read(path, MirrorError)) or {}
@@ -97,6 +102,10 @@ def _read_condarc(path: Path) -> dict[str, Any]:
 
 @functools.cache
 def _client_url() -> str:
+    """Return the channel's URL from pixi's mirrors or rattler's default.
+
+    rattler is installed into the cache on first use, and runs `_PRINT_URL` in a child process.
+    """
     packages = install_locked(_CLIENT_LOCK, cache_dir() / "rattler", "conda's client library")
     env = {"PYTHONPATH": str(packages)}
     return run([sys.executable, "-s", "-c", _PRINT_URL], env=env, base=os.environ).text.strip()

@@ -119,7 +119,7 @@ def kvm(dirs: BuildDirs) -> Finding:
 def debian(dirs: BuildDirs) -> Finding:
     """Check the sources of Debian packages by downloading the smallest locked package."""
     try:
-        smallest = min(lock.load(dirs.root / PACKAGES).packages, key=lambda one: one.size)
+        smallest = min(lock.load(dirs.root / PACKAGES).packages, key=lambda package: package.size)
         choice = mirrors.choose(dirs.store)
         is_slow = _comes_from_snapshot(smallest, choice)
     except StrakeError as error:
@@ -131,6 +131,7 @@ def debian(dirs: BuildDirs) -> Finding:
 
 
 def _comes_from_snapshot(package: lock.LockedPackage, choice: mirrors.MirrorSelection) -> bool:
+    """Download a package, and return whether it came from Debian's slow snapshot archive."""
     reports: list[fetch.Progress] = []
     with tempfile.TemporaryDirectory() as store:
         fetch.ensure([package], Path(store), reports.append, choice=choice)
@@ -143,6 +144,7 @@ def python(dirs: BuildDirs) -> Finding:
         argv = [sys.executable, "-m", "pip", "download", "-qq", "--disable-pip-version-check"]
         argv += ["--no-deps", "--no-cache-dir", "--only-binary", ":all:", "--dest", target]
         lock_text = (dirs.root / PYTHON_PACKAGES).read_text()
+        # The lock's first requirement, in the form NAME==VERSION.
         name = next(line.split()[0] for line in lock_text.splitlines() if "==" in line)
         try:
             run([*argv, name], env={**network_env(), **pip_env()}, timeout=_TIMEOUT_S)
@@ -156,7 +158,11 @@ def python(dirs: BuildDirs) -> Finding:
 
 
 def labs(dirs: BuildDirs) -> Finding:
-    """Check that the tests can run systems in namespaces. Otherwise they use virtual machines."""
+    """Check how the tests can run a *lab*, which is one system or a cluster of them.
+
+    Namespaces are fast, and virtual machines are the slow alternative. In namespaces, the host's
+    limit on inotify instances must also allow one lab of the usual size for each CPU.
+    """
     try:
         choice = mode.choose()
     except StrakeError as error:

@@ -1,6 +1,8 @@
 """A virtual environment in which plain pytest, editors and debuggers find every import.
 
-It installs nothing: a `.pth` file adds the packages of the running Python and the source tree.
+It installs nothing: a `.pth` file adds the packages of the running Python and the source tree. The
+modules for `.proto` files are generated into the environment, outside the packages that they belong
+to. The `.pth` file therefore also loads `generated_finder`, an import hook that finds them there.
 """
 
 from __future__ import annotations

@@ -36,8 +36,9 @@ def _installed() -> Path:
     venv = cache_dir() / "node" / content_key([_LOCK.read_bytes()])
 
     def install(staging: Path) -> None:
-        # The interpreter that runs the tests has no pip.
-        # Its link may be in a sandbox, which does not last.
+        # The interpreter that runs the tests has no pip, so a virtual environment provides one.
+        # That environment links to its Python. The path is resolved, because `sys.executable` may
+        # itself be a link in a test's sandbox, which is deleted after the test.
         python = Path(sys.executable).resolve()
         run([python, "-m", "venv", staging], base=os.environ, timeout=_INSTALL_TIMEOUT_S)
         pip = (staging / "bin/python", "-m", "pip", "install", "-qq", "--only-binary", ":all:")
@@ -56,8 +57,8 @@ def _program(name: str) -> Path:
 def node_program() -> Path:
     """Return the path of Node.js, for a caller that starts it as a server.
 
-    Node.js expects the C++ library from the host. If a minimal host lacks it, this is a script that
-    adds the one of the locked Python.
+    Node.js needs the C++ standard library, which a minimal host may lack. On such a host, the
+    result is a wrapper script that uses the copy of that library which comes with our Python.
     """
     program = _program("bin/node")
     if run([program, "--version"], check=False).returncode == 0:
@@ -95,6 +96,7 @@ def check_registry() -> None:
         done = _npm("view", "etcd3", "name", *flags, timeout=_LOOKUP_TIMEOUT_S)
     if done.returncode:
         lines = done.stderr.decode(errors="replace").splitlines() or ["npm failed"]
+        # The line with the registry's URL says best what went wrong.
         raise StrakeError(next((line for line in lines if "://" in line), lines[0]))
 
 
@@ -104,7 +106,12 @@ def _npm(*args: str | Path, timeout: float) -> Completed:
 
 
 def _ca_env() -> dict[str, str]:
-    """Return variables that give npm pip's CA bundle or the host's. Node.js reads neither."""
+    """Return the variables that make npm trust the same CAs as pip, or else as the host.
+
+    Node.js has its own list of CAs, and would reject a company's proxy or registry. The first of
+    these bundles is added: PIP_CERT, `cert` in pip's config, and the host's. If the user has set
+    NODE_EXTRA_CA_CERTS, that stays.
+    """
     if "NODE_EXTRA_CA_CERTS" in os.environ:
         return {}
     pip = (_installed() / "bin/python", "-m", "pip")

@@ -13,6 +13,7 @@ import zipfile
 from pathlib import Path
 
 _MEMBER = b"PK\x03\x04"
+"""The signature with which each member of a zip file begins."""
 
 
 def normalised(data: bytes) -> bytes:
@@ -21,6 +22,7 @@ def normalised(data: bytes) -> bytes:
     target.write(data[: data.index(_MEMBER)])
     with zipfile.ZipFile(io.BytesIO(data)) as source, zipfile.ZipFile(target, "a") as archive:
         for member in sorted(source.infolist(), key=lambda info: info.filename):
+            # The upper 16 bits are the Unix mode, and the lower ones are attributes of MS-DOS.
             mode, dos_flags = divmod(member.external_attr, 1 << 16)
             permissions = 0o755 if mode & stat.S_IXUSR else 0o644
             member.external_attr = (stat.S_IFMT(mode) | permissions) << 16 | dos_flags

@@ -1,9 +1,16 @@
 """Run the command of a RUN instruction in new namespaces, with a stage's directory as its root.
 
-This is `tools.sandbox.enter` with a writable root, a user of the caller's choice, and a record of
-chown calls. The only argument is the path of the JSON configuration that `run` writes. The exit
-status is as in `tools.sandbox.enter`. The optional key `binfmt` registers an emulator, which only
-these namespaces see.
+This works like the build's sandbox, `tools.sandbox.enter`, and has the same exit status. But the
+root is writable, and the caller chooses the user. That is the only user in the namespace, so the
+kernel would refuse a chown to any other. The command's chown calls are therefore recorded instead,
+and written to the file that the key `owners` names.
+
+The only argument is the path of the JSON configuration that `tools.containerfile.run` writes. Its
+optional key `binfmt` registers an emulator for another architecture, which only these namespaces
+see.
+
+There are three processes: `_launch` creates the namespaces, its child `_init` is their PID 1, and
+the child of `_init` is the command.
 """
 
 from __future__ import annotations
@@ -49,7 +56,7 @@ def _change_root(config: dict[str, Any]) -> None:
     enter.make_dev(staging, [], terminal=False)
     enter.mount(f"{staging}/dev", f"{root}/dev", None, enter.MS_BIND | enter.MS_REC)
     enter.mount("proc", f"{root}/proc", "proc", enter.MS_NOSUID | enter.MS_NODEV | enter.MS_NOEXEC)
-    for path in filter(os.path.exists, (f"{root}/{each}" for each in _READ_ONLY)):
+    for path in filter(os.path.exists, (f"{root}/{name}" for name in _READ_ONLY)):
         enter.bind(path, path, writable=False)
     if "binfmt" in config:
         enter.mount("binfmt_misc", root + _BINFMT, "binfmt_misc", enter.MS_NOSUID | enter.MS_NODEV)
@@ -74,10 +81,12 @@ def _init(config: dict[str, Any]) -> int:
                 signal.signal(ignored_by_python, signal.SIG_DFL)
             enter.execute(config)
         recorder.start()
-        while (ended := os.wait())[0] != program:
-            pass
+        # PID 1 also inherits the command's orphans, and reaps them until the command itself ends.
+        pid, status = os.wait()
+        while pid != program:
+            pid, status = os.wait()
         json.dump(list(recorder.owners().items()), report)
-    return enter.exit_code(ended[1])
+    return enter.exit_code(status)
 
 
 def _launch(config: dict[str, Any]) -> int:
@@ -89,6 +98,8 @@ def _launch(config: dict[str, Any]) -> int:
 
 
 if __name__ == "__main__":
-    import warnings  # noqa: F401  (os.execvpe imports it, when the host's files are gone)
+    # os.execvpe imports `warnings`. By then, the root has changed and the host's Python files are
+    # out of reach, so the module is loaded now.
+    import warnings  # noqa: F401
 
     sys.exit(enter.guarded(_launch, json.loads(Path(sys.argv[1]).read_text())))

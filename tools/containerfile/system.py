@@ -1,7 +1,11 @@
 """The rules for a Containerfile that extends the operating system with `FROM strake`.
 
-Only the root slot comes with a release. What a machine mounts over it, above all /var, would hide
-the files that the Containerfile has put there.
+A release contains only the root file system. A machine mounts other file systems over some of its
+directories, above all /var, and would not see the files that the Containerfile has put there. Such
+files are therefore an error, unless they are temporary.
+
+Some directories are links into /var. For example, `COPY tool /usr/local/bin/` writes to
+/var/local/bin, and the error advises /usr/bin instead.
 """
 
 from __future__ import annotations
@@ -45,6 +49,10 @@ _PACKAGE_MANAGER = re.compile(
     r"""(?:^|[;&|(\n]|\b(?:then|do|else)\s)\s*(?:\["|sudo\s+|env\s+|\w+=\S*\s+)*(?:/usr/bin/)?"""
     r"""(apt-get|apt|aptitude|dpkg|dnf5?|microdnf|yum|rpm|rpm-ostree|apk|zypper)(?![\w./=-])"""
 )
+"""Matches a package manager where a shell command begins, also after `sudo`, `env` or `NAME=value`.
+
+It matches `cd /tmp && apt-get update`, but not `echo apt`. Group 1 is the program's name.
+"""
 _MAX_LISTED = 10
 
 
@@ -86,6 +94,8 @@ def changes(base: Mapping[str, Node], stage: Stage, log: Callable[[str], None]) 
     if files := sorted(p for p in temporary if stage.tree[p].kind is not Kind.DIRECTORY):
         log(f"leave out {len(files)} temporary files, such as /{_as_written(files[0])}")
     hidden = {path for path in added - temporary if _is_in(path, _MOUNTED_OVER)}
+    # The error lists only files and empty directories, not their parents. The `directories` that
+    # every machine creates anyway are no error.
     leaves = hidden - {path.rpartition("/")[0] for path in added}
     if lost := sorted(leaves - set(directories())):
         raise _hidden_error(stage, lost)

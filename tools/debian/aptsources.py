@@ -3,13 +3,14 @@
 Only the base URLs matter, because a mirror that serves the host's release also serves ours. Both
 formats of sources.list(5) are supported: one-line and deb822.
 
-Many vendors' repositories also end in `/debian`, so the URL does not show whose a source is. These
-facts do, and the first one that is known decides:
+The URLs of many vendors' repositories also end in `/debian`, so the URL alone does not show whether
+a source is Debian's. The first of these facts that is known decides that:
 
 1. The `Origin` in the release file that apt has downloaded from the source.
 2. The key that the source names in `Signed-By`.
-3. Debian's suites are named after its releases, and have the component `main`. Vendors like the
-   suite `stable`, so that counts only together with another suite of Debian.
+3. The form of the source: a URL such as `.../debian`, a suite such as `trixie` or `trixie-updates`,
+   and the component `main`. Many vendors call their suite `stable`, so a source with that suite is
+   taken for Debian's only if the host also has one with a suite such as `stable-updates`.
 """
 
 from __future__ import annotations
@@ -72,7 +73,7 @@ class Source:
 
 
 def of_debian(sources: Sequence[Source]) -> list[Source]:
-    """Return the sources that are Debian's archives. Those that are known to be come first."""
+    """Return Debian's sources: first those known by origin or key, then those that look like it."""
     known = [source for source in sources if source.is_debian]
     likely = [source for source in sources if source.is_debian is None and source.looks_like_debian]
     if not any(source.suite.startswith("stable-") for source in likely):
@@ -100,7 +101,11 @@ def read(etc_apt: Path) -> tuple[Source, ...]:
 
 
 def _origin(source: Source, lists: Path) -> str | None:
-    """Return the `Origin` of a source's release file, which apt names after its URL."""
+    """Return the `Origin` of a source's release file, "" if it has none, or None without the file.
+
+    apt names the file after the URL, without the scheme and the login. The suite trixie of
+    `http://example.org/debian` has `example.org_debian_dists_trixie_InRelease`.
+    """
     place = re.sub(r"^[\w+]+:(//([^/]*@)?)?", "", source.url.rstrip("/"))
     stem = f"{place}/dists/{source.suite}/".replace("_", "%5f").replace("/", "_")
     for name in ("InRelease", "Release"):
@@ -111,7 +116,11 @@ def _origin(source: Source, lists: Path) -> str | None:
 
 
 def proxies(etc_apt: Path) -> dict[str, str]:
-    """Return apt's proxy settings as `http_proxy`, `https_proxy` and `no_proxy` values."""
+    """Return apt's proxy settings as `http_proxy`, `https_proxy` and `no_proxy` values.
+
+    As in apt, the proxy for HTTP also serves HTTPS unless that has its own. Of the settings for
+    single hosts, only `DIRECT` is used, which puts the host into `no_proxy`.
+    """
     files = [etc_apt / "apt.conf"]
     if (parts := etc_apt / "apt.conf.d").is_dir():
         files = [*sorted(parts.iterdir()), *files]
@@ -140,6 +149,7 @@ def _settings(text: str) -> Iterator[tuple[str, str]]:
     scopes: list[str] = []
     name = value = ""
     for token in _CONF.finditer(text):
+        # A setting is a name and then a value. A comment matches none of the pattern's groups.
         if token["word"] or token["text"] is not None:
             if name:
                 value = token["text"] or token["word"] or ""
@@ -189,7 +199,11 @@ def _disabled(fields: deb822.Stanza) -> bool:
 
 
 def _expand(url: str) -> Iterator[str]:
-    # Cloud images use mirror+file:, which names a file with one URL per line.
+    """Yield the base URLs that a source's URL stands for, if their scheme is supported.
+
+    That is normally the URL itself. But cloud images use `mirror+file:`, which names a file with
+    one URL per line.
+    """
     if url.startswith("mirror+file:"):
         try:
             lines = Path(url.removeprefix("mirror+file:")).read_text("utf-8", "replace").split("\n")
@@ -198,6 +212,6 @@ def _expand(url: str) -> Iterator[str]:
         urls = [words[0] for line in lines if (words := line.split()) and words[0][0] != "#"]
     else:
         urls = [url]
-    for one in urls:
-        if one.split(":", 1)[0] in SCHEMES:
-            yield one.rstrip("/")
+    for base_url in urls:
+        if base_url.split(":", 1)[0] in SCHEMES:
+            yield base_url.rstrip("/")

@@ -71,6 +71,7 @@ def fetch_suite(
     verified = release.parse(text)
     release.check(verified, suite.name, now, allow_expired)
     parts = []
+    # Some archives list their architecture-independent packages only in an index of their own.
     architectures = (architecture, "all") if verified.splits_arch_all else (architecture,)
     for component, arch in product(suite.components, architectures):
         note(f"{suite.name}: {arch} package index")
@@ -91,12 +92,19 @@ def with_components(
     transport: Transport,
     store: Path,
 ) -> SuiteIndex:
-    """Add those of the components that a verified suite has. Raises like `fetch_suite`."""
+    """Return an index that also has the packages of more components, such as `contrib`.
+
+    A component that the suite's release file does not list adds no packages. Raises like
+    `fetch_suite`.
+    """
     suite, verified = index.suite, release.parse(index.release_text)
     base = f"{mirror.archive_url(suite.archive)}/dists/{suite.name}"
-    added = [each for each in components if each not in suite.components]
+    added = [component for component in components if component not in suite.components]
     architectures = (index.architecture, *(["all"] if verified.splits_arch_all else []))
-    paths = (f"{each}/binary-{arch}/Packages.xz" for each, arch in product(added, architectures))
+    paths = (
+        f"{component}/binary-{arch}/Packages.xz"
+        for component, arch in product(added, architectures)
+    )
     parts = [
         _index(base, verified.files[path], verified.by_hash, transport, store, suite.name)
         for path in paths
@@ -115,7 +123,9 @@ def fetch_sources(
     """Fetch and verify the Sources indices of a verified suite. Raises like `fetch_suite`."""
     suite, verified = index.suite, release.parse(index.release_text)
     base = f"{mirror.archive_url(suite.archive)}/dists/{suite.name}"
-    listed = (verified.files.get(f"{each}/source/Sources.xz") for each in suite.components)
+    listed = (
+        verified.files.get(f"{component}/source/Sources.xz") for component in suite.components
+    )
     return "\n\n".join(
         _index(base, file, verified.by_hash, transport, store, suite.name)
         for file in listed
@@ -131,6 +141,11 @@ def _index(
     store: Path,
     what: str,
 ) -> str:
+    """Return the text of an index, from the store or else from the mirror, verified by its hash.
+
+    `base` is the suite's URL, and `what` names the suite in errors. `by_hash` says that the archive
+    also offers its indices under their hashes.
+    """
     path = stores.blob_path(store, file.sha256)
     data = _cached(path, file)
     if data is None:

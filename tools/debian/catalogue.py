@@ -55,6 +55,7 @@ class Catalogue:
 
     @cached_property
     def _others(self) -> dict[str, Catalogue]:
+        """The catalogues of other architectures that have been fetched so far."""
         return {}
 
     @cached_property
@@ -66,14 +67,14 @@ class Catalogue:
         """Download files into the store. Return why a file is unavailable, by its hash."""
         return fetch.fetch_available(
             packages,
-            lambda each: blob_path(self.store, each.sha256),
+            lambda package: blob_path(self.store, package.sha256),
             lambda: (self.downloads, self.transport),
             self.progress,
         )
 
     def newest(self, name: str) -> deb822.Stanza | None:
         """Return the fields of a package's newest version, or None if no index lists it."""
-        return next((each.fields for each in self.candidates.versions_of(name)), None)
+        return next((candidate.fields for candidate in self.candidates.versions_of(name)), None)
 
     def controls(self, packages: Iterable[LockedPackage]) -> dict[LockedPackage, deb822.Stanza]:
         """Return the control fields of packages, from an index or else from the package itself.
@@ -83,7 +84,9 @@ class Catalogue:
         """
         wanted = list(packages)
         found = self.available_controls(wanted)
-        if gone := [f"{each.name} {each.version}" for each in wanted if each not in found]:
+        if gone := [
+            f"{package.name} {package.version}" for package in wanted if package not in found
+        ]:
             raise PackageError(
                 f"neither the mirror nor the cache has {', '.join(gone)}",
                 "set STRAKE_MIRROR to .packages in a release repository, or update these too",
@@ -95,7 +98,9 @@ class Catalogue:
     ) -> dict[LockedPackage, deb822.Stanza]:
         """Like `controls`, but omit the packages that are unavailable."""
         found = {package: self._listed(package) for package in packages}
-        absent = self.fetch_available(each for each, fields in found.items() if fields is None)
+        absent = self.fetch_available(
+            package for package, fields in found.items() if fields is None
+        )
         return {
             package: fields or Deb(blob_path(self.store, package.sha256)).control()
             for package, fields in found.items()
@@ -103,7 +108,12 @@ class Catalogue:
         }
 
     def assumed_controls(self, packages: Sequence[LockedPackage]) -> dict[str, deb822.Stanza]:
-        """Return control fields by name. A package that is gone is assumed to keep its source."""
+        """Return the control fields of packages by name, with a guess for each unavailable package.
+
+        A locked version may be in no index, with its file gone from the mirrors. It then gets only
+        the fields `package`, `version` and `source`. Its source package is assumed to be that of
+        the package's newest version, or else to have the package's own name.
+        """
         found = self.available_controls(packages)
 
         def assumed(package: LockedPackage) -> deb822.Stanza:
@@ -114,5 +124,6 @@ class Catalogue:
         return {package.name: found.get(package) or assumed(package) for package in packages}
 
     def _listed(self, package: LockedPackage) -> deb822.Stanza | None:
-        listed = (each.fields for each in self.candidates.versions_of(package.name))
+        """Return the fields with which an index lists this very file, or None if none does."""
+        listed = (candidate.fields for candidate in self.candidates.versions_of(package.name))
         return next((fields for fields in listed if fields.get("sha256") == package.sha256), None)

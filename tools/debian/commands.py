@@ -2,6 +2,10 @@
 
 Each command takes the repository root and the store, reports progress through callbacks, and
 returns a result object. It raises only `DebianError` and `ProgramError`.
+
+A *package list*, such as packages.toml, names the wanted packages in *sets*, such as the set
+`resolve` with apt and gpgv. Its *lock* pins the exact files for one architecture. The *store* is
+the local cache of downloads, by hash. A `Catalogue` has a mirror's verified package indices.
 """
 
 from __future__ import annotations
@@ -147,10 +151,17 @@ def is_locked(package_list: Path, architecture: str = NATIVE) -> bool:
     if package_lists.load(package_list, architecture).stale(locked.wanted):
         return False
     fingerprint = sources.load(path.with_name(sources.FILE)).packages
+    # The source lock records a hash of the binary packages that it was written for. That is empty
+    # for a list without a source lock.
     return not fingerprint or fingerprint == sources.fingerprint(locked.packages)
 
 
 def _resolve_keeping(wanted: package_lists.PackageList, catalogue: Catalogue, before: Lock) -> Lock:
+    """Resolve a list with the versions that are locked in `before`.
+
+    If that fails, the list is resolved again with the newest versions, only to find out which error
+    to raise: either the list itself is wrong, or some locked versions are too old for it.
+    """
     try:
         return resolve_lock(wanted, catalogue, before.packages)
     except ResolveError as error:
@@ -177,7 +188,8 @@ def open_catalogue(
 ) -> Catalogue:
     """Fetch and verify the mirror's current indices for a package list. Raises like `lock`.
 
-    `allow_expired` is for looking up locked versions in a snapshot, and never for choosing any.
+    `allow_expired` accepts release files that have expired, as those of an old copy of the archive
+    have. Use it only to look up versions that are locked already, never to choose new versions.
     """
     source = package_list or package_list_path(root)
     wanted = package_lists.load(source)
@@ -224,6 +236,8 @@ def index_mirror(
     choice: mirrors.MirrorSelection, transport: Transport, suite: package_lists.Suite
 ) -> mirrors.DebianMirror:
     """Return the first of the selected mirrors that has a suite. Raises MirrorError."""
+    # Without a `store`, Debian's public mirrors are not used, so the configured mirror is taken
+    # without a probe.
     if choice.debian and choice.store is None:
         return choice.debian
     errors = []
@@ -253,11 +267,14 @@ def resolve_lock(
         packages = resolve.resolve(
             wanted, indices, Path(name), apt_get=catalogue.apt_get, note=catalogue.note
         )
+    # A held package keeps its old entry in the lock. Only the sets that it belongs to may change.
     entries = {package.name: package for package in controls}
     return Lock(
         epoch=max(index.locked.date for index in indices),
         suites=tuple(index.locked for index in indices),
-        packages=tuple(replace(entries.get(each.name, each), sets=each.sets) for each in packages),
+        packages=tuple(
+            replace(entries.get(package.name, package), sets=package.sets) for package in packages
+        ),
         wanted={item.name: item.digest for item in wanted.sets},
     )
 
@@ -303,10 +320,10 @@ def check(
     stale: list[str] = []
     files = package_list_paths(root, names)
     for wanted in files:
-        for each in architectures_of(wanted):
-            locked = locks.load(lock_file_of(wanted, each))
-            edited = package_lists.load(wanted, each).stale(locked.wanted)
-            stale += (name if each == NATIVE else f"{name} ({each})" for name in edited)
+        for arch in architectures_of(wanted):
+            locked = locks.load(lock_file_of(wanted, arch))
+            edited = package_lists.load(wanted, arch).stale(locked.wanted)
+            stale += (name if arch == NATIVE else f"{name} ({arch})" for name in edited)
     packages = [package for part in _packages_by_lock(files) for package in part]
     choice = mirrors.choose_preferred(store, env)
     transport = Transport(settings.network(store, env))
@@ -343,7 +360,9 @@ def _packages_by_lock(files: Iterable[Path]) -> list[list[LockedPackage]]:
     """
     seen: set[str] = set()
     parts = []
-    for path in (lock_file_of(each, name) for each in files for name in architectures_of(each)):
+    for path in (
+        lock_file_of(wanted, arch) for wanted in files for arch in architectures_of(wanted)
+    ):
         packages = locks.load(path).packages
         parts.append([package for package in packages if package.sha256 not in seen])
         seen.update(package.sha256 for package in packages)

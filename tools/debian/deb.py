@@ -103,13 +103,18 @@ def _as_deb_error(path: Path) -> Iterator[None]:
     ) as error:
         raise DebError(f"{path.name} is damaged: {error}") from error
     except OSError as error:
+        # An error about another file, such as one that the caller unpacks to, is not the .deb's.
         if error.filename not in (None, str(path), path):
             raise
         raise DebError(f"cannot read {path}: {error.strerror or error}") from error
 
 
 def _ar_members(file: IO[bytes], path: Path) -> Iterator[tuple[str, tuple[int, int]]]:
-    """Yield (name, (offset, size)) for each member of an ar archive."""
+    """Yield (name, (offset, size)) for each member of an ar archive.
+
+    A member's header has 60 bytes: the name in the first 16, the size as decimal text in bytes 48
+    to 57, and a fixed end mark in the last two. The contents are padded to an even length.
+    """
     if file.read(len(_MAGIC)) != _MAGIC:
         raise DebError(f"{path.name} is not a .deb: no ar archive")
     end = path.stat().st_size
@@ -156,6 +161,12 @@ class _DecompressingReader:
         return bytes(out)
 
     def _feed(self) -> bytes:
+        """Return the decompressor's next input.
+
+        When its output is limited, a decompressor may not use all of its input. zlib hands the rest
+        back as `unconsumed_tail`, which must be passed in again. lzma and bz2 keep the rest, and
+        set `needs_input` to False, so they get b"".
+        """
         if self._pending:
             return self._pending
         if not getattr(self._decompressor, "needs_input", True):
@@ -173,6 +184,7 @@ def _decompressing_reader(source: _LimitedReader, suffix: str, path: Path) -> IO
     if suffix == ".xz":
         return _DecompressingReader(source, lzma.LZMADecompressor())  # type: ignore[return-value]
     if suffix == ".gz":
+        # 31 selects the gzip format (16) with the largest window (15).
         return _DecompressingReader(source, zlib.decompressobj(31))  # type: ignore[return-value]
     if suffix == ".bz2":
         return _DecompressingReader(source, bz2.BZ2Decompressor())  # type: ignore[return-value]

@@ -1,9 +1,11 @@
 """The URLs of Debian's public mirrors, as Debian's own bootstrap tool has them.
 
 No file of this project names a mirror. The locked `debootstrap` package does: its program has the
-default mirror, and its script for a discontinued release has the archive of old releases. The
-package is downloaded like any other, on a host without a mirror from the snapshot archive, and then
-stays in the store. build-support/debian_downloads.py reads it in the same way.
+default mirror, and its script for a discontinued release has the archive of old releases.
+
+The package itself is downloaded from a configured mirror. A host that has none gets it from
+Debian's snapshot archive. It then stays in the store. build-support/debian_downloads.py reads the
+URLs from it in the same way.
 """
 
 from __future__ import annotations

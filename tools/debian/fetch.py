@@ -1,8 +1,13 @@
 """Download locked packages into the content-addressed store, and verify them.
 
 Downloads run in parallel, are retried, and resume where they stopped. A file is accepted only if
-its size and hash match the lock. Otherwise the next source is tried, in the order that
-`tools.debian.mirrors` describes.
+its size and hash match the lock. Otherwise the next source is tried, in this order:
+
+1. The mirrors that the user or the host has configured (`choice.mirrors`).
+2. Debian's public mirrors, unless `choice.store` is None. Their URLs are read from the package
+   `debootstrap`, which is kept in that store.
+3. Debian's snapshot archive, unless `choice.snapshot` is empty. It is slow, but keeps the versions
+   that mirrors have dropped.
 """
 
 from __future__ import annotations
@@ -103,7 +108,9 @@ def fetch_all(
     progress: ProgressCallback | None = None,
 ) -> None:
     """Download packages to `targets`, largest first. Raises the same errors as `ensure`."""
-    _download_all(missing, lambda each: targets[each.name], choice, transport, progress, None)
+    _download_all(
+        missing, lambda package: targets[package.name], choice, transport, progress, absent=None
+    )
 
 
 def fetch_available(
@@ -119,9 +126,9 @@ def fetch_available(
     """
     unique = list({package.sha256: package for package in packages}.values())
     with ThreadPoolExecutor(WORKERS, "verify") as pool:
-        valid = list(pool.map(lambda each: stores.has_package(target(each), each), unique))
+        valid = list(pool.map(lambda package: stores.has_package(target(package), package), unique))
     absent: dict[str, str] = {}
-    if missing := [each for each, good in zip(unique, valid, strict=True) if not good]:
+    if missing := [package for package, good in zip(unique, valid, strict=True) if not good]:
         _download_all(missing, target, *connect(), progress, absent)
     return absent
 
@@ -143,6 +150,7 @@ def not_on_mirrors(
         errors, is_answered = [], False
         for mirror in sources.of(package):
             try:
+                # -1 means that the mirror has the file, but does not tell its size.
                 if _size_at(mirror.package_url(package), transport) in (package.size, -1):
                     return False
                 is_answered = True
@@ -165,7 +173,10 @@ def not_on_mirrors(
 
 
 def _size_at(url: str, transport: Transport) -> int | None:
-    """Call `Transport.exists`, and again if the connection fails."""
+    """Return a file's size, -1 if that is unknown, or None if the file is missing.
+
+    A request that fails is repeated, unless the mirror has refused it.
+    """
     for attempt in range(1, ATTEMPTS):
         try:
             return transport.exists(url)
@@ -184,15 +195,23 @@ class Sources:
         self._choice, self._transport = choice, transport
         self._public: list[mirrors.DebianMirror] | None = None
         self._down: set[mirrors.Mirror] = set()
+        # This lock is taken once and never released, so that only one thread prints the note.
         self._told = threading.Lock()
         self._mutex = threading.Lock()
 
     def of(self, package: LockedPackage) -> Iterator[mirrors.Mirror]:
-        """Yield the sources of a package. Debian is never asked for a brand's own."""
+        """Yield the sources of a package.
+
+        A package that is not Debian's, but a brand's own, is never looked for on a Debian mirror.
+        It comes from the content-addressed mirrors, and then from the brand's apt archive. That
+        archive is left out if the user works offline with a content-addressed mirror.
+        """
         if package.is_debian:
             yield from self.in_order()
             return
-        by_hash = [each for each in self._choice.mirrors if isinstance(each, mirrors.ContentMirror)]
+        by_hash = [
+            mirror for mirror in self._choice.mirrors if isinstance(mirror, mirrors.ContentMirror)
+        ]
         yield from by_hash
         if package.url and not (by_hash and self._choice.is_offline):
             yield mirrors.OwnArchive()
@@ -225,12 +244,14 @@ class Sources:
         yield from (mirror for mirror in self._public if mirror not in self._choice.mirrors)
 
     def _look_up_public_mirrors(self) -> list[mirrors.DebianMirror]:
+        """Return the mirrors that the package `debootstrap` names, or none if it is unavailable."""
         if self._choice.store is None:
             return []
         package = debootstrap.package()
         deb = stores.blob_path(self._choice.store, package.sha256)
         if not stores.has_package(deb, package):
             try:
+                # Without a store, this download does not itself ask for the public mirrors.
                 known = replace(self._choice, store=None)
                 fetch_all([package], {package.name: deb}, known, self._transport)
             except (MirrorError, PackageError):
@@ -246,15 +267,21 @@ def _download_all(
     progress: ProgressCallback | None,
     absent: dict[str, str] | None,
 ) -> None:
-    """Download in parallel. Unavailable files are recorded in `absent`, if it is given."""
+    """Download in parallel.
+
+    If `absent` is None, the first failure is raised. Otherwise, a file that is missing or does not
+    match the lock is no failure: the reason is added to `absent`, under the file's hash.
+    """
     counter = _ProgressCounter(missing, progress)
     stop = threading.Event()
     sources = Sources(choice, transport)
     ordered = sorted(missing, key=lambda package: (-package.size, package.name))
     with ThreadPoolExecutor(WORKERS, "fetch") as pool:
         jobs = {
-            pool.submit(_Download(each, target(each), transport, counter, stop).run, sources): each
-            for each in ordered
+            pool.submit(
+                _Download(package, target(package), transport, counter, stop).run, sources
+            ): package
+            for package in ordered
         }
         try:
             for job in as_completed(jobs):
@@ -343,7 +370,12 @@ class _Download:
         self._count(self._package.size, files=1)
 
     def _download(self, sources: Sources, file: BufferedRandom) -> None:
-        """Try each mirror, then the archive. If none has the file, raise the first one's error."""
+        """Try each mirror, and then the snapshot archive.
+
+        If none delivers the file, the first mirror's error is normally raised, because that is the
+        mirror which the user can repair. But if that mirror merely lacks the file, and the snapshot
+        archive fails, the archive's error is raised.
+        """
         errors = []
         for mirror in sources.of(self._package):
             error = self._try_url(mirror.package_url(self._package), file)
@@ -365,11 +397,12 @@ class _Download:
 
     def _from_snapshot(self, base: str, file: BufferedRandom) -> bool:
         """Download from the archive, and wait while it is busy. Return whether it has the file."""
-        self._pause(0)
-        if self._package != debootstrap.package():  # That one small file is nothing to warn of.
+        self._pause(0)  # This raises if the downloads were cancelled while this one was queued.
+        # Users are warned that the archive is slow, except for the one small file of debootstrap.
+        if self._package != debootstrap.package():
             snapshot.announce()
             self._counter.uses_snapshot = True
-        self._count(self._counted)
+        self._count(self._counted)  # This adds no bytes, but reports `uses_snapshot` at once.
         failures = 0
         while True:
             try:
@@ -390,6 +423,10 @@ class _Download:
                 self._pause(pause)
 
     def _try_snapshot(self, base: str, file: BufferedRandom) -> bool:
+        """Try the files that the archive lists for the package. Return whether one was stored.
+
+        The result is False if it lists none. Raises MirrorError if none of them matches the lock.
+        """
         listing_url = snapshot.listing_url(base, self._package)
         listing = self._transport.read(listing_url, snapshot.LISTING_LIMIT)
         mismatch = None
@@ -411,6 +448,7 @@ class _Download:
             raise DownloadCancelled("stopped")
 
     def _try_url(self, url: str, file: BufferedRandom) -> MirrorError | PackageError | None:
+        """Download from one URL, with retries. Return None on success, and otherwise the error."""
         error: MirrorError | PackageError | None = None
         for attempt in range(ATTEMPTS):
             self._pause(Backoff(BACKOFF_S).delay(attempt) if attempt else 0)
@@ -441,6 +479,7 @@ class _Download:
         return error
 
     def _receive(self, url: str, file: BufferedRandom) -> None:
+        """Download the part of the package that `file` does not have yet."""
         size = self._package.size
         have = self._size(file)
         if have > size:
@@ -449,6 +488,7 @@ class _Download:
         if have == size:
             return
         with self._transport.open(url, have) as body:
+            # The server cannot resume, and sends the file from its start.
             if body.offset != have:
                 self._truncate(file)
                 have = 0
@@ -495,6 +535,7 @@ class _Download:
         return f"expected sha256 {package.sha256}, found {found}"
 
     def _count(self, upto: int, files: int = 0) -> None:
+        """Report that this download has `upto` bytes in all. `files` is 1 when it is complete."""
         self._counter.add(self._package.name, upto - self._counted, files)
         self._counted = upto
 
