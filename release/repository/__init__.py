@@ -9,24 +9,25 @@ The parts, from top to bottom:
     recovery                         gets a lost or outdated repository back
     salvage                          completes damaged metadata from copies
     served                           the copies that machines read, which follow every change
-    mirror, shell_directory          copies it to a web server or a backup; reaches those
+    mirror, shell_directory          copy a repository to a web server or a backup; run commands in
+                                     such a directory, locally or over SSH
     integrity                        tells a damaged file from a good one
     resign                           replaces the signatures of a revoked key
     move                             copies a repository into a bucket, or out of one
     garbage                          removes files that the metadata no longer references
     withdrawn                        reads the manifest and the SBOMs of a withdrawn release
     synthetic                        a large fake channel for tests and benchmarks
-    publish, releases                the operations, one transaction each: roll out, withdraw and
-                                     refresh; add and promote
-    release_files                    the files and deltas that those two publish
+    publish, releases                the operations, one transaction each. The first has roll out,
+                                     withdraw and refresh, and the second has add and promote
+    release_files                    the files and deltas that adding and promoting publish
     repository                       a repository with its keys, and the steps of every change
     channel_log                      the history of a channel: its releases with their notes, read
                                      from verified metadata
     channel_notes                    what a release changes for the machines of one channel
     supplements                      signed files beside the releases, such as advisories
     retention                        takes the images of old releases out of the metadata
-    old_collectors                   keeps an old release's `refresh` from deleting a brand's own
-                                     channels
+    old_collectors                   keeps the garbage collector of an old checkout from deleting
+                                     the files of a brand's own channels
     edit                             versions and signs changed metadata with the keys from
                                      `release.signing.keys`
     publisher                        what the operations need to know about the checkout

@@ -24,9 +24,11 @@ class Entry:
 
     Attributes:
         since: the time at which the release entered the channel.
-        notes: the channel's notes about the release in Markdown, without a heading. If older
-            tools published it, they are the release's own.
-        skipped_notes: those of withdrawn releases before it, which some machines never got.
+        notes: what the release changes for this channel's machines, in Markdown without a heading.
+            Older tools wrote no notes for a channel. For a release that they published, this is
+            the release's own file of notes, which is the same in every channel.
+        skipped_notes: the notes of the withdrawn releases just before this one. If 401.0.0 was
+            withdrawn, a machine that goes from 400.0.0 to 402.0.0 also needs the notes of 401.0.0.
     """
 
     channel: str
@@ -54,7 +56,10 @@ def entries(session: Session, channel: str) -> Iterator[Entry]:
 def read_published(
     session: Session, now: datetime.datetime, names: Sequence[str] | None = None
 ) -> PublishedState:
-    """Return some channels with their rules, or all. Raises TrustError."""
+    """Return the channels in `names` with their rules, or all channels if `names` is None.
+
+    A named channel that the repository lacks is returned without releases. Raises TrustError.
+    """
     present = session.channel_names()
     channels = {
         name: read_channel(
@@ -82,8 +87,9 @@ def _entry(session: Session, channel: str, offer: Offer) -> Entry:
     if recorded := recorded_notes(session.role(release_role(channel, offer.version))):
         own, *skipped = (notes.markdown() for notes in recorded)
         return Entry(channel, offer.since, manifest, own, "\n\n".join(skipped))
+    # Older tools published this release, so fall back to its own file of notes.
     notes = ""
-    if any(each.kind == Kind.NOTES for each in manifest.artifacts):
+    if any(file.kind == Kind.NOTES for file in manifest.artifacts):
         target = listed_target(session, channel, offer.version, manifest.by_kind(Kind.NOTES).name)
         notes = session.read(target).decode("utf-8", "replace")
     if notes.startswith("# "):

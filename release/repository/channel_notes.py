@@ -1,8 +1,11 @@
 """What a release changes for the machines of one channel.
 
-A release's own notes cannot say that, because they are the same in every channel. So these notes
-are a field of the release's role, which the channel's key signs when the release enters. Machines
-and older tools ignore the field.
+Channels skip different releases. With 403.0.0, alpha's machines may come from 402.0.0, and stable's
+from 400.0.0. The file of notes in the release is the same in every channel, and cannot cover both.
+
+So each channel has its own notes about a release. They are a field of the *release role*, the TUF
+role that lists the release's files in that channel. The channel's key signs that role when the
+release enters. Machines and older tools ignore the field.
 """
 
 from __future__ import annotations
@@ -19,8 +22,8 @@ from services.lib.trust.errors import MetadataError
 NOTES = "x-strake-notes"
 """The field of a release role with a list of `ChannelNotes`.
 
-The first is the release's own. Any others are those of withdrawn releases before it, which some
-machines have skipped.
+The first entry is about the release itself. Any others are about withdrawn releases before it,
+which some machines have skipped.
 """
 
 

@@ -19,7 +19,11 @@ from services.lib.trust.layout import KEYS
 
 
 def with_published_keys(keys: KeyDirectory, store: Store, state: State | None) -> KeyDirectory:
-    """Return the key directory, with the repository's root and targets where they are newer."""
+    """Return the key directory, with the repository's root and targets where they are newer.
+
+    `state` is the repository's metadata, or None if nothing is published yet. The "complete" roots
+    and targets of a key directory are those that have all the signatures that they need.
+    """
     if state is None:
         return keys
     roots = keys.complete_roots()

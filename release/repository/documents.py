@@ -3,6 +3,10 @@
 `Edit` adds the version, expiry and signatures. A channel has two roles: the channel role lists the
 newest releases, and the archive role lists the rest. To add or remove a release, `merge_archive`
 combines the two roles into one list, and `split_archive` divides the list again.
+
+Each entry of that list is an `Offer`: the target of a release's manifest, with its percentage and
+barrier. The other files of a release are in a *release role* of its own. A *supplement* is a role
+for files that change without a release, such as advisories.
 """
 
 from __future__ import annotations
@@ -36,7 +40,10 @@ from services.lib.trust.layout import (
 )
 
 _MAX_HISTORY_BYTES = 2000
-"""A longer history goes into the archive role, which machines rarely download."""
+"""The most that the field `HISTORY`, a channel's record of past rollouts, may add to its role.
+
+A longer one goes into the archive role, which machines rarely download.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +96,11 @@ def with_offer(releases: Targets, channel: str, offer: Offer) -> Targets:
 
 
 def with_state(releases: Targets, old: ChannelState, new: ChannelState) -> Targets:
-    """Return a copy of a channel's release list, changed from one state to another."""
+    """Return a copy of a channel's release list, changed from one state to another.
+
+    `releases` is the list that encodes `old`. The entry of an offer that has not changed is taken
+    over as it is.
+    """
     unchanged = set(old.offers)
     changed = Targets(unrecognized_fields=releases.unrecognized_fields | channel_fields(new))
     for offer in new.offers:
@@ -123,15 +134,17 @@ def split_archive(
     """Split a release list into the channel role and the archive role.
 
     The channel role gets the newest releases and withdrawals. The archive is None if all of them
-    fit into the channel role. The channel role also delegates to the kinds of `supplements`.
+    fit into the channel role, and the channel's history is short too. The channel role also
+    delegates to a role for each kind in `supplements`, such as `advisories`.
     """
     versions = sorted((_version(path) for path in releases.targets), reverse=True)
     withdrawn = releases.unrecognized_fields.get(WITHDRAWN, [])
     newest = _part(
         releases, channel, versions[:MAX_RECENT_RELEASES], withdrawn[-MAX_RECENT_RELEASES:], keys
     )
-    fits = len(versions) <= MAX_RECENT_RELEASES and len(withdrawn) <= MAX_RECENT_RELEASES
-    fits = fits and len(json.dumps(releases.unrecognized_fields.get(HISTORY))) <= _MAX_HISTORY_BYTES
+    lists_fit = len(versions) <= MAX_RECENT_RELEASES and len(withdrawn) <= MAX_RECENT_RELEASES
+    history_bytes = len(json.dumps(releases.unrecognized_fields.get(HISTORY)))
+    fits = lists_fit and history_bytes <= _MAX_HISTORY_BYTES
     others = [] if fits else [archive_role(channel)]
     newest.delegations = delegations(
         channel, versions[:MAX_RECENT_RELEASES], keys, others, supplements
@@ -167,6 +180,7 @@ def _part(
 
 
 def _version(path: str) -> Version:
+    """Return the version in a target path, which is CHANNEL/VERSION/NAME."""
     return parse_version(path.split("/")[1])
 
 
@@ -179,9 +193,13 @@ def delegations(
 ) -> Delegations:
     """Build the delegations to the roles of `versions` and `supplements`, and to other roles.
 
-    The `other_roles` are trusted for all paths of the channel, so they come last.
+    A release or a supplement is trusted only for its own folder. The `other_roles`, such as the
+    archive, are trusted for all paths of the channel. A client stops at the first delegation that
+    matches a path, so those must come last.
     """
-    paths = {release_role(channel, each): target_path(channel, each, "*") for each in versions}
+    paths = {
+        release_role(channel, version): target_path(channel, version, "*") for version in versions
+    }
     paths |= {supplement_role(channel, k): target_path(channel, k, "*") for k in supplements}
     paths |= {name: ROLE_PATHS.format(role=channel) for name in other_roles}
     keyids = [key.keyid for key in keys.keys]

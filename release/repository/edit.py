@@ -78,13 +78,16 @@ _MAX_TAKEN_VERSIONS = 200
 class Edit:
     """A pending change to the metadata. It collects new role content until `publish` is called.
 
-    An edit starts from the published metadata and from the ceremony's newest root and targets.
-    `state` reflects all changes made so far. If the new targets metadata replaces a channel's keys,
-    that channel is re-signed. With `trust_clock`, what was signed in the future is due for renewal.
-    Root and targets metadata that are newer in the repository than in the ceremony stay.
+    An edit starts from the published metadata. For root and targets, it takes the newer of the
+    ceremony's and the repository's. If new targets metadata replaces a channel's keys, that channel
+    is re-signed. `state` reflects all changes made so far.
+
+    If the last publisher's clock was ahead, the repository seems to have been signed in the future,
+    and an edit is refused. `trust_clock` says that this host's clock is right. The edit is then
+    allowed, and metadata that expires later than its lifetime permits is due for renewal.
 
     Attributes:
-        keys: the key directory, with that newer metadata.
+        keys: the key directory, with the repository's root and targets where those are newer.
         notes: what the user should know once the edit is published.
 
     Raises:
@@ -124,6 +127,8 @@ class Edit:
         if self.is_new:
             self._snapshot_fields[IDENTITY] = secrets.token_hex(8)
         elif self.state.timestamp.signed.is_expired(now) or (trust_clock and has_outages):
+            # Record the outage that this edit ends. With `trust_clock`, this also cuts off the
+            # outages that a wrong clock has put into the future.
             self._snapshot_fields[OUTAGES] = [list(span) for span in self._rules_state.outages]
         self._adopt_targets()
         if not trust_clock:
@@ -131,6 +136,7 @@ class Edit:
         if published is None:
             self._create_channels(self.state.channel_names())
         elif "targets" in self._changed:
+            # New targets metadata may add channels of the brand's own.
             added = (name for name in self.state.channel_names() if name not in CHANNELS)
             self._create_channels([name for name in added if name not in self.state.roles])
         for channel in self.state.channel_names():
@@ -160,10 +166,14 @@ class Edit:
         self._rules_state = replace(self._rules_state, channels=channels)
 
     def skip_versions(self, lowest: int) -> None:
-        """Number all further metadata from `lowest`, past that of a state that was lost."""
+        """After a restore from a backup, give all further metadata a version of at least `lowest`.
+
+        The backup may have timestamp 51 while machines have seen 57, and they refuse a lower one.
+        Nobody knows what machines were offered since the backup was signed, so that time is
+        recorded as an outage.
+        """
         self._snapshot_fields[RESTORED] = [self.state.timestamp.signed.version, lowest]
         if signed_at := self.state.timestamp.signed.unrecognized_fields.get(SIGNED_AT):
-            # Nobody knows what machines were offered since then.
             unknown = [int(parse_time(signed_at).timestamp()), int(self._now.timestamp())]
             earlier = self.state.snapshot.signed.unrecognized_fields.get(OUTAGES, [])
             self._snapshot_fields[OUTAGES] = [*earlier, unknown]
@@ -194,6 +204,7 @@ class Edit:
     def set(self, role: str, content: Targets) -> None:
         """Replace the content of a delegated role."""
         own = copy.copy(content)  # Loaded roles are shared, and signing changes this one.
+        # A role's name starts with its channel, as in `alpha-401.0.0`.
         days = self.keys.keyring.lifetime_days(role.partition("-")[0])
         own.expires = expires_in(self._now, days)
         self.state.roles[role] = Metadata(own)
@@ -242,10 +253,19 @@ class Edit:
             return True
         days = self.keys.keyring.lifetime_days(channel)
         documents = [self.state.roles[name].signed for name in self.state.channel_roles(channel)]
-        return any(self._is_due(each.expires, days) for each in documents)
+        return any(self._is_due(document.expires, days) for document in documents)
 
     def _is_due(self, expires: datetime.datetime, days: int) -> bool:
-        """Return whether metadata with this expiry and a lifetime of `days` needs renewal."""
+        """Return whether metadata with this expiry and a lifetime of `days` needs renewal.
+
+        That is so in three cases:
+
+        - With `trust_clock`: it expires later than if it were signed now, so a wrong clock signed
+          it.
+        - It would expire before the timestamp that is about to be signed. If its own lifetime is
+          the shorter one, any expiry that a new signature would extend counts.
+        - More than two thirds of its lifetime have passed.
+        """
         from_future = self._trust_clock and expires > expires_in(self._now, days)
         timestamp_days = self.keys.keyring.lifetime_days("timestamp")
         expires_before_timestamp = expires < expires_in(self._now, min(days, timestamp_days))
@@ -287,9 +307,10 @@ class Edit:
         return (*signed, *(name.removesuffix(".json") for name in roots), "timestamp")
 
     def _renew_aging_roles(self) -> None:
-        """Renew the older roles of each changed channel, while its keys are at hand.
+        """In each changed channel, renew the roles that have used up a third of their lifetime.
 
-        A channel expires with its oldest role, and the host of the daily refresh may lack its keys.
+        A channel expires with its oldest role, and the host of the daily refresh may lack the
+        channel's keys. This edit signs with those keys anyway, so it uses the occasion.
         """
         for channel in self.state.channel_names():
             roles = self.state.channel_roles(channel)
@@ -310,7 +331,12 @@ class Edit:
         meta[f"{role}.json"] = meta_of(document)
 
     def _write(self, role: str, document: Document, delegator: Root | Targets, signer: str) -> None:
-        """Sign and write a document under its version, or under the next one that is free."""
+        """Sign and write a document under its version, or under the next one that is free.
+
+        In a bucket, a publisher that failed may have left a file with that version, which is never
+        overwritten. `signer` is the role whose keys sign, such as `alpha` for `alpha-401.0.0`.
+        `delegator` is the metadata that lists those keys.
+        """
         document.signed.version = max(document.signed.version, lowest_version(self.state))
         for _ in range(_MAX_TAKEN_VERSIONS):
             document.signatures.clear()
@@ -335,14 +361,19 @@ class Edit:
         self.state.timestamp.signed.snapshot_meta = meta_of(snapshot)
 
     def _trim_snapshot_meta(self, meta: Mapping[str, MetaFile]) -> dict[str, MetaFile]:
-        """Drop the hash and length from the entries of roles that machines rarely fetch."""
+        """Drop the hash and length from the entries of roles that machines rarely fetch.
+
+        That keeps the snapshot small. Targets, each channel, and the roles to which a channel
+        delegates directly keep theirs. The roles of archived and withdrawn releases keep only their
+        version.
+        """
         often_fetched = {"targets.json"}
         for channel in self.state.channel_names():
             if role := self.state.roles.get(channel):
                 often_fetched |= {f"{name}.json" for name in (channel, *delegates(role.signed))}
         return {
-            name: each if name in often_fetched else MetaFile(each.version)
-            for name, each in meta.items()
+            name: entry if name in often_fetched else MetaFile(entry.version)
+            for name, entry in meta.items()
         }
 
     def _finish_timestamp(self) -> None:
@@ -361,15 +392,19 @@ class Edit:
             raise self.keys.mismatch(role)
 
     def _snapshot_is_old(self) -> bool:
+        """Return whether the snapshot is due for renewal, or its keys have been replaced."""
         snapshot, days = self.state.snapshot, self.keys.keyring.lifetime_days("snapshot")
         is_due = self._is_due(snapshot.signed.expires, days)
         return is_due or not _is_signed(self.root, "snapshot", snapshot)
 
     def _detached(self, channel: str) -> list[str]:
-        """Return the supplements whose delegation can be restored.
+        """Return a channel's supplements that lost their delegation, and can regain it.
 
-        Tools that know no supplements, such as those of an old hotfix branch, drop the delegation.
-        `load_state` has not verified such a role, and its files may have been collected since.
+        Tools that know no supplements, such as those of an old hotfix branch, drop the delegation
+        when they publish. The role stays in the snapshot, but `load_state` no longer verifies it,
+        and the garbage collector may have removed its files. So a supplement's kind is returned
+        only if the channel's keys have signed its role, and all its files exist and are in its own
+        folder.
         """
         found = []
         for kind in SUPPLEMENTS:
@@ -386,9 +421,10 @@ class Edit:
         return found
 
     def _accepted(self, channel: str, role: str = "") -> bool:
-        """Return whether a channel, or one of its roles, is signed with the channel's current keys.
+        """Return whether a role of a channel is signed with the channel's current keys.
 
-        It is not after a rotation.
+        `role` defaults to the channel's own role. The result is False after the keys were rotated.
+        A role that this edit has changed is about to be signed, and so counts as signed.
         """
         role = role or channel
         if role in self._changed:
@@ -396,6 +432,7 @@ class Edit:
         return _is_signed(self.state.targets.signed, channel, self.state.roles[role])
 
     def _empty(self) -> State:
+        """Return the state of a new repository. Its versions are 0, so that the first is 1."""
         timestamp, snapshot = Timestamp(), Snapshot(meta={})
         timestamp.version = snapshot.version = 0
         return State(Metadata(timestamp), Metadata(snapshot), self.keys.complete_targets())
@@ -415,6 +452,7 @@ class Edit:
             self.set(channel, Targets())
 
     def _has_test_keys(self, channel: str) -> bool:
+        """Return whether the root, the channel or the artifact keys include a public test key."""
         named = labelled_keys(self.state.targets.signed)
         keys = [*labelled_keys(self.root).values()]
         keys += [named[key.keyid] for key in self.channel_keys(channel).keys]
@@ -423,11 +461,11 @@ class Edit:
         return known or any(is_test_key(key) for key in keys)
 
     def _refuse_expired(self, *documents: Root | Targets) -> None:
-        for each in documents:
-            if each.is_expired(self._now):
+        for document in documents:
+            if document.is_expired(self._now):
                 raise RefusedError(
-                    f"{each.type} version {each.version} expired on {each.expires:%Y-%m-%d}: "
-                    "machines would not trust new signatures",
+                    f"{document.type} version {document.version} expired on "
+                    f"{document.expires:%Y-%m-%d}: machines would not trust new signatures",
                     command="./strake keys rotate --renew",
                 )
 

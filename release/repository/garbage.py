@@ -12,13 +12,18 @@ These files are live:
 - every root, since clients walk the whole chain of roots;
 - the target files of every role that is still delegated to.
 
-A withdrawn release keeps what `audit` and `sources` read.
+Some other files are kept too:
+
+- Machines may still run a withdrawn release, so it keeps the files that the commands `audit` and
+  `sources` read, such as its manifest and SBOMs.
+- Rebuilder statements and test results are never removed.
+- In a bucket, metadata stays if its version is higher than the published one. A failed publisher
+  may leave 8.alpha.json while version 7 is published. A cache may hold that file, so the name must
+  not become free for other content.
 
 A bucket has no lock. So a collector first *claims* the files that it is about to remove, with a
-conditional write to its record. No publisher or other collector then uses them.
-
-Rebuilder statements and test results are never removed. In a bucket, neither is metadata whose
-version is still ahead, because caches rely on a number never getting another content.
+conditional write to the record of unreferenced files. No publisher or other collector uses a
+claimed file.
 """
 
 from __future__ import annotations
@@ -44,7 +49,7 @@ GRACE_PERIOD = datetime.timedelta(days=14)
 _CLAIM_LIFETIME = datetime.timedelta(hours=1)
 """After this time, another collector takes over the files that one was about to remove."""
 _REMOVAL_TIME_S = 1200
-"""A collector stops after this time, so that no request of it outlives its claims."""
+"""In a bucket, a collector stops removing after this time, well before its claims expire."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +121,11 @@ def require_grace_period(repository: Repository, keep: datetime.timedelta) -> No
 
 
 def is_ahead(state: State, path: str) -> bool:
-    """Return whether a path is that of a version of a role that is newer than the published one."""
+    """Return whether a path names a later version of a role than the published one.
+
+    metadata/8.alpha.json is ahead if the snapshot lists version 7 of alpha, or no alpha at all.
+    Roots and the files outside of metadata/ are never ahead.
+    """
     number, _, name = path.removeprefix("metadata/").partition(".")
     if not (path.startswith("metadata/") and number.isdecimal()) or name == "root.json":
         return False
@@ -129,8 +138,10 @@ def live_files(state: State) -> Iterator[str]:
     meta = state.snapshot.signed.meta
     yield f"metadata/{TIMESTAMP}"
     yield f"metadata/{state.timestamp.signed.snapshot_meta.version}.snapshot.json"
-    yield from (f"metadata/{each.version}.{name}" for name, each in meta.items())
-    channel_roles = [name for each in state.channel_names() for name in state.channel_roles(each)]
+    yield from (f"metadata/{meta_file.version}.{name}" for name, meta_file in meta.items())
+    channel_roles = [
+        name for channel in state.channel_names() for name in state.channel_roles(channel)
+    ]
     for role in (state.targets, *(state.roles[name] for name in channel_roles)):
         yield from (f"targets/{location(file)}" for file in role.signed.targets.values())
 
@@ -138,19 +149,26 @@ def live_files(state: State) -> Iterator[str]:
 def _record_and_claim(
     store: Store, paths: Collection[str], now: datetime.datetime, keep: datetime.timedelta
 ) -> list[str]:
-    """Record which files are unreferenced, and return those that are now ours to remove."""
+    """Record that `paths` are unreferenced, and return those that we may now remove.
+
+    A file is due once it has been on the record for `keep`. It is also due if another collector
+    claimed it more than `_CLAIM_LIFETIME` ago, and so has died. Files with a newer claim are left
+    to the collector that made it. In a bucket, the due files are recorded as claimed.
+    """
     due: list[str] = []
 
     def change(data: bytes | None) -> bytes:
         before = unreferenced.decode(data)
         entries = {
-            path: each
-            for path, each in before.items()
-            if each.is_claimed and now - each.since < _CLAIM_LIFETIME
+            path: entry
+            for path, entry in before.items()
+            if entry.is_claimed and now - entry.since < _CLAIM_LIFETIME
         }
+        # `store.update` calls this function again if someone else has written meanwhile.
         due.clear()
         for path in sorted(set(paths) - entries.keys()):
             known = before.get(path, Entry(now))
+            # A time in the future comes from a wrong clock, and would delay the removal.
             entries[path] = Entry(min(now, known.since))
             if known.is_claimed or now - known.since >= keep:
                 due.append(path)
@@ -168,7 +186,11 @@ def _release_claims(
     now: datetime.datetime,
     keep: datetime.timedelta,
 ) -> None:
-    """Take the removed files off the record, and leave the others to the next collection."""
+    """Take the removed files off the record, and leave the other due ones to the next collection.
+
+    In a bucket, an entry is changed only if it still has our claim. Another collector may have
+    taken it over.
+    """
     claim = Entry(now.replace(microsecond=0), is_claimed=True)
     gone = frozenset(removed)
 

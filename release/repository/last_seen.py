@@ -6,7 +6,7 @@ elsewhere:
 
 - Each host remembers the last timestamp version that it has published.
 - A release's git tag names the repository's ID, and the timestamp version that first had it.
-- A mirror or a backup has a marker file.
+- A mirror or a backup has the marker file `.copy`.
 
 For example, the tag v402.0.0 says `Repository: 3f9a… 57`. A directory with that ID and timestamp
 version 51 is out of date, so `require_current` refuses to change it.
@@ -36,13 +36,18 @@ IDENTITY = "x-strake-repository"
 RESTORED = "x-strake-restored"
 """The snapshot's field with the timestamp versions before and after the last restore."""
 ANCESTORS = "x-strake-ancestors"
-"""The snapshot's field with short digests of the snapshots before it, whose files do not last."""
+"""The snapshot's field with short digests of the snapshots before it.
+
+The garbage collector removes their files. The digests still show that a mirror's snapshot is one
+that this repository once had.
+"""
 COPY = ".copy"
 """The file that marks a mirror or a backup, in which nobody may publish."""
 RESTORING = ".restoring"
 """Marks an unfinished restore. It holds the version of the newest root that machines may know."""
 
 _MAX_ANCESTORS = 200
+# Matches `stable-400.0.0`. The groups are the channel and the version.
 _RELEASE_ROLE = re.compile(r"(\w+)-(\d+\.[0-2]\.\d+)")
 _HOTFIX = re.compile(r"^Hotfix: (\d+\.[0-2]\.\d+) (\w+)$", re.MULTILINE)
 _TRAILER = re.compile(r"^Repository: (\w+) (\d+)$", re.MULTILINE)
@@ -67,7 +72,10 @@ class LastSeen:
 
     @classmethod
     def of(cls, store: Store, state: State) -> LastSeen:
-        """Describe a published state. Without an ID, the first root tells repositories apart."""
+        """Describe a published state.
+
+        A repository from older tools has no ID, so the digest of its first root serves as one.
+        """
         identity = state.snapshot.signed.unrecognized_fields.get(IDENTITY)
         identity = identity or hashlib.sha256(store.read("1.root.json") or b"").hexdigest()[:16]
         withdrawn = {
@@ -76,20 +84,26 @@ class LastSeen:
         }
         carried: dict[str, list[str]] = {}
         for match in filter(None, map(_RELEASE_ROLE.fullmatch, state.roles)):
-            carried.setdefault(match[1], []).append(match[2])
+            name, version = match.groups()
+            carried.setdefault(name, []).append(version)
         return cls(identity, state.timestamp.signed.version, withdrawn=withdrawn, carried=carried)
 
     @classmethod
     def in_tag(cls, name: str, message: str) -> LastSeen | None:
-        """Return what `trailer` has written into a tag's message, if it has."""
+        """Read the lines that `trailer` wrote into a tag's message. Return None without them."""
         match = _TRAILER.search(message)
         carried = {channel: [version] for version, channel in _HOTFIX.findall(message)}
-        return cls(match[1], int(match[2]), f"the tag {name}", carried=carried) if match else None
+        if match is None:
+            return None
+        identity, timestamp_version = match.groups()
+        return cls(identity, int(timestamp_version), f"the tag {name}", carried=carried)
 
     def trailer(self, version: Version) -> str:
         """Return the lines for the message of a release's tag.
 
-        Only a hotfix names its channel. Any other release may have been promoted since.
+        Every tag gets `Repository: ID TIMESTAMP_VERSION`. The tag of a hotfix also gets a line such
+        as `Hotfix: 400.2.0 stable`. Other tags name no channel, because their release may be
+        promoted after the tag is written.
         """
         holders = [name for name, versions in self.carried.items() if str(version) in versions]
         lines = [f"Hotfix: {version} {name}" for name in holders if version.branch]
@@ -104,7 +118,7 @@ def remember(store: Store, state: State) -> None:
 
 
 def remembered(store: Store) -> list[LastSeen]:
-    """Return what this host last published in this place, if anything."""
+    """Return what this host last published at the store's path: a list of one entry, or of none."""
     with suppress(OSError, ValueError, TypeError, StrakeError):
         return [LastSeen(**json.loads(_memory(store).read_bytes()))]
     return []
@@ -119,7 +133,10 @@ def later_states(store: Store, state: State, seen_states: Iterable[LastSeen]) ->
 
 
 def require_restored(store: Store) -> None:
-    """Raise RefusedError during a restore, when the state may offer what was withdrawn since."""
+    """Raise RefusedError while a restore is unfinished.
+
+    Until it is finished, the repository may offer releases that were withdrawn after the backup.
+    """
     if (marker := store.directory / RESTORING).is_file():
         raise RefusedError(
             f"the restore of {store.directory} is not finished",
@@ -154,14 +171,21 @@ def next_ancestors(store: Store, state: State) -> list[str]:
 
 
 def descends_from(store: Store, state: State, name: str, snapshot: bytes) -> bool:
-    """Return whether a repository is known to have had a snapshot, given as its file."""
+    """Return whether the repository in `store` has, or once had, a certain snapshot.
+
+    `name` is the snapshot's file name, such as 57.snapshot.json, and `snapshot` is its content.
+    """
     ancestors = state.snapshot.signed.unrecognized_fields.get(ANCESTORS, ())
     return _short_digest(snapshot) in ancestors or store.read(name) == snapshot
 
 
 def lowest_version(state: State) -> int:
-    """Return the first version number that no state from before the last restore has used."""
-    return int(state.snapshot.signed.unrecognized_fields.get(RESTORED, (0, 1))[1])
+    """Return the lowest version that new metadata may have.
+
+    That is 1, unless a restore has skipped ahead, past the versions that the lost states used.
+    """
+    restored = state.snapshot.signed.unrecognized_fields.get(RESTORED, (0, 1))  # Before, after.
+    return int(restored[1])
 
 
 def _short_digest(data: bytes) -> str:

@@ -89,16 +89,20 @@ def copy_repository(
     on_total: Progress = lambda _: None,
     progress: Progress = lambda _: None,
 ) -> CopyReport:
-    """Bring a copy up to `state`. `whole` adds the package archive and the settings.
+    """Bring the copy in `destination` up to `state`, which is the metadata of `source`.
 
-    The source is not locked, because it keeps a state's files for the grace period.
+    The source is not locked. If someone publishes there meanwhile, the files of `state` still
+    remain for the garbage collector's grace period.
 
     Args:
-        checksum: also read the destination's large files, and replace the damaged ones.
-        merge: the destination may have statements of its own, which the caller lists again.
-            The caller also fills the gaps that damaged files leave.
-        marks: for each page, the text that shows it to be generated. A generated page never
-            replaces a page without that text.
+        whole: also copy the package archive and the settings, as a backup needs.
+        checksum: also read the destination's large files, and replace the damaged ones. Otherwise,
+            such a file counts as intact if it has the right size.
+        merge: for a restore, whose destination is the repository itself. The destination may then
+            have statements that the source lacks, and the source's damaged files are skipped. The
+            caller must add those statements to their index again, and repair the skipped files.
+        marks: for the path of each web page, the text that shows it to be generated. A generated
+            page never replaces a page without that text, which the server's owner has written.
 
     Raises:
         RefusedError: the destination has another repository, or a later state of this one.
@@ -109,10 +113,12 @@ def copy_repository(
         raise RefusedError(f"{destination} and {source.directory} overlap", "choose another path")
     present = destination.sizes()
     live = set(live_files(state)) - {TIMESTAMP_PATH}
+    # The source may lack a live file if the destination has it, or if the caller repairs it.
+    dispensable = live if merge else present
     wanted = {
-        n: size
-        for n, size in files_to_copy(source, state, live if merge else present).items()
-        if whole or not n.startswith(PACKAGE_ARCHIVE)
+        name: size
+        for name, size in files_to_copy(source, state, dispensable).items()
+        if whole or not name.startswith(PACKAGE_ARCHIVE)
     }
     if whole and (source.directory / settings.FILE).is_file():
         wanted[settings.FILE] = (source.directory / settings.FILE).stat().st_size
@@ -128,10 +134,12 @@ def copy_repository(
     to_send = {name: wanted[name] for name in sorted(wanted.keys() - set(unchanged))}
     damaged = live - wanted.keys()
     for name in _damaged_to_skip(source, to_send, present, live, merge=merge):
+        # A target that no metadata references is garbage, and not worth a report.
         if name in live or not name.startswith("targets/"):
             damaged.add(name)
         del to_send[name]
     obsolete = sorted(filter(_DISPOSABLE.fullmatch, present.keys() - wanted.keys() - live))
+    # Nothing is removed from a destination that has no timestamp yet.
     obsolete = [name for name in obsolete if old_timestamp and name != TIMESTAMP_PATH]
     if not dry_run:
         on_total(sum(to_send.values()))
@@ -155,10 +163,20 @@ def _damaged_to_skip(
     *,
     merge: bool,
 ) -> list[str]:
-    """Return the source's damaged files that the copy can do without. Raises DamagedError."""
+    """Return the files among `missing` that are damaged in the source, and can be left out.
+
+    `missing` has the files that are about to be sent, and `present` those of the destination, each
+    with its size. A damaged file can be left out if the destination has its own, if it is a target
+    or a package that no client can reach, or if the caller repairs it (`merge`).
+
+    Raises:
+        DamagedError: a root is damaged, and cannot be left out.
+    """
     skipped = []
     for name, size in missing.items():
         can_skip = merge or name in present or (name.startswith(_IMMUTABLE) and name not in live)
+        # An archive of source code has no digest in its name. It counts as damaged if the
+        # destination's is longer.
         is_cut_short = (
             name.startswith("sources/") and ".tar" in name and size < present.get(name, 0)
         )
@@ -179,10 +197,14 @@ def require_successor(
     *,
     require_ancestry: bool = True,
 ) -> bytes:
-    """Return the destination's timestamp, if any. Raises RefusedError unless `state` follows it.
+    """Raise RefusedError unless `state` may replace what the destination has.
 
-    With `require_ancestry`, the destination's snapshot must be one that the source is known to have
-    had. Without it, any earlier state of the same repository passes.
+    `present` are the destination's files. With `require_ancestry`, the destination's snapshot must
+    be one that the source is known to have had. Without it, any earlier state of the same
+    repository passes.
+
+    Returns:
+        the content of the destination's timestamp file, or b"" if it has none.
     """
     timestamp, problem = b"", ""
     if TIMESTAMP_PATH in present:
@@ -215,7 +237,12 @@ def _refusal(source: Store, destination: ShellDirectory, problem: str) -> Refuse
 def _require_no_loss(
     source: Store, destination: ShellDirectory, present: Set[str], wanted: Set[str]
 ) -> None:
-    """Refuse to overwrite or hide what no snapshot lists."""
+    """Raise RefusedError if the copy would overwrite or hide files that no snapshot lists.
+
+    A destination that is not yet a repository or a copy must be empty, except for dot files that
+    the copy does not replace. Any other destination must have no root and no statement that the
+    source lacks.
+    """
     if present.isdisjoint((TIMESTAMP_PATH, COPY)):
         if foreign := [name for name in present if name in wanted or not name.startswith(".")]:
             message = f"{destination} is not empty: it contains {printable(min(foreign))}"
@@ -253,7 +280,8 @@ def _conflicts(
     same_root = destination.read("metadata/1.root.json") == source.read("1.root.json")
     if not same_root or snapshot.get(IDENTITY) != ours.unrecognized_fields.get(IDENTITY):
         yield "has another repository"
-    # A restore skips the versions between these two, so the source has never had one of them.
+    # A restore from a backup with timestamp 51 may continue at 2000000. A destination at 57 then
+    # has a lower number than the source, but has changes that the source has never had.
     restored_from, restored_to = ours.unrecognized_fields.get(RESTORED, (0, 0))
     if (
         theirs["version"] > state.timestamp.signed.version
@@ -267,7 +295,15 @@ def _conflicts(
 def _unchanged(
     source: Store, destination: ShellDirectory, sizes: Mapping[str, int], *, checksum: bool
 ) -> Iterator[str]:
-    """Yield the files that need not be sent, of those that have the same size on both sides."""
+    """Yield the files that need not be sent, of those that have the same size on both sides.
+
+    An immutable file is taken as equal without reading it, unless `checksum` is set. The others are
+    compared by their digests.
+
+    Raises:
+        DamagedError: the two sides differ in an immutable file, and its name has no digest that
+            would tell which side is right.
+    """
     unread = {name for name, size in sizes.items() if not checksum and _is_immutable(name, size)}
     yield from unread
     for name, digest in destination.digests(sizes.keys() - unread).items():
@@ -282,6 +318,7 @@ def _unchanged(
 
 
 def _is_immutable(name: str, size: int) -> bool:
+    """Return whether a file never changes: a target, a package, or a large file of source code."""
     return name.startswith(_IMMUTABLE) or (name.startswith("sources/") and size > _LARGE)
 
 
@@ -293,7 +330,12 @@ def _send(
     stage: str,
     progress: Progress,
 ) -> list[str]:
-    """Send each content once, and link its other names. Return the names that are staged."""
+    """Add the `missing` files to the archive that the destination unpacks. Return the staged ones.
+
+    A file that can change goes into the folder `stage`, from where the commit script moves it into
+    place. An immutable file goes straight to its place. If its content is already there under
+    another name, as when a release is in two channels, it is sent as a hard link.
+    """
 
     def content_of(name: str) -> object:
         if name.startswith("targets/") or source.is_bucket:
@@ -352,6 +394,7 @@ def _commit_script(
 ) -> bytes:
     """Return the script for steps 2 to 4. It fails unless the destination has `old_timestamp`."""
     expected = hashlib.sha256(old_timestamp).hexdigest()
+    # Sorting by length puts 9.root.json before 10.root.json.
     roots = sorted((name for name in staged if is_root(name.rpartition("/")[2])), key=len)
     others = [name for name in staged if name not in roots]
     folders = {"metadata", *(posixpath.dirname(name) or "." for name in staged)}

@@ -2,10 +2,12 @@
 
 The timestamp is written last, so clients see a whole repository or none. A run that is repeated
 skips what has arrived. It also carries over what the source has published since, as long as nobody
-has published in the destination. On the same condition, a repository can move back.
+has published in the destination. A repository can also move back to its old place, as long as
+nobody has published in the old place since it left.
 
-To recognise its own earlier work, a move lists the digest of each timestamp that it writes in the
-destination's file `MOVED_HERE`. These digests are the *marks*.
+A move must therefore tell a timestamp that a move wrote from one that a publisher wrote. It lists
+the digest of each timestamp that it writes in the destination's file `.moved`. These digests are
+the *marks*.
 """
 
 from __future__ import annotations
@@ -32,6 +34,7 @@ from release.repository.store import MOVED_HERE, MOVED_TO, Store
 from release.repository.transaction import TIMESTAMP
 from services.lib.files import link
 
+# The only names with a leading dot that are copied.
 _HIDDEN_FOLDERS = (".packages", ".well-known")
 _TIMESTAMP = f"metadata/{TIMESTAMP}"
 
@@ -58,7 +61,7 @@ def move(
         ConflictError: someone published in either place meanwhile.
     """
     source, target = repository.store, Store(destination)
-    places = sorted(f"{each.resolve()}/" for each in (source.directory, destination))
+    places = sorted(f"{path.resolve()}/" for path in (source.directory, destination))
     if places[1].startswith(places[0]):
         raise RefusedError(f"{destination} and {source.directory} overlap", "choose another path")
     # A directory stays locked against publishers. A bucket needs only the right to read.
@@ -73,6 +76,7 @@ def move(
             before = destination.bucket.get((destination / _TIMESTAMP).key)
             _claim(source, target, before.data if before else None, timestamp)
             _upload(source, destination, files, timestamp, progress)
+            # Write the timestamp only if nobody has changed it since we read it.
             expected = before.revision if before else None
             if not destination.bucket.swap((destination / _TIMESTAMP).key, timestamp, expected):
                 raise _published_there(destination)
@@ -119,16 +123,20 @@ def restore(repository: Repository, copy: Path) -> list[str]:
 
 
 def files_to_copy(source: Store, state: State, dispensable: Iterable[str] = ()) -> dict[str, int]:
-    """Return the size of each file to copy, except for the timestamp.
+    """Return the size of each file to copy, by its path in the repository.
+
+    This leaves out the timestamp, which the caller writes last, dot files such as locks, and
+    metadata that a failed publisher wrote but never published.
 
     Raises:
-        DamagedError: a file is missing that is not `dispensable`.
+        DamagedError: the source lacks a file that clients can reach, and that is not among the
+            `dispensable` ones.
     """
 
     def is_wanted(name: str) -> bool:
         first, *others = name.split("/")
         hidden = first.startswith(".") and first not in _HIDDEN_FOLDERS
-        if hidden or first == "lost+found" or any(each.startswith(".") for each in others):
+        if hidden or first == "lost+found" or any(part.startswith(".") for part in others):
             return False
         return name != _TIMESTAMP and not is_ahead(state, name)
 
@@ -147,14 +155,19 @@ def _refuse_foreign(target: Store) -> None:
 
 
 def _claim(source: Store, target: Store, before: bytes | None, timestamp: bytes) -> None:
-    """Refuse a destination in which someone has published. Then mark it, and carry the retention.
+    """Check that a move may write into `target`, add its mark, and copy the retention setting.
 
     `before` is the destination's timestamp file, if it has one, and `timestamp` is the source's.
+    The source's marks count too: when a repository moves back, they have the timestamp that it left
+    behind in the old place.
+
+    Raises:
+        RefusedError: the destination has other files, or someone has published there.
     """
     marks = [*_marks(target), _digest(timestamp)]
     if before is None:
         if (target.metadata / CREATING).is_file():
-            raise _published_there(target.directory)
+            raise _published_there(target.directory)  # A first publication has begun there.
         _refuse_foreign(target)
     elif _digest(before) not in (*marks, *_marks(source)):
         raise _published_there(target.directory)  # No move has written that timestamp.
@@ -166,6 +179,7 @@ def _claim(source: Store, target: Store, before: bytes | None, timestamp: bytes)
     if target.moved_to():  # It moves back, to a place whose setting is out of date.
         settings.change(target, lambda old: replace(old, keep_releases=keep))
     elif before is None and keep:
+        # A new destination keeps a retention that someone has already configured there.
         settings.change(target, lambda old: replace(old, keep_releases=old.keep_releases or keep))
 
 
@@ -186,7 +200,12 @@ def _upload(
     timestamp: bytes,
     progress: Progress,
 ) -> None:
-    """Upload the metadata first, so that publishers refuse the unfinished copy, but roots last."""
+    """Upload all files but the timestamp to a bucket.
+
+    The numbered metadata goes first, because publishers refuse a bucket that has snapshots but no
+    timestamp. The roots go last, in the order of their versions, once all other files have arrived
+    and the source is known to be unchanged.
+    """
     numbered = {name for name in files if name.startswith("metadata/")}
     roots = {name for name in numbered if is_root(name.removeprefix("metadata/"))}
     in_parallel(lambda name: _create(source, destination, name, progress), numbered - roots)
@@ -216,6 +235,7 @@ def _download(source: Store, target: Store, files: dict[str, int], progress: Pro
 
 
 def _is_copy(path: Path, origin: Path, sha256: str | None) -> bool:
+    """Return whether `path` has the content of `origin`. `sha256` is from its name, or None."""
     own = contents.sha256_of(path)
     return own == sha256 if sha256 else contents.is_intact(origin, own, path.stat().st_size)
 
@@ -233,14 +253,20 @@ def _create(source: Store, destination: BucketPath, name: str, progress: Progres
 def _copy_all(
     source: Store, destination: BucketPath, files: dict[str, int], progress: Progress
 ) -> None:
-    """Upload each large content once. The server makes the copies that were hard links."""
+    """Copy files to a bucket, and upload large content only once.
+
+    A release that is in two channels has each image under two names, which in a directory are hard
+    links. The first name is uploaded, and the server copies that object to the second.
+    """
     uploaded: dict[tuple[str, str], BucketPath] = {}
 
     def copy(name: str) -> None:
         path, target, size = source.directory / name, destination / name, files[name]
         sha256 = digest_in(path.name) or contents.sha256_of(path)
         folder, origin = name.partition("/")[0], path
-        if size > PART_SIZE and folder in ("targets", "sources"):  # These keep their headers.
+        # A copy on the server keeps the original's HTTP headers, which depend on the file's name.
+        # So an object is copied only within one of these two folders.
+        if size > PART_SIZE and folder in ("targets", "sources"):
             known = uploaded.get((folder, sha256))
             origin = path if known is None else known
         contents.transfer(origin, target, sha256, size, progress)
@@ -248,7 +274,7 @@ def _copy_all(
 
     # One name of each digest goes first, so that the others can be copied from it.
     unique = {digest_in(name.rpartition("/")[2]): name for name in files}
-    unique.pop(None, None)
+    unique.pop(None, None)  # None stands for all the names without a digest.
     for names in (set(unique.values()), files.keys() - unique.values()):
         in_parallel(copy, sorted(name for name in names if files[name] <= PART_SIZE))
         in_parallel(copy, sorted(name for name in names if files[name] > PART_SIZE), TRANSFERS)

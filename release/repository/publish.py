@@ -1,6 +1,10 @@
 """The operations that add no release: roll out, withdraw, add supplements and refresh.
 
 Each is one atomic transaction, in which `release.rules.decide` approves the change.
+
+A *supplement* is a TUF role for files that change without a release, such as a channel's
+advisories. The *ceremony* is the key directory, with the root and targets metadata that the key
+holders have signed. `@retried` repeats an operation if another publisher came in between.
 """
 
 from __future__ import annotations
@@ -37,7 +41,10 @@ from services.lib.trust.layout import (
 def submit(
     repository: Repository, request: Callable[[State], ChangeRequest], now: datetime.datetime
 ) -> ApprovedChange:
-    """Publish a change that moves no files. In a dry run, only decide it. Raises ReleaseError."""
+    """Publish a change that moves no files. In a dry run, only decide it.
+
+    `request` builds the request from the current metadata. Raises ReleaseError.
+    """
     if repository.dry_run and (state := repository.state()):
         return repository.preview(state, request(state), now)
     with repository.store.transaction() as transaction:
@@ -51,13 +58,19 @@ def submit(
 
 
 def _pass_on_notes(edit: Edit, before: ChannelState, after: ChannelState) -> None:
-    """Give the notes of a withdrawn release to those that machines now get without it."""
+    """Append the notes of a withdrawn release to the notes of the release that follows it.
+
+    The notes of 402.0.0 may cover the changes since 401.0.0. If 401.0.0 is withdrawn, machines go
+    from 400.0.0 straight to 402.0.0, and so need the notes of both. `before` and `after` are the
+    channel before and after the change.
+    """
     gone = {offer.version for offer in before.offers} - {offer.version for offer in after.offers}
     for version in gone:
         skipped = recorded_notes(edit.state.roles[release_role(after.name, version)].signed)
         for offer in after.offers:
             name = release_role(after.name, offer.version)
             own = recorded_notes(edit.state.roles[name].signed)
+            # The last entry is the oldest, so its `since` is where the release's notes begin.
             if skipped and own and own[-1].since == str(version):
                 role = copy.deepcopy(edit.state.roles[name].signed)
                 role.unrecognized_fields[NOTES] = [notes.as_json() for notes in (*own, *skipped)]
@@ -76,6 +89,9 @@ def roll_out(
     overrides: Overrides = NO_OVERRIDES,
 ) -> ApprovedChange:
     """Change the rollout percentage or the barrier of a release. Its files do not change.
+
+    `rollout` and `barrier` are None if the user gave none. `examine` supplies the release's test
+    results, and `overrides` has the user's waivers.
 
     Raises:
         RepositoryError: the channel does not contain the version, or its rules refuse.
@@ -106,6 +122,9 @@ def withdraw(
 
     Machines are no longer offered the release. Machines that already run it keep it until the next
     release. The files stay in place, so that downloads in progress can finish.
+
+    If the release is an update barrier, older machines may be left without a path to the current
+    release. That is refused, unless `allow_stranding` is set.
 
     Raises:
         RepositoryError: none of the channels contains the version, or the reason is empty.
@@ -142,8 +161,10 @@ def refresh(
     This also publishes new root and targets metadata from the ceremony, and creates the repository
     if it does not exist. A channel whose keys are not available is skipped, even if it has expired,
     because the other channels need the timestamp. The retention setting is applied to the channels
-    whose keys are available. `trust_clock` replaces what a publisher has signed with a clock that
-    was ahead.
+    whose keys are available.
+
+    If an earlier publisher's clock was ahead, the repository seems to have been signed in the
+    future, and a refresh fails. With `trust_clock`, that metadata is signed again with `now`.
 
     Raises:
         KeysError: the keys of the snapshot or the timestamp are not available.

@@ -20,10 +20,14 @@ class PublishingCheckout:
 
     Attributes:
         gates: returns the rules that the checkout has for each channel.
-        obstacle: returns why those rules must not be published, or "". It may ask `origin`.
+        obstacle: returns why those rules must not be published, such as `is on a hotfix branch`,
+            or "" if they may be. It may contact the git remote `origin`.
         seen_states: returns the timestamp versions that the repository is known to have reached.
-        facts: returns the test results of a release, and what it would take from machines.
-            The rules ask for them when a change makes machines fall back to that release.
+        facts: returns the test results of a release, and what machines would lose by installing
+            it. If 402.0.0 is withdrawn, machines get 401.0.0 instead, so the rules ask for the
+            facts about 401.0.0.
+
+    The defaults return empty values, as if there were no checkout.
     """
 
     gates: Callable[[], Mapping[str, GateRules]] = dict

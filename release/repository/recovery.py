@@ -56,6 +56,7 @@ _ONLINE = ("snapshot", "timestamp")
 _UNLISTED = (PACKAGE_ARCHIVE, "sources/", "qualifications/", "reproductions/", settings.FILE)
 """The parts of a repository that no TUF metadata lists."""
 _VERSIONS_SKIPPED = 1_000_000
+"""After a restore, versions start at this multiple of the root's version: 3000000 under root 3."""
 
 
 def take_copy(
@@ -67,17 +68,23 @@ def take_copy(
     *,
     is_served: bool,
 ) -> list[str]:
-    """Bring a directory up to a copy, or take only what it lacks if the copy is older.
+    """Restore the repository's directory from the copy `origin`.
 
-    Damaged metadata of either side is taken from `copies`. A `SalvagedStore` does that,
-    and has the good files in `replacements`. `is_served` means that machines read `origin`.
+    If the copy is newer, the directory is brought up to the copy's state. Otherwise the directory
+    keeps its own state, and takes only the files that it has lost. If a metadata file is damaged on
+    either side, a `SalvagedStore` looks for a good one in the further `copies`, and collects the
+    good files in its `replacements`.
+
+    `is_served` means that machines read `origin`. If such a copy is the older side, its snapshot
+    must be one that the directory once had.
 
     Returns:
-        the signed test results and rebuilder statements that their folder's index must list again:
-        those that only one side had, and those whose index is damaged.
+        the paths of the signed test results and rebuilder statements that the caller must add to
+        their folder's index again: those that only one side had, and those whose index is damaged.
 
     Raises:
-        RepositoryError: the copy is damaged or not ours, or each has changes that the other lacks.
+        RepositoryError: the copy is damaged or not ours, or the copy and the directory each have
+            changes that the other lacks.
     """
     store, here = repository.store, ShellDirectory(str(repository.store.directory.resolve()))
     if store.is_bucket:
@@ -122,7 +129,7 @@ def take_copy(
 
 
 def lost_packages(repository: Repository, names: Iterable[str]) -> list[str]:
-    """Return the archived packages among the copies' files that the repository lacks intact."""
+    """Return the archived packages among `names` that are missing or damaged in the repository."""
     packages = (n for n in names if n.startswith(PACKAGE_ARCHIVE) and named_digest(Path(n)))
     return sorted(name for name in packages if not is_intact(repository.store.directory, name))
 
@@ -137,6 +144,7 @@ def damaged_files(repository: Repository) -> list[str]:
 
 
 def _needed(repository: Repository) -> set[str]:
+    """Return the paths of all roots, and of all files that clients can reach from the timestamp."""
     state = repository.state()
     roots = (f"metadata/{n + 1}.root.json" for n in range(published_roots(repository.store)))
     return {*roots, *(live_files(state) if state else ())}
@@ -156,7 +164,8 @@ def _repair(repository: Repository, copy: Path, names: Iterable[str]) -> None:
             if not is_wanted or is_intact(store.directory, name):
                 continue
             path = store.directory / name
-            # Even a damaged result is evidence: it may have been a failure.
+            # A test result that we lack is taken even if it is damaged. It may have been a
+            # failure, and must go on blocking its release.
             if is_intact(copy, name) or (is_statement_path(name) and not path.exists()):
                 store.make_directory(path.parent)
                 contents.download(copy / name, path, None)
@@ -164,7 +173,10 @@ def _repair(repository: Repository, copy: Path, names: Iterable[str]) -> None:
 
 
 def _set_retention(repository: Repository, keep: int | None, log: Log) -> None:
-    """Set the retention to `keep`. A copy's setting may be outdated, and would delete images."""
+    """Set the number of releases that keep their images to `keep`, or to all if that is None.
+
+    This undoes the setting that came with a copy, which may be outdated and would delete images.
+    """
     if (found := settings.load(repository.store).keep_releases) != keep:
         settings.change(repository.store, lambda old: replace(old, keep_releases=keep))
         log(
@@ -174,7 +186,11 @@ def _set_retention(repository: Repository, keep: int | None, log: Log) -> None:
 
 
 def resume_from_served(repository: Repository, now: datetime.datetime) -> None:
-    """Allow publishing after `take_copy` of the copy that machines read."""
+    """Allow publishing after `take_copy` of the copy that machines read.
+
+    This host or a git tag may know of a later state, which never reached that copy. Its version
+    numbers are then skipped, its withdrawals are repeated, and the user gets a warning.
+    """
     store = repository.store
     with store.transaction() as transaction:
         state = repository.state()
@@ -200,9 +216,10 @@ def _resume(repository: Repository) -> None:
 def move_past_lost_state(
     repository: Repository, now: datetime.datetime, log: Log, *, pause: bool
 ) -> ApprovedChange:
-    """Publish a state that machines accept whatever they have seen.
+    """After a restore from a backup, publish a state that machines accept whatever they have seen.
 
-    Withdrawals that this host remembers are repeated. Others are unknown, hence `pause`.
+    Withdrawals that this host remembers are repeated. Other hosts may have withdrawn more releases,
+    which the backup would offer again. So with `pause`, every release is set to 0 %.
 
     Raises:
         RefusedError: the snapshot and timestamp keys must be replaced first.
@@ -224,9 +241,14 @@ def move_past_lost_state(
 
 
 def _assume_promotions(edit: Edit) -> None:
-    """Make the images of releases that may have been promoted since follow the safest channel.
+    """Make new machines follow the safest channel, if their release may have been promoted to it.
 
-    A new machine finds its channel by the name of a role, which offers nothing while it is empty.
+    For example, the backup has 400.0.0 in stable and 401.0.0 in beta. 401.0.0 may have reached
+    stable since, and users may have its images from there. A new machine finds its channel by the
+    names of the roles, so without a role `stable-401.0.0`, those machines would follow beta. This
+    adds that role. It is empty, and so offers nothing.
+
+    The safest channel is the last of alpha, beta and stable that has had a release.
     """
     channels = edit.published.channels
     used = [channels[name] for name in CHANNELS if name in channels and channels[name].versions]
@@ -253,8 +275,10 @@ def _assume_promotions(edit: Edit) -> None:
 def _require_new_online_keys(repository: Repository) -> None:
     """Raise RefusedError until the snapshot and timestamp keys are new to all machines.
 
-    The first call writes the number of roots so far into `RESTORING`. Only a later root is known to
-    be one that no machine has seen.
+    Machines may have seen any root that existed when the restore began, even one that the backup
+    lacks. So the first call writes the number of roots into the file `RESTORING`, say 2, and
+    refuses. The user rotates the keys, which makes root 3. The next call passes if none of the
+    snapshot and timestamp keys of root 3 is in root 1 or 2.
     """
     store, roots = repository.store, [root.signed for root in repository.keys.complete_roots()]
     marker = store.directory / RESTORING
@@ -299,9 +323,12 @@ def _skip_lost_changes(repository: Repository, edit: Edit, now: datetime.datetim
 def _record_lost_releases(
     repository: Repository, edit: Edit, seen: LastSeen, now: datetime.datetime
 ) -> None:
-    """Give each lost release an empty role, and withdraw it unless only its promotion is lost.
+    """Record each release that a channel had according to `seen`, but lacks in the backup.
 
-    Machines may run such a release, and a new machine finds its channel by the name of the role.
+    Machines may run such a release, and a new machine finds its channel by the name of the
+    release's role. So the release gets an empty role. If another channel still has the release, and
+    it is not known to be withdrawn, only a promotion is lost, and the user is told to repeat that.
+    Otherwise the release is recorded as withdrawn.
     """
     channels = edit.published.channels
     still_offered = {offer.version for channel in channels.values() for offer in channel.offers}

@@ -54,7 +54,11 @@ def published_file(store: Store, channel: str, version: Version, blob: Blob) -> 
 def verified_file(
     store: Store, channel: str, version: Version, blob: Blob, progress: Progress
 ) -> Path:
-    """Return the place of a published file. Raises DamagedError if it is missing or differs."""
+    """Return the path of a published file, which may be in a bucket, after checking its digest.
+
+    Raises:
+        DamagedError: the file is missing or differs.
+    """
     path = store.targets / location(file_target(channel, version, blob))
     if not is_intact(path, blob.sha256, blob.size, progress):
         raise DamagedError(f"{path} does not match the signed metadata of {channel}", "restore it")
@@ -62,7 +66,15 @@ def verified_file(
 
 
 def release_sources(release: Release, manifest: Manifest) -> dict[str, tuple[Path, str, int]]:
-    """Map the name of each release file except the manifest to its path, SHA-256 and size."""
+    """Map the name of each release file except the manifest to its path, SHA-256 and size.
+
+    The files are the manifest's artifacts, and the *statements*: signatures and attestations, which
+    are in the folder `release.statements` and are not listed in the manifest.
+
+    Raises:
+        ManifestError: an artifact is missing, the release's directory has a file that is neither,
+            or a statement has a name that cannot be published.
+    """
     found = {}
     for artifact in manifest.artifacts:
         path = release.directory / artifact.name
@@ -82,7 +94,12 @@ def release_sources(release: Release, manifest: Manifest) -> dict[str, tuple[Pat
 
 
 def offer_of(manifest: Manifest, now: datetime.datetime) -> Offer:
-    """Return the offer of a release, before the rules have set its percentage and barrier."""
+    """Return the offer of a release, before the rules have set its percentage and barrier.
+
+    A *variant* is a flavor or an architecture. The offer's own `slot` and `uki` are those of the
+    manifest's first variant. Every variant but the default flavor is also listed: under `flavors`
+    if it is for x86-64, and otherwise under `architectures`.
+    """
     all_files = [
         FlavorFiles(
             variant.flavor,
@@ -117,10 +134,13 @@ def published_payload(
     like: Offer,
     files: FlavorFiles,
 ) -> Payload:
-    """Return the paths of the published root slot and UKI of a release.
+    """Return the paths of the published root slot and UKI of one variant of the release `version`.
 
-    A withdrawn release has no offer any more, but its role still lists its files. The file names
-    are therefore derived from `files`, a flavor in the offer `like` of another release.
+    `version` may be withdrawn. It then has no offer that names its files, but its role still lists
+    them. So the names are taken from another release: `like` is the offer of that release, and
+    `files` the wanted variant in it. For example, strake_402.0.0.root becomes strake_401.0.0.root.
+
+    If the role lists no such file, the returned path does not exist, and no delta is made from it.
     """
     listed = state.roles[release_role(channel, version)].signed.targets
     paths = []
@@ -143,8 +163,11 @@ def add_deltas(
 ) -> list[TargetFile]:
     """Generate the deltas that a channel's machines need, and copy them into `targets/`.
 
-    `new` has the release's files by the name of their variant. The source versions and variants in
-    `ready` are skipped. Return the TUF target entries of the new deltas.
+    `new` has the release's files by the name of their variant, which is a flavor or an
+    architecture. `ready` has the source version and the variant of each delta that already exists,
+    as in a promotion. Those are not generated again. Without a `delta_generator`, none is.
+
+    Return the TUF target entries of the new deltas.
     """
     if delta_generator is None:
         return []

@@ -108,6 +108,7 @@ def add(
             f"{release.directory / MANIFEST} changed after it was checked", "cut the release again"
         )
     sources = release_sources(release, manifest)
+    source_paths = {name: path for name, (path, _, _) in sources.items()}
     with repository.store.transaction() as transaction:
         edit = repository.edit(transaction, now)
         edit.refuse_test_keys(channel)
@@ -119,7 +120,7 @@ def add(
         manifest_target = file_target(channel, offer.version, offer.manifest)
         copies = [
             Copy(
-                sources[path.rpartition("/")[2]][0],
+                source_paths[path.rpartition("/")[2]],
                 location(file),
                 *content_of(file),
                 release.allow_hardlink,
@@ -136,7 +137,9 @@ def add(
         transaction.copy(copies, progress)
         payloads = {
             flavor_files.variant.name: Payload(
-                offer.version, sources[flavor_files.slot.name][0], sources[flavor_files.uki.name][0]
+                offer.version,
+                source_paths[flavor_files.slot.name],
+                source_paths[flavor_files.uki.name],
             )
             for flavor_files in offer.all_files
         }
@@ -191,10 +194,13 @@ def promote(
 ) -> ApprovedChange:
     """Publish a release from one channel in another channel, after verifying all its files.
 
-    This is the transaction that ends `release.workflows.promotion.promote`.
-    `rollout` (a percentage) and `barrier` default to what the rules choose. The
-    deltas that machines on the destination channel need are published too. Existing deltas are
-    reused. Its advisories and other supplements are copied.
+    This is the transaction that ends `release.workflows.promotion.promote`. `rollout` (a
+    percentage) and `barrier` default to what the rules choose. The release's advisories, and the
+    other signed files about it, are copied to the destination.
+
+    The destination's machines run other releases than the source's, and so need other deltas. A
+    delta of the source is reused if the destination needs it, and is otherwise left behind. The
+    missing ones are generated.
 
     Raises:
         RepositoryError: the source channel does not contain the version. See also `add`.
@@ -207,7 +213,8 @@ def promote(
         approved, notes = _admit(repository, edit, request, now, examine, describe)
         promoted = approved.state.channel(destination).require(version)
         listed = edit.state.roles[release_role(source, version)].signed.targets
-        # The root hash and the target of each delta, by the version it starts from and its variant.
+        # Map (old version, variant) to (old root hash, target) for each delta of the source.
+        # `parse_delta` returns the old version and root hash, or None for any other file.
         source_deltas = {
             (origin[0], delta_flavor(path) or DEFAULT): (origin[1], file)
             for path, file in listed.items()
@@ -242,7 +249,7 @@ def promote(
             promoted,
             payloads,
             delta_generator,
-            source_deltas.keys(),
+            ready=source_deltas.keys(),
         )
         _add_release_role(
             edit, destination, promoted, blobs, [*reused, *generated], approved.record, notes
@@ -267,6 +274,7 @@ def _admit(
             "publish it through the channel's gate",
         )
     facts = examine(edit.state) if examine else ReleaseFacts()
+    # `change` replaces roles in `edit.state`, and `describe` needs them as they were.
     before = replace(edit.state, roles=dict(edit.state.roles))
     approved = repository.change(edit, replace(request, facts=facts), now)
     return approved, describe(before, approved) if describe else None
@@ -281,6 +289,10 @@ def _add_release_role(
     record: Record | None,
     notes: ChannelNotes | None,
 ) -> None:
+    """Set the role that lists a release's files and deltas.
+
+    It also publishes `record`, which says how the release met the gate, and the channel's `notes`.
+    """
     name = release_role(channel, offer.version)
     files = release_targets(channel, offer.version, blobs)
     files.targets |= {file.path: file for file in deltas}

@@ -83,7 +83,8 @@ class Repository:
     """A repository, in a directory or a bucket, together with its signing keys.
 
     Args:
-        on_publish: is called with the new state after each change. A directory is still locked.
+        on_publish: is called with the new state after each change, to write the web pages. In a
+            directory, the transaction still has the lock at that time.
         publisher: the checkout. Without one, the published rules apply alone.
         dry_run: the caller only previews changes, so no private key is opened.
 
@@ -115,15 +116,20 @@ class Repository:
     def edit(
         self, transaction: Transaction, now: datetime.datetime, *, trust_clock: bool = False
     ) -> Edit:
-        """Start a change. Raises RefusedError in an old copy, and see `Edit`."""
-        seen_states = list(self.publisher.seen_states())  # Read first, since others may publish.
+        """Start a change.
+
+        Raises RefusedError if the repository is a copy or out of date, and the errors of `Edit`.
+        """
+        # Read the evidence before the metadata. In the other order, a change that someone publishes
+        # in between would make the metadata look out of date.
+        seen_states = list(self.publisher.seen_states())
         edit = Edit(self.store, self.keys, transaction, now, trust_clock=trust_clock)
         self.keys = edit.keys
         require_current(self.store, edit.state, seen_states)
         return edit
 
     def published(self, state: State | None, now: datetime.datetime) -> PublishedState:
-        """Return the channels with their rules, including those that only the keyring has yet."""
+        """Return the channels with their rules. One that is only in the keyring so far is empty."""
         empty = {name: ChannelState(Channel(name, now)) for name in self.keys.keyring.channels}
         found = state.for_rules(now) if state else PublishedState({})
         return replace(found, channels={**empty, **found.channels})
@@ -152,7 +158,10 @@ class Repository:
         return True
 
     def gates(self) -> dict[str, GateRules]:
-        """Return the checkout's rules. With test keys, no channel that has a gate is published."""
+        """Return the checkout's gate for each channel.
+
+        With test keys there are none. Those keys may sign only alpha, which has no gate.
+        """
         root = self.keys.complete_roots()[-1].signed
         if any(map(is_test_key, labelled_keys(root).values())):
             return {}
@@ -166,7 +175,8 @@ class Repository:
         except StrakeError as error:
             if isinstance(request, AddRelease | SetRollout | ChangeRules):
                 raise
-            # The timestamp must not expire over a typing slip.
+            # The checkout's rules are invalid. Other requests, such as the daily refresh, go on
+            # without them, so that the timestamp does not expire because of a typing slip.
             approved = decide(published, Proposal(), request, now, self.publisher.facts)
             warning = f"warning: this checkout's rules are invalid: {error}"
             return replace(approved, notes=(warning, *approved.notes))
@@ -175,7 +185,10 @@ class Repository:
     def _proposal(self, published: PublishedState, request: ChangeRequest) -> Proposal:
         """Return the checkout's gates, and whatever keeps them from being published.
 
-        The obstacle is looked up only if they would be published, because that may ask `origin`.
+        Two things can: an *obstacle* of the checkout, such as being on a hotfix branch, and the
+        lack of a channel's keys (`unsignable`). Finding an obstacle may contact the git remote. So
+        that is done only if a gate is stricter than the published one, or the request is to change
+        the rules.
         """
         is_pause = isinstance(request, SetRollout) and request.policy.rollout == 0
         if is_pause or isinstance(request, WithdrawRelease):
@@ -203,7 +216,11 @@ class Repository:
         return Publication(signed, written, tuple(prunings), tuple(edit.notes))
 
     def _catch_up(self, shown: State) -> None:
-        """Repeat `on_publish` if it may have overwritten the pages of a later publisher."""
+        """Repeat `on_publish` until the web pages show the newest state of a bucket.
+
+        A bucket has no lock. Someone may publish just after us and write the pages, which we then
+        overwrite with those of our older state, `shown`.
+        """
         for _ in range(_ATTEMPTS):
             if (
                 timestamp_version(self.store.read(TIMESTAMP) or b"")
@@ -237,10 +254,15 @@ class Repository:
 
 
 def retried(operation: Callable[_Arguments, _Result]) -> Callable[_Arguments, _Result]:
-    """Repeat an operation, with a later `now`, if another publisher has changed the bucket.
+    """Make an operation try again, with a later `now`, if another publisher came in between.
 
-    That publisher's time can also be ahead of `now`, because it signed later or on another host.
-    A directory has no conflicts, but `now` may be from before a wait for its lock.
+    The operation must have the arguments `repository` and `now`. Two errors cause a retry:
+
+    - ConflictError: another publisher has changed the bucket. A directory has a lock instead.
+    - ClockError: the last signature is later than `now`. The other publisher may have signed while
+      we waited for the directory's lock, or on a host whose clock is slightly ahead.
+
+    Only in a bucket is there a pause between the attempts.
     """
     signature = inspect.signature(operation)
 

@@ -1,6 +1,10 @@
 """Replace the signatures that a revoked `artifacts` key or keyless identity has made.
 
-Nothing rests on the old signatures: the channel's key has signed the digest of each bundle.
+A signature is a Sigstore *bundle*. It signs either a file's digest or a statement in an `Envelope`.
+Its *hint* identifies the key, and is None if the bundle is keyless and has a certificate instead.
+
+The new signature covers whatever the old bundle says that it covered. That is safe even if the old
+key was stolen, because the channel's key has signed the digest of each bundle.
 """
 
 from __future__ import annotations
@@ -51,7 +55,10 @@ def require_trusted_signature(
 
 @retried
 def resign(repository: Repository, channels: Sequence[str], now: datetime.datetime) -> list[str]:
-    """Sign again in some channels, or in all. Return the changed roles. Raises StrakeError."""
+    """Replace the revoked signatures in `channels`, or in all channels if that is empty.
+
+    Return the names of the changed roles. Raises StrakeError.
+    """
     changed = []
     with repository.store.transaction() as transaction:
         edit = repository.edit(transaction, now)
@@ -90,7 +97,8 @@ def _revoked_signer(
 ) -> str | None:
     """Return who has signed a release's manifest, if that signer is no longer trusted.
 
-    The result is the key's Sigstore hint, or `_KEYLESS`.
+    The result is the key's hint, or `_KEYLESS`. It is None if the signer is still trusted, or the
+    manifest has no signature.
     """
     files = state.roles[release_role(channel, version)].signed.targets
     file = files.get(target_path(channel, version, MANIFEST + SUFFIX))
@@ -100,6 +108,7 @@ def _revoked_signer(
     signers = release_signers(repository.keys)
     if bundle.hint or isinstance(bundle.content, Envelope):
         return None if bundle.hint in signers.keys else bundle.hint
+    # A keyless bundle names no key, so only verifying it shows whether its identity is trusted.
     try:
         signers.check_file(bundle, bundle.content.sha256.hex(), file.path)
     except (BadSignatureError, UnknownSignerError):

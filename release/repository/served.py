@@ -1,19 +1,18 @@
 """The served copies: the directories, usually on web servers, from which machines read.
 
-These always hold:
+The *list* of the copies is the file `.served.json` in the repository. It has the *address* of each
+copy, which is a path or `HOST:DIR`. These rules always apply:
 
-- A change is published in the repository first. A copy that cannot be reached delays nothing there,
-  and the next update brings it all that it has missed.
+- A change is published in the repository first, and then sent to the copies. If a copy cannot be
+  reached, the change stays published, and the next update brings the copy all that it has missed.
 - Only `remember` adds an address, and only one that it could write to. An address has no password.
 - The list is never sent to a copy or a backup, and never taken from one.
-- The list names the places of the repository in which a user has confirmed it. In any other place,
-  nothing is sent.
 
-For example, /srv/releases has the copy web:/srv/www. Someone rehearses a withdrawal in /tmp/trial,
-made with `cp -a`. That directory has the list too, but web:/srv/www does not get its changes.
-
-The *list* is the file `.served.json` in the repository. It has the *address* of each copy, which is
-a path or `HOST:DIR`.
+Someone may duplicate the repository to rehearse a command, and machines must not get the result. So
+the list also has the *places*: the paths at which the repository was when a user named its copies.
+At any other path, nothing is sent. For example, /srv/releases has the copy web:/srv/www. Someone
+rehearses a withdrawal in /tmp/trial, made with `cp -a`. That directory has the list too, but
+web:/srv/www does not get its changes.
 """
 
 from __future__ import annotations
@@ -43,6 +42,7 @@ CONTACT_TIMEOUT_S = 45
 _STEP_TIMEOUT_S = 600
 _ATTEMPTS = 3
 _FORMAT = 1
+# Matches the start of USER:PASSWORD@HOST.
 _PASSWORD = re.compile(r"(ssh://)?[^/:@]*:[^/]*@")
 
 Send = Callable[[State, ShellDirectory], CopyReport]
@@ -81,7 +81,10 @@ def load(store: Store) -> ServedCopies | None:
 
 
 def address_of(text: str, base: Path) -> str:
-    """Return a copy's address as it is stored: valid in any directory. Raises RepositoryError."""
+    """Return the address to store for what the user typed. Raises RepositoryError.
+
+    A local path is made absolute, starting from `base`, so that it works from any directory.
+    """
     if _PASSWORD.match(text) or not text.isprintable():
         raise RefusedError(
             "the address of a served copy must not contain a password or a control character",
@@ -104,7 +107,9 @@ def remember(repository: Repository, addresses: Sequence[str], send: Send) -> No
     try:
         old = load(store) or ServedCopies()
     except RepositoryError:
+        # Naming the copies again is how the user repairs a malformed list.
         old = ServedCopies()
+    # These copies were already set up from this place, and need not be filled.
     confirmed = old.versions if _place(store) in old.places else {}
     versions = {address: confirmed.get(address, 0) for address in addresses}
     for address in addresses:
@@ -175,6 +180,11 @@ def note_arrival(store: Store, directory: ShellDirectory, state: State) -> None:
 
 
 def _was_overtaken(repository: Repository, sent: State, address: str, before: bytes) -> bool:
+    """Return whether another publisher has changed the repository or the copy during our attempt.
+
+    `sent` is the state that we tried to send, and `before` is what `_timestamp_of` returned
+    earlier.
+    """
     newest = repository.state() or sent
     if newest.timestamp.signed.version > sent.timestamp.signed.version:
         return True
@@ -182,7 +192,12 @@ def _was_overtaken(repository: Repository, sent: State, address: str, before: by
 
 
 def _timestamp_of(address: str) -> bytes:
-    """Refuse a directory that has lost the copy, since it may be the mount point of its disk."""
+    """Return the content of a copy's timestamp and of its marker file, to detect changes.
+
+    Raises:
+        RefusedError: the copy has neither. Its disk may not be mounted, and sending everything
+            again would fill the disk below the mount point.
+    """
     directory = replace(_directory(address), timeout_s=CONTACT_TIMEOUT_S)
     found = directory.run(f"cat {TIMESTAMP_PATH} {COPY} 2>/dev/null || :", if_exists=True)
     if not found:
@@ -198,7 +213,7 @@ def _claim(directory: ShellDirectory) -> None:
     """Mark an empty directory as a copy, before there is anything to send."""
     if set(directory.sizes()) - {COPY}:
         raise RefusedError(f"{directory} is not empty", "choose a new directory")
-    with directory.receiving():
+    with directory.receiving():  # An empty archive, which only creates the directory.
         pass
     directory.run(f"echo 'A copy.' >{COPY}")
 

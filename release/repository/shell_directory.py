@@ -26,6 +26,7 @@ from release.repository.bucket.contents import Progress
 from services.lib.files import link_or_copy
 from services.lib.text.controls import printable
 
+# [USER@]HOST:DIR, where HOST may be an IPv6 address in brackets. `s3://bucket` does not match.
 _REMOTE = re.compile(r"(?P<host>(?:[\w.-]+@)?(?:\w[\w.-]*|\[[0-9a-fA-F:]+\])):(?!//)(?P<path>.+)")
 _SSH_URL = re.compile(r"(?P<host>ssh://[^/]+)(?P<path>/.+)")
 
@@ -35,7 +36,7 @@ class ShellDirectory:
     """A directory. Methods raise RepositoryError.
 
     Attributes:
-        host: a destination for `ssh`, or empty.
+        host: a destination for `ssh`, or empty for a directory on this host.
         timeout_s: how long a script may run, and an upload may stall. None means for ever.
     """
 
@@ -47,8 +48,11 @@ class ShellDirectory:
     def parse(cls, text: str, base: Path) -> ShellDirectory:
         """Read `[USER@]HOST:DIR`, `ssh://HOST[:PORT]/DIR`, or a path relative to `base`."""
         match = _SSH_URL.fullmatch(text) or _REMOTE.fullmatch(text)
-        if match and not text.startswith("-"):
+        if match and not text.startswith("-"):  # ssh would take that for an option.
+            # The path is quoted, so no shell expands `~/www`. SSH starts in the home directory, so
+            # `./www` means the same. An absolute path stays as it is.
             path = posixpath.join(".", PurePosixPath(match["path"].removeprefix("~/")))
+            # Outside of a URL, ssh wants an IPv6 address without its brackets.
             return cls(path, match["host"] if "://" in text else re.sub(r"[][]", "", match["host"]))
         if not text or "://" in text or text.endswith(":"):
             raise RepositoryError(
@@ -78,7 +82,11 @@ class ShellDirectory:
         return self.run(f"cat ./{shlex.quote(name)}")
 
     def run(self, script: str, stdin: str = "", *, if_exists: bool = False) -> bytes:
-        """Run a script in the directory, and return its output."""
+        """Run a script in the directory, and return its output.
+
+        If the directory does not exist, that is an error. With `if_exists`, the output is empty
+        instead.
+        """
         guard = f"[ -e {shlex.quote(self.path)} ] || exit 0" if if_exists else ":"
         with self._started(guard, script) as process:
             return process.communicate(os.fsencode(stdin), self.timeout_s)[0]
@@ -104,6 +112,10 @@ class ShellDirectory:
 
     @contextmanager
     def _started(self, before: str, script: str) -> Iterator[subprocess.Popen[bytes]]:
+        """Start a shell that runs `before`, changes into the directory, and runs `script`.
+
+        A failure or a timeout becomes a RepositoryError with the last two lines of stderr.
+        """
         argv = ["sh", "-ec", f"umask 022; {before}; cd {shlex.quote(self.path)}; {script}"]
         if self.host:
             argv = ["ssh", self.host, shlex.join(argv)]
@@ -141,18 +153,22 @@ class _TimedPipe(io.RawIOBase):
         rest = memoryview(data)
         while rest:
             if not select.select([], [self._descriptor], [], self._timeout_s)[1]:
-                self._timeout_s = 0  # Closing the archive writes again.
+                self._timeout_s = 0  # Closing the archive writes again, and must not wait again.
                 raise subprocess.TimeoutExpired("tar", 0)
             rest = rest[os.write(self._descriptor, rest) :]
         return len(data)
 
 
 def _rows(output: bytes) -> list[tuple[str, str]]:
+    """Split the lines of `wc -c` or `sha256sum`: `42 ./a/b` gives ("42", "a/b")."""
     return re.findall(r"(?m)^ *(\w+) +\./(.+)$", os.fsdecode(output))
 
 
 def _unpack(archive: tarfile.TarFile, member: tarfile.TarInfo, target: Path) -> None:
-    """The other host is not trusted, so no symbolic link is made and no name leaves `target`."""
+    """Write a regular file or a hard link below `target`, and skip any other member.
+
+    The other host is not trusted, so no symbolic link is made and no name may leave `target`.
+    """
     if not (member.isreg() or member.islnk()):
         return
     if any(

@@ -1,4 +1,10 @@
-"""Load a repository's published metadata for editing. Signatures are verified, expiry is not."""
+"""Load a repository's published metadata for editing. Signatures are verified, expiry is not.
+
+Targets delegates to each channel's role. That role lists the newest releases, and delegates to a
+role for each of them, such as `alpha-401.0.0`. Older releases are listed in the same way by the
+channel's *archive* role. A *supplement* is a further role of a channel, for files that change
+without a release, such as advisories.
+"""
 
 from __future__ import annotations
 
@@ -41,6 +47,7 @@ class State:
     targets: Metadata[Targets]
     roles: dict[str, Metadata[Targets]] = field(default_factory=dict)
     _parsed: dict[str, tuple[list[Targets], Channel]] = field(default_factory=dict, compare=False)
+    """A cache for `channel`: by name, the roles that were parsed, and the result."""
 
     def channel_names(self) -> tuple[str, ...]:
         """Return all channels, including those without metadata. The built-in ones come first."""
@@ -79,7 +86,8 @@ class State:
         if channel not in self.roles:
             return ()
         found = {channel: None}
-        # Publishing with the tools of release 351 or older drops the delegation to the archive.
+        # The archive counts even if the channel does not delegate to it, because publishing with
+        # the tools of release 351 or older drops that delegation.
         lists = [channel, *({archive_role(channel)} & self.roles.keys())]
         for name in lists:
             found |= dict.fromkeys([name, *delegates(self.roles[name].signed)])
@@ -129,10 +137,13 @@ def later_roots(store: Store, root: Root) -> list[Metadata[Root]]:
 def load_state(store: Store, roots: Sequence[Root]) -> State | None:
     """Load and verify the published metadata. Return None if nothing has been published yet.
 
-    Every document must be valid under the newest published root, a later root, or the root just
-    before it. The earlier root is accepted because a publisher may have crashed between writing a
-    new root and the other metadata. Verification ensures that we never re-sign content that someone
-    else wrote. `roots` may end earlier than the repository's.
+    Verification ensures that we never re-sign content that someone else wrote. `roots` are those of
+    the key directory, oldest first. Later roots in the repository are trusted too, if each is
+    signed by the one before.
+
+    If root 3 is the newest in the repository, the timestamp, the snapshot and the targets must be
+    valid under root 2, root 3 or a later one. Root 2 is accepted because a publisher may have
+    crashed after writing root 3, and before publishing the other metadata.
 
     Raises:
         DamagedError: a document is missing, malformed, or not signed with our keys.
@@ -141,8 +152,9 @@ def load_state(store: Store, roots: Sequence[Root]) -> State | None:
     data = store.read(TIMESTAMP)
     if data is None:
         return None
+    # Root N is at index N - 1, so this starts at the root before the newest published one.
     trusted_roots = roots[max(0, published_roots(store) - 2) :]
-    if not any(_accepts(each, data) for each in trusted_roots):
+    if not any(_accepts(root, data) for root in trusted_roots):
         raise DamagedError(
             f"{store.metadata / TIMESTAMP} was not signed with the keys of this keyring",
             "the repository belongs to another keyring, or was tampered with",
@@ -160,9 +172,14 @@ def load_state(store: Store, roots: Sequence[Root]) -> State | None:
             delegators, verify_as = [targets.signed], channel
         else:
             parents = [
-                state.roles[each].signed for each in _listing_roles(name) if each in state.roles
+                state.roles[parent].signed
+                for parent in _listing_roles(name)
+                if parent in state.roles
             ]
-            delegators, verify_as = [each for each in parents if name in delegates(each)], name
+            delegators, verify_as = (
+                [parent for parent in parents if name in delegates(parent)],
+                name,
+            )
         state.roles[name] = _load_once(store, name, metas[name], delegators, verify_as)
     return state
 
@@ -232,9 +249,11 @@ def _load(
 
 
 def _payloads(data: bytes, document: Metadata[_Kind]) -> Iterator[bytes]:
-    """Yield what may be the signed bytes. Our own files end with them, which saves encoding.
+    """Yield the byte strings to try as the signed part of a metadata file, the cheapest first.
 
-    A signed object at the very end of a file is also the one that the parser has returned.
+    A signature covers the canonical JSON of the object `signed`, and encoding that is slow. The
+    files that we write end with exactly those bytes, so the end of the file is tried first. That is
+    safe: if a file has the key `signed` twice, the parser also returns the last one.
     """
     _, found, rest = data.partition(b'}],"signed":')
     if found and rest.endswith(b"}}"):

@@ -73,7 +73,8 @@ class Store:
     """A repository in a directory, or at a `BucketPath`. It is created on the first write.
 
     Attributes:
-        on_wait: if it is set, a transaction waits for another one, and tells this function why.
+        on_wait: what happens if another process has the lock. If this is None, a transaction fails
+            at once. Otherwise it waits, and calls this function once with a message for the user.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -83,7 +84,7 @@ class Store:
         self.on_wait: Callable[[str], None] | None = None
         self._loaded: dict[str, bytes] = {}
         self.verified: dict[object, tuple[bytes | None, Metadata[Targets]]] = {}
-        """The files and roles that `load_state` has verified, by their name and their keys."""
+        """The cache of `load_state`: the content of each verified file, and its parsed role."""
 
     @property
     def is_bucket(self) -> bool:
@@ -108,6 +109,7 @@ class Store:
         timestamp = self.metadata / TIMESTAMP
         if timestamp.is_file():
             return True
+        # Look for the timestamp again, because a move may have finished just now.
         if (self.directory / MOVED_HERE).is_file() and not timestamp.is_file():
             raise DamagedError(
                 f"{timestamp} is missing, and a move to this place was started",
@@ -115,9 +117,12 @@ class Store:
             )
         snapshots = self.metadata.glob("[0-9]*.snapshot.json")
         if not self.is_bucket:
+            # Snapshot 1 alone is the leftover of a first publication that crashed. A later snapshot
+            # shows that there was a timestamp.
             if any(not path.name.startswith("1.") for path in snapshots):
                 raise DamagedError(f"{timestamp} is missing", "restore it from a mirror")
             return False
+        # In a bucket, the file `CREATING` marks a first publication that has not finished.
         if not any(snapshots) or (self.metadata / CREATING).is_file():
             return False
         if timestamp.is_file():  # The first publisher has just finished.
@@ -141,12 +146,16 @@ class Store:
             )
 
     def foreign_entry(self) -> str:
-        """Return the name of an entry that shows that the directory is not a repository, or ""."""
+        """Return the name of an entry that shows that the directory is not a repository, or "".
+
+        A directory with `metadata/` is a repository. Any other may have only dot files and the
+        entries in `_EARLY`.
+        """
         if self.metadata.is_dir() or not self.directory.exists():
             return ""
         # Some servers go on listing a folder whose objects are gone.
         names = (
-            each.name for each in self.directory.iterdir() if each.exists() or not self.is_bucket
+            entry.name for entry in self.directory.iterdir() if entry.exists() or not self.is_bucket
         )
         return min((name for name in names if name[0] != "." and name not in _EARLY), default="")
 
@@ -209,6 +218,7 @@ class Store:
     def sizes(self, folder: Path, without: Container[str] = ()) -> dict[str, int]:
         """Return the size of every file below a folder, by its path in the repository."""
         if isinstance(folder, BucketPath):
+            # A key starts with the repository's own path in the bucket, which is cut off.
             start = len(str(self.directory)) - len(folder.bucket.url)
             listed = folder.bucket.below(folder.key).items()
             return {key[start:]: info.size for key, info in listed if key[start:] not in without}
@@ -222,9 +232,11 @@ class Store:
         return found
 
     def all_sizes(self) -> dict[str, int]:
-        """Return the size of every file, also in data folders that are links to another disk.
+        """Return the size of every file, by its path in the repository.
 
-        Any other link to a folder is the owner's, and is not followed.
+        An owner may move a folder such as targets/ or targets/alpha to another disk, and leave a
+        symbolic link. Links at or below `_DATA_FOLDERS` are therefore followed. A link to a folder
+        anywhere else is not part of the repository, and is not followed.
         """
         found = self.sizes(self.directory)
         if self.is_bucket:
@@ -241,7 +253,11 @@ class Store:
         return found
 
     def indexed(self) -> AbstractContextManager[None]:
-        """Return a context in which the web pages can be made with few requests to a bucket."""
+        """Return a context in which the web pages can be made with few requests to a bucket.
+
+        In that context, the folders that the pages read are listed only once, and the small files
+        that they need are downloaded in advance. For a directory, the context does nothing.
+        """
         if not isinstance(directory := self.directory, BucketPath):
             return nullcontext()
         results = (directory / "qualifications").key
@@ -359,6 +375,7 @@ class DirectoryTransaction(Transaction):
         super().__init__()
         self._store = store
         self._timestamp: Path | None = None
+        """The temporary file of the new timestamp, once it is about to be renamed."""
         self._created: list[Path] = []
         self._folders: set[Path] = set()
         self._mutex = threading.Lock()
@@ -374,7 +391,7 @@ class DirectoryTransaction(Transaction):
     def copy(self, copies: list[Copy], progress: Progress = lambda _: None) -> None:
         """Copy or hard-link the files."""
         with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
-            pending = [pool.submit(self._copy, each, progress) for each in copies]
+            pending = [pool.submit(self._copy, copy, progress) for copy in copies]
             try:
                 for copied in pending:
                     copied.result()
@@ -400,7 +417,11 @@ class DirectoryTransaction(Transaction):
             self._write(path, data)
 
     def write_metadata(self, name: str, data: bytes) -> bool:
-        """Write a version. A file that is already there can only be the leftover of a crash."""
+        """Write a version of a role, and return True, which means that the name was free for us.
+
+        We have the lock, so a file of that name can only be the leftover of a crash, and is
+        replaced.
+        """
         self._write(self._prepare(self._store.metadata / name), data)
         return True
 
@@ -435,6 +456,7 @@ class DirectoryTransaction(Transaction):
         self._created.clear()
 
     def _prepare(self, path: Path) -> Path:
+        """Create the folder of a file that is about to be written. Note it for sync and undo."""
         with self._mutex:
             self._store.make_directory(path.parent)
             self._folders |= {path.parent, path.parent.parent}
@@ -504,6 +526,7 @@ def _link(source: Path, target: Path) -> bool:
 
 
 def _acquire_lock(lock: int, directory: Path) -> None:
+    """Take the lock without waiting, and write our PID into it for the messages of others."""
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError as error:

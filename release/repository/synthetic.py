@@ -21,6 +21,7 @@ SHA = "ab" * 32
 def offer(version: Version, now: datetime.datetime, barrier: Version | None = None) -> Offer:
     """Return an offer whose metadata has a realistic size."""
     slot, uki = f"strake_{version}.root", f"strake_{version}.efi"
+    # The manifest, the root slot and the UKI, with the sizes in bytes of a real release.
     blobs = (Blob(MANIFEST, SHA, 4009), Blob(slot, SHA, 105_472_000), Blob(uki, SHA, 10_124_280))
     return Offer(version, *blobs, now, barrier)
 
@@ -37,6 +38,7 @@ def publish_all(
         releases = Targets()
         for version in VERSIONS:
             releases.targets |= with_offer(Targets(), "alpha", offer(version, now)).targets
+            # 56 files give the release's role a realistic size.
             names = [f"strake_{version}-{number}.raw.zst" for number in range(56)]
             files = release_targets("alpha", version, [Blob(name, SHA, 1) for name in names])
             edit.set(release_role("alpha", version), files)
