@@ -8,18 +8,18 @@ From top to bottom:
     decide       the published state and a request give the new state, or a refusal
     violations   the rules that a published state already breaks
     fields       the encoding of a channel's state in its TUF roles
-    blockers     what has come to speak against a release that a channel has
+    blockers     stops a published release from spreading, as when a check fails later
     losses       what a release may take away from machines, and the published reasons
     admission    whether a release is qualified, and how many machines get it
     barriers     update barriers
     pruning      the releases that must keep their images
-    routes       what machines do, by the update agent's own choice
+    routes       the releases that machines install, computed with the update agent's code
     exposure     the time for which a release was offered
     requests     what a command asks for, and what it has found out
     model        the published state
     gates        a channel's requirements, and which of two sets is stricter
     decisions    the published decisions about vulnerabilities
-    checks       how test results count
+    checks       judges a check by its signed test results
     record       what a release had passed when it entered a channel
     result       one run of a check
     policy       the table `[qualification]` of a keyring: what a channel requires

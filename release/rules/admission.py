@@ -3,11 +3,13 @@
 - A version is published with only one content, and never again after a withdrawal.
 - The release must meet the channel's *gate*: its checks, its days in the previous channel, and its
   rebuilders. Each requirement gives a `Finding`, and a waiver with a reason lets an unmet one pass.
-- It must not take anything from the channel's machines unasked. The *losses* found here are a
-  dropped flavor or architecture, and the move of a long-term *line* (a brand's own channel) to
-  another BUILD, which is the first number of a version.
-- Unless a percentage is given, a promotion keeps that of its source channel. A hotfix gets at most
-  that of the release that it fixes, and goes to the same machines, its *cohort*.
+- A *loss* is something that the channel's machines have and the release lacks. It needs a waiver
+  too. This module finds two kinds. One is a dropped flavor or architecture. The other concerns a
+  long-term *line*, which is a brand's own channel: a line at 400.2.1 is meant to get only 400.x.y,
+  so a release with another first number (its BUILD) is a loss.
+- Unless the user gives a percentage, a promoted release keeps the percentage that it has in the
+  source channel. A hotfix gets at most the percentage of the release that it fixes, and goes to the
+  same machines, its *cohort*.
 
 For example, stable offers 400.0.0 to 10 %. Its hotfix 400.2.0 enters at 10 %, for the same tenth of
 the machines. 401.0.0, which beta offers to all machines, enters at 100 %.
@@ -74,7 +76,15 @@ def require_unpublished(state: PublishedState, name: str, offer: Offer) -> None:
 
 
 def line_losses(channel: ChannelState, request: AddRelease) -> Iterator[Loss]:
-    """Yield the loss if a long-term line would move to another system. Raises RefusedError."""
+    """Yield a loss if a release would move a long-term line to another BUILD.
+
+    For example, lts is at 400.2.1, and is to get 450.0.0. The built-in channels are no lines, and
+    an empty line may start at any BUILD.
+
+    Raises:
+        RefusedError: such a release is promoted from another channel than stable. No waiver
+            allows that.
+    """
     version = request.offer.version
     if channel.name in CHANNELS or not channel.versions:
         return
@@ -95,7 +105,15 @@ def line_losses(channel: ChannelState, request: AddRelease) -> Iterator[Loss]:
 
 
 def variant_losses(channel: ChannelState, offer: Offer, waived: Collection[str]) -> Iterator[Loss]:
-    """Yield the architectures and flavors that a release leaves behind. Raises RefusedError."""
+    """Yield a loss for each flavor or architecture that the channel's machines would lose.
+
+    The release is compared with the one before it in the channel. `waived` are the names of the
+    losses that the user accepts, such as `architecture:arm64`.
+
+    Raises:
+        RefusedError: the user asks to drop a flavor or an architecture that the release has. A
+            channel cannot get only a part of a release.
+    """
     has = {files.variant.name for files in offer.all_files}
     if kept := sorted(name for name in has if variant_loss(name) in waived):
         is_default = kept[0] == variants.DEFAULT.name
@@ -123,22 +141,34 @@ def variant_losses(channel: ChannelState, offer: Offer, waived: Collection[str])
 
 
 def is_hotfix_of(version: Version, base: Version) -> bool:
-    """Return whether a release is a hotfix of another. A second alpha of one day is not."""
+    """Return whether a release is a hotfix of another, as 400.2.0 is of 400.0.0.
+
+    400.0.1 is not: its second number is 0, so it is only another alpha of the same day.
+    """
     return version.branch > 0 and version.build == base.build and base < version
 
 
 def inherited_rollout(
     state: PublishedState, name: str, version: Version, source: str = ""
 ) -> tuple[int, str]:
-    """Return the percentage of a new release for which none was given, and where it comes from.
+    """Return the percentage at which a release enters the channel `name` if the user gave none.
 
-    A hotfix contains the release that it fixes, so it goes to no larger share than that one.
+    `source` is the channel that it is promoted from, or "" for a cut. The result is the lowest of
+    these limits, with a text that names the limit, such as (10, "400.0.0 in stable"):
+
+    - 100 %, with an empty text.
+    - The release's percentage in the source channel.
+    - 0 % if the promotion skips a channel in which the release is paused, such as beta on the way
+      from alpha to stable.
+    - For a hotfix, the percentage of the newest release that it fixes, since it contains all of
+      that release's changes. If `name` has had no such release, a cut looks in the channels before
+      it.
     """
     limits = [(100, "")]
     upstream = list(state.upstream_of(name))
     for channel in state.channels.values():
         offer = channel.listing.offer(version)
-        # A promotion from alpha to stable skips beta, but a pause in beta still counts.
+        # Whether the channel comes after `source` and before `name`.
         is_between = channel in upstream and source in (
             c.name for c in state.upstream_of(channel.name)
         )
@@ -152,7 +182,12 @@ def inherited_rollout(
 
 
 def inherited_cohort(channel: ChannelState, version: Version) -> Version | None:
-    """Return the release whose unfinished rollout a hotfix continues, if there is one."""
+    """Return the release whose unfinished rollout the hotfix `version` continues, or None.
+
+    Releases with the same cohort select machines in the same order. If 400.0.0 is at 10 %, its
+    hotfixes 400.2.0 and 400.2.1 both get the cohort 400.0.0. The search goes back from the newest
+    release that the hotfix fixes, past withdrawn ones, and ends at one that has reached 100 %.
+    """
     cohort = None
     for base in reversed(channel.versions):
         if is_hotfix_of(version, base):
@@ -172,10 +207,15 @@ def qualification(
     facts: ReleaseFacts,
     now: datetime.datetime,
 ) -> Record:
-    """Judge a release by a channel's published rules, and by the checkout's if they ask more.
+    """Return a finding for each requirement of the channel `name`, without any waivers.
 
-    Checks are compared by their command and inputs. Before a cut has run them, `facts.results` is
-    None, and a check that the checkout can run counts as passed.
+    The requirements are the published ones, and those of the checkout (`proposal`) where it asks
+    more. A failure of a check that nobody requires is a finding too. Two cases are special:
+
+    - The checkout defines a check with another command or other inputs than the published check.
+      The check then counts as missing, unless it has failed.
+    - A cut asks before it builds whether the release could be admitted. `facts.results` is then
+      None, and each check that the checkout can run counts as passed.
     """
     if name in EXEMPT:
         return Record(())
@@ -199,9 +239,9 @@ def qualification(
             finding = Finding(check.name, Status.PASSED, "if it passes during the cut")
         findings.append(finding)
     findings += (
-        f
-        for f in standing_failures(facts.results or {}, previous_manifest)
-        if not gate.check(f.name)
+        failure
+        for failure in standing_failures(facts.results or {}, previous_manifest)
+        if not gate.check(failure.name)
     )
     if gate.days:
         findings.append(judge_days(state, name, version, gate.days, now))
@@ -224,10 +264,12 @@ def judge_days(
     offered = time_offered(history, state.outages, now)
     if offered.days >= days:
         return Finding(DAYS, Status.PASSED, f"{counted(offered.days, 'day')} in {before.name}")
+    # The release is not being offered now, so waiting would add no days.
     if not history.offered_since:
         detail = f"{wanted}, and {_STOPPED} after {counted(offered.days, 'day')}"
         return Finding(DAYS, Status.MISSING, detail)
     detail = f"{wanted}, until {now + datetime.timedelta(days=days) - offered:%Y-%m-%d %H:%M} UTC"
+    # Without the outages, the time would be longer.
     if offered < time_offered(history, (), now):
         detail += "; the time in which the timestamp had expired does not count"
     return Finding(DAYS, Status.MISSING, detail)
@@ -266,7 +308,10 @@ def judge_rebuilders(wanted: int, facts: ReleaseFacts) -> Finding:
 def _refusal(
     name: str, version: Version, blocking: Sequence[Finding], facts: ReleaseFacts
 ) -> NotQualifiedError:
-    """Return the error for the blocking findings, with a hint for the one to settle first."""
+    """Return the error for the blocking findings, with a hint for the one to settle first.
+
+    `facts.results` is None if a cut is asking in advance, before it has built and tested anything.
+    """
     names = [finding.name for finding in blocking]
     checks = [finding for finding in blocking if finding.name not in RESERVED]
     qualify = f"./strake qualify {version} --channel {name}"
@@ -302,6 +347,7 @@ def _refusal(
     if REBUILDERS in names:
         hint = f"{urgent} the holder of a key with the role rebuilders runs"
         return NotQualifiedError(message, hint, command=f"./strake reproduce {version} --key URI")
+    # All other kinds of findings were handled above, so only the days are missing.
     days, before = blocking[-1].detail, previous_channel(name)
     if _ABSENT in days:
         return NotQualifiedError(message, f"{urgent} promote it to {before} first")

@@ -10,9 +10,16 @@ withdrawal from another channel. Until someone waives it, the release reaches no
 For example, stable offers 401.0.0 and 402.0.0, and a check of 401.0.0 fails later. Withdrawing
 402.0.0 would send its machines to 401.0.0, so the withdrawal also pauses that release.
 
-`subject` is the release that the request names. It is judged elsewhere. A `Finding` is the status
-of one requirement. A release's `Record` has its findings from when it entered the channel, and its
-history has what was `waived` later, and the rules that older tools have `bypassed`.
+Terms:
+
+- `subject` is the release that the request names, such as 402.0.0 above. The functions that take it
+  look only at the other releases, because `admission` or `requalified` judges the subject.
+- A `Finding` is the status of one requirement. A release's `Record` has its findings from when it
+  entered the channel.
+- A release's history has `waived`, the keys of the findings that were waived after it entered, and
+  `bypassed`, the rules that it did not meet when older tools published it.
+- A channel's *installed offers* are the releases that some machines install, either as their newest
+  release or as a barrier on the way there.
 """
 
 from __future__ import annotations
@@ -61,7 +68,14 @@ def describe_blocker(finding: Finding) -> str:
 def requalified(
     state: PublishedState, proposal: Proposal, request: SetRollout, now: datetime.datetime
 ) -> ChannelState:
-    """Judge a release again for a rollout, and record the waivers. Raises RefusedError."""
+    """Judge a release again before its rollout changes. Return the channel with any new waivers.
+
+    The release must have no blocker, and must meet those of today's requirements that `_is_due`
+    selects. Once it does, the rules that older tools bypassed are settled, and are forgotten.
+
+    Raises:
+        RefusedError: a finding blocks, and the request does not waive it.
+    """
     channel = state.channel(request.channel)
     version = request.version
     today = admission.qualification(state, proposal, channel.name, version, request.facts, now)
@@ -108,9 +122,14 @@ def refuse_blocked_barriers(
 def with_safe_fallback(
     state: PublishedState, new: ChannelState, subject: Version | None, facts_of: FactsLookup
 ) -> tuple[ChannelState, list[str]]:
-    """Pause the releases with blockers that would get more machines, except for `subject`.
+    """Pause each release that a change would give to more machines, if it is not safe to install.
 
-    An emergency must not be refused. Return the channel, and a note about each further pause.
+    `state` is from before the change, and `new` is the channel after it. The change may be an
+    urgent pause or withdrawal, which must not be refused. So the unsafe release is paused instead,
+    together with the releases that need it as a barrier. Its machines then fall back further, so
+    the check is repeated.
+
+    Return the channel, and a warning about each of these pauses.
     """
     before = machine_shares(state.channel(new.name).offers)
     after = machine_shares(new.offers)
@@ -133,12 +152,15 @@ def with_safe_fallback(
 def _reasons_against_path(
     state: PublishedState, channel: ChannelState, goal: Offer, facts_of: FactsLookup
 ) -> Iterator[str]:
-    """Yield the blockers and unaccepted losses of `goal`, and the blockers of its barriers.
+    """Yield why machines must not be sent to the release `goal`, each as the end of a sentence.
 
-    The offers are newest first, so one pass follows the chain of barriers. A barrier that machines
-    installed before the change does not count.
+    The reasons are the blockers of `goal`, what machines would lose by it without anyone having
+    accepted that, and the blockers of the barriers on the way. A barrier is not examined if
+    machines were already installing it before the change.
     """
     installed = {offer.version for offer in installed_offers(state.channel(channel.name))}
+    # `step` walks back from the goal to its barrier, to that one's barrier, and so on. The offers
+    # are newest first, so one pass finds them all.
     step = goal.version
     for offer in installed_offers(channel):
         if offer.version != step:
@@ -154,10 +176,19 @@ def _reasons_against_path(
 
 
 def _is_due(channel: ChannelState, request: SetRollout, finding: Finding) -> bool:
-    """Return whether a rollout must meet one of today's requirements.
+    """Return whether a release that is in the channel must meet a requirement for this rollout.
 
-    A pass must still count when more machines get the release. What was waived stays so,
-    and a requirement that came later applies only if no machine has been offered the release yet.
+    `finding` is today's status of the requirement. The first rule that fits decides:
+
+    - If older tools published the release in breach of a rule, it must meet every requirement.
+    - A requirement that was waived stays waived. Damaged results are left to `open_blockers`.
+    - If no machine has been offered the release yet, it must meet every other requirement.
+    - Otherwise, a requirement applies only if the percentage grows, and only if it was judged when
+      the release entered or its check has run since. The days are never asked for again.
+
+    For example, 401.0.0 entered stable at 10 %, with a pass of `audit` that is valid for two days.
+    To go to 100 % a week later, it needs a new pass. It does not need a check that stable began to
+    require in that week, and that has never run on it.
     """
     history = channel.history_of(request.version)
     if history.bypassed:
@@ -178,6 +209,11 @@ def _is_due(channel: ChannelState, request: SetRollout, finding: Finding) -> boo
 def _blockers(
     state: PublishedState, channel: ChannelState, version: Version, facts: ReleaseFacts
 ) -> Iterator[Finding]:
+    """Yield all blockers of a release in a channel, waived or not.
+
+    A withdrawal with the reason `LOST` is none: a restore lost the release's files, which says
+    nothing against the release. A channel without a gate (`EXEMPT`) ignores all but withdrawals.
+    """
     withdrawals = [
         f"was withdrawn from {other.name}: {withdrawal.why}"
         for other in state.channels.values()
@@ -197,7 +233,11 @@ def _blockers(
 
 
 def _waiver_keys(finding: Finding) -> tuple[str, ...]:
-    """Return what a waiver remembers of a finding, so that it covers no later one."""
+    """Return the strings that identify exactly what a waiver of a finding covers.
+
+    For a failed check, they are the digests of its results, so that a later failure of the same
+    check blocks again. For damaged results, they are the paths. Any other finding has its text.
+    """
     if finding.name == DAMAGED:
         return tuple(finding.detail.split(", "))
     return finding.results or (f"{finding.name}: {finding.detail}",)

@@ -4,10 +4,11 @@ These always hold:
 
 - The required checks come from the caller, never from a result.
 - A check is met only by a pass or by "not applicable". A skipped check is not met.
-- A failure stands until a pass names it as the run that it repeats. The check then shows as passed
-  after a retry. The order in which results arrive, and the clocks of their hosts, do not matter.
-- An upgrade's pass counts only if it started from the destination's current release. A
-  failure that started there needs a retry from there.
+- A failure stands until a retry passes. A retry is a run that lists the failed result's digest in
+  `retries`. The check then shows as passed after a retry. A pass that is merely later does not
+  help, so the order in which results arrive, and the clocks of their hosts, do not matter.
+- An upgrade's pass counts only if it started from the destination's current release. If stable has
+  400.0.0, a pass from 399.0.0 does not count, and does not settle a failure from 400.0.0 either.
 - If a check's command or inputs change, only its failures still count.
 - The pass of a check with a maximum age expires. A failure never does.
 - A waiver changes no status. It only lets an unmet requirement through.
@@ -86,18 +87,24 @@ def relevant(
 def _why_stale(
     requirement: Requirement, result: Result, previous: str, now: datetime.datetime | None
 ) -> str:
+    """Return why a result no longer counts, or "" if it does. Without `now`, none expires."""
     if _ran_other_check(requirement, result):
         return "its command has changed since it ran"
     if requirement.upgrade and result.previous != previous:
         return "it did not run against the channel's current release"
     limit = datetime.timedelta(days=requirement.max_age_days)
+    # A result from the future does not count either, beyond a small difference of the clocks.
     if limit and now and not -_CLOCK_SKEW <= now - result.finished <= limit:
         return f"its result of {result.finished:%Y-%m-%d} counts for {counted(limit.days, 'day')}"
     return ""
 
 
 def _ran_other_check(requirement: Requirement, result: Result) -> bool:
-    """Older tools recorded no inputs, so only their runs from a clean checkout are believed."""
+    """Return whether a result comes from another command or other inputs than are required.
+
+    Older tools recorded no inputs. Their result is believed, unless it was made in a checkout with
+    uncommitted changes. Otherwise, a digest that is empty on either side matches anything.
+    """
     if requirement.command and result.command not in ("", requirement.command):
         return True
     if requirement.inputs and not result.inputs:
@@ -113,9 +120,7 @@ def judge_check(
     runs = [result for result in results.values() if result.check == requirement.name]
 
     def having(*outcomes: Outcome) -> dict[str, Result]:
-        return {
-            digest: each for digest, each in counted_results.items() if each.outcome in outcomes
-        }
+        return {digest: run for digest, run in counted_results.items() if run.outcome in outcomes}
 
     def finding(status: Status, basis: Results, detail: str = "") -> Finding:
         newest = list(basis.values())[-1]
@@ -125,7 +130,8 @@ def judge_check(
     failed_from_current = {
         digest for digest, run in failures.items() if previous and run.previous == previous
     }
-    # The digests of the failures that a pass names as the runs that it repeats.
+    # The digests of the failures that a retry has passed. An upgrade that failed from the
+    # destination's current release is settled only by a retry from that same release.
     settled = {
         digest
         for run in runs
@@ -134,9 +140,9 @@ def judge_check(
         for digest in run.retries
         if digest not in failed_from_current or run.previous == previous
     }
-    if unsettled := [each for digest, each in failures.items() if digest not in settled]:
+    if unsettled := [run for digest, run in failures.items() if digest not in settled]:
         return finding(Status.FAILED, failures, unsettled[-1].detail)
-    if retried := [each for each in passes.values() if each.outcome is Outcome.RETRIED]:
+    if retried := [run for run in passes.values() if run.outcome is Outcome.RETRIED]:
         return finding(Status.RETRIED, failures | passes, retried[-1].detail)
     if passes:
         return finding(Status.RETRIED if settled else Status.PASSED, failures | passes)
@@ -160,13 +166,15 @@ def standing_failures(results: Results, previous: str = "") -> list[Finding]:
 def with_waiver(findings: Iterable[Finding], waiver: Waiver) -> tuple[Finding, ...]:
     """Attach the waiver's reason to the unmet findings that it covers."""
     return tuple(
-        replace(each, waiver=waiver.reason) if each.blocks and waiver.covers(each.name) else each
-        for each in findings
+        replace(finding, waiver=waiver.reason)
+        if finding.blocks and waiver.covers(finding.name)
+        else finding
+        for finding in findings
     )
 
 
 def overview(results: Results, previous: str = "") -> Record | None:
     """Return the state of every check that has a result, or None if there is no result."""
-    names = sorted({each.check for each in results.values()})
+    names = sorted({run.check for run in results.values()})
     findings = tuple(judge_check(Requirement(name), results, previous) for name in names)
     return Record(findings) if findings else None

@@ -4,8 +4,8 @@ It takes the published state and a request, and returns the new state:
 
 1. If the checkout has stricter requirements (its `Proposal`), the channels take them over.
 2. The request is applied: a release is added, a percentage is set, and so on.
-3. Machines are kept from the releases that the request does not name, if those have a *blocker*,
-   such as a check that failed later.
+3. The change may send machines to another release, as a withdrawal sends them to the one before.
+   If that release has a *blocker*, such as a check that failed later, it is paused.
 4. The change is refused if an *update barrier*, a release that machines cannot skip, would reach
    more machines than its own percentage allows.
 5. It is refused if it *strands* machines, which leaves them without a path to the current release.
@@ -63,10 +63,12 @@ class ApprovedChange:
     """The result of a request.
 
     Attributes:
-        before: the state that the request has found.
+        state: the state after the request.
+        before: the state before the request.
         channels: the channels that the request was about.
         changed: the channels to sign. They include those whose rules the checkout has tightened.
-        record: what admits the release, if the request adds one to a channel with a gate.
+        record: how the release met each requirement, if the request adds one to a channel with a
+            gate.
         notes: what the user should know, including everything that was not asked for.
     """
 
@@ -92,6 +94,7 @@ def decide(
     Raises:
         ReleaseError: the request is invalid, or would break a rule.
     """
+    # First record what older tools have changed, since they do not keep the channels' history.
     before = caught_up(published, now)
     draft = _Draft(before, proposal, now.replace(microsecond=0))
     draft.tighten()
@@ -121,6 +124,7 @@ def decide(
             _require_rollouts_obeyed(old, channel)
             channel = draft.with_paths_kept(old, channel, request)
             draft.warn_of_later_channels(old, channel)
+        # `advanced` starts and stops the clocks that count for how long each release is offered.
         draft.put(advanced(channel, now))
     names = tuple(channel.name for channel in channels)
     draft.warn_of_weaker_rules(published.channels if isinstance(request, RenewChannels) else names)
@@ -136,7 +140,11 @@ def decide(
 
 @dataclass(slots=True)
 class _Draft:
-    """The state while one request is decided."""
+    """The state while one request is decided.
+
+    The method for a request returns the changed channels, which `decide` checks and then `put`s
+    into `state`. `changed` has the names of the channels that were put, as an ordered set.
+    """
 
     state: PublishedState
     proposal: Proposal
@@ -207,7 +215,11 @@ class _Draft:
         return barriers.with_all_barriers(channel, upstream, version, request.policy.barrier)
 
     def set_rollout(self, request: SetRollout) -> ChannelState:
-        """Change a release's percentage or barrier. It is judged again unless its share shrinks."""
+        """Change a release's percentage or barrier. It is judged again unless its share shrinks.
+
+        A percentage that stays the same is judged like one that grows. A pause always counts as a
+        decrease.
+        """
         channel, version = self.state.channel(request.channel), request.version
         offer = channel.require(version)
         request.policy.check(version)
@@ -225,6 +237,7 @@ class _Draft:
             channel = barriers.with_all_barriers(channel, upstream, version, request.policy.barrier)
         elif request.policy.barrier:
             channel = barriers.with_barrier(channel, version, request.policy.barrier)
+        # The later releases on offer that have this one as a barrier, if it is below 100 %.
         behind = barriers.offered_behind(channel, version)
         if behind and not percent:
             self.notes.append(
@@ -246,14 +259,18 @@ class _Draft:
                 withdrawn = (*channel.listing.withdrawn, withdrawal)
                 listing = replace(channel.listing, offers=offers, withdrawn=withdrawn)
                 changed.append(replace(channel, listing=listing))
-        if request.is_lost:  # It may have been paused, which its hotfix would inherit.
-            changed = [channel.with_history(version, OfferHistory(0)) for channel in changed]
+        if request.is_lost:
+            # A restore has lost the release, and with it its percentage. A hotfix inherits that
+            # percentage, so assume the safest: that the release was paused.
+            paused = OfferHistory(rollout=0)
+            changed = [channel.with_history(version, paused) for channel in changed]
         if not changed:
             message = f"no channel contains {version}"
             raise RepositoryError(message, "list the releases", command="./strake channels")
         return changed
 
     def prune(self, request: PruneReleases) -> Iterator[ChannelState]:
+        """Yield each channel in which retention removes images, with those releases paused."""
         kept = kept_releases(self.state, self.proposal, request.keep, self.now.date())
         for channel in map(self.state.channel, request.channels):
             if due := {offer.version for offer in channel.offers} - kept.keys() - channel.pruned:
@@ -297,8 +314,9 @@ class _Draft:
     def record_decisions(self, request: RecordDecisions) -> Iterator[ChannelState]:
         """Publish which of the vendor's decisions about vulnerabilities are in force.
 
-        A checkout needs a reason to bring back a retracted decision, or to drop one that it has
-        never seen.
+        The decisions come from the checkout's audit.toml. An outdated checkout would undo a
+        colleague's work: it lacks a published decision that was never in its git history, or still
+        has one that was retracted since. Either is refused, unless the request gives a reason.
         """
         published = self.state.decisions
         decisions = published.followed_by(request.decisions)
@@ -323,7 +341,12 @@ class _Draft:
     def with_paths_kept(
         self, old: ChannelState, new: ChannelState, request: ChangeRequest
     ) -> ChannelState:
-        """Refuse a change that strands machines, unless it is a pause or was meant to."""
+        """Refuse a change that newly strands machines, and warn about all that are stranded.
+
+        A pause is not refused. Neither is a withdrawal with `allow_stranding`: its reason is
+        published, and the stranded versions are recorded as `abandoned` until they have a path
+        again.
+        """
         is_pause = isinstance(request, SetRollout) and request.policy == Policy(rollout=0)
         stranded = stranded_versions(new)
         new = replace(new, abandoned=new.abandoned & stranded)
@@ -352,7 +375,12 @@ class _Draft:
     def with_blocked_releases_paused(
         self, old: ChannelState, new: ChannelState, request: ChangeRequest, facts_of: FactsLookup
     ) -> ChannelState:
-        """Keep machines from the releases with blockers that a request does not name."""
+        """Keep a change from sending machines to another release that has a blocker.
+
+        A release that machines would fall back to is paused. If they would newly pass through a
+        barrier with a blocker, the change is refused. A decrease or a withdrawal may be urgent, and
+        so is never refused here, unless it also changes the barriers.
+        """
         subject = request.offer.version if isinstance(request, AddRelease) else None
         is_decrease = False
         if isinstance(request, SetRollout | WithdrawRelease):
@@ -367,7 +395,11 @@ class _Draft:
         return new
 
     def warn_of_later_channels(self, old: ChannelState, new: ChannelState) -> None:
-        """Name the releases that were promoted before they got a barrier."""
+        """Warn if a new barrier is missing in a later channel, which already has the release.
+
+        For example, 402.0.0 is in beta and stable, and now gets the barrier 401.0.0 in beta. Only a
+        promotion or a rollout carries a barrier on, so stable still lets machines skip 401.0.0.
+        """
         if new.barriers == old.barriers:
             return
         for name, later in self.state.channels.items():
@@ -381,6 +413,7 @@ class _Draft:
                     )
 
     def _loosenings(self, name: str) -> str:
+        """Describe where the checkout asks less of a channel than is published, or return ""."""
         published, proposed = self.state.channels[name].gate, self.proposal.gates.get(name)
         return ", ".join(loosenings(published, proposed)) if published and proposed else ""
 
@@ -417,7 +450,11 @@ class _Draft:
         return channel
 
     def _with_bases_paused(self, channel: ChannelState, version: Version) -> ChannelState:
-        """Let a hotfix take over a partial rollout, which would otherwise go on beside its own."""
+        """If `version` is a hotfix on offer, pause the partial rollouts of the releases it fixes.
+
+        For example, 400.0.0 is at 50 %, and its hotfix 400.2.0 enters at 10 %. Without the pause,
+        the other 40 % would go on installing the faulty release.
+        """
         bases = {
             offer.version
             for offer in live_offers(channel)
@@ -443,7 +480,12 @@ def tightened_gates(state: PublishedState, gates: Mapping[str, GateRules]) -> di
 
 
 def _require_rollouts_obeyed(old: ChannelState, new: ChannelState) -> None:
-    """Refuse a change that gives a barrier to more machines than its own percentage allows."""
+    """Refuse a change that gives a barrier to more machines than its own percentage allows.
+
+    If the barrier 401.0.0 is at 10 %, and 402.0.0 is offered, any machine that gets 402.0.0
+    installs 401.0.0 first. If the channel was already in that state, the change is refused only if
+    it raises the percentage of 402.0.0.
+    """
     known = barriers.overruled_rollouts(old)
     for version, barrier in sorted(barriers.overruled_rollouts(new)):
         is_new = (version, barrier) not in known
@@ -457,6 +499,7 @@ def _require_rollouts_obeyed(old: ChannelState, new: ChannelState) -> None:
 
 
 def _reason(text: str, what: str) -> str:
+    """Return a reason as one printable line. Raises RepositoryError if it is empty."""
     if reason := " ".join(replace_unprintable(text).split()):
         return reason
     raise RepositoryError(f"{what} needs a reason", "give one with --why")

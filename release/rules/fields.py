@@ -29,7 +29,11 @@ from services.lib.trust.layout import Channel, archive_role, release_role
 RULES = "x-strake-rules"
 """The field of a channel's role with its requirements and barriers."""
 HISTORY = "x-strake-ledger"
-"""The field with what a channel remembers. It grows, so it moves to the archive role."""
+"""The field with a channel's past: when each release was offered, its waivers, and so on.
+
+It grows with each release. Once it is large, it is stored in the channel's archive role, which
+lists the older releases, and which machines rarely download.
+"""
 PRUNED = "x-strake-pruned"
 """The field of a release role that lists the names of the files that retention has removed."""
 OUTAGES = "x-strake-outages"
@@ -40,7 +44,11 @@ _MAX_OUTAGES = 20
 
 
 def read_channel(listing: Channel, role: Callable[[str], Targets | None]) -> ChannelState:
-    """Return a channel's state, given its verified roles by name. Raises MetadataError."""
+    """Return a channel's state, given its verified roles by name. Raises MetadataError.
+
+    `listing` has the channel's releases, as machines read them. A channel that only older tools
+    have changed has no field `RULES`, and so gets no gate and no history.
+    """
     found: dict[str, Any] = {}
     for part in filter(None, map(role, (archive_role(listing.name), listing.name))):
         found |= part.unrecognized_fields
@@ -63,10 +71,12 @@ def read_outages(
     snapshot: Snapshot, timestamp: Timestamp, now: datetime.datetime
 ) -> tuple[Span, ...]:
     """Return the recent periods without a valid timestamp, including one that still lasts."""
-    moment = int(now.timestamp())  # Anything later was written with a wrong clock.
+    moment = int(now.timestamp())
+    # An outage that is recorded for the future was written with a wrong clock, and is cut off.
     recorded = snapshot.unrecognized_fields.get(OUTAGES, ())
     spans = [(int(start), min(int(end), moment)) for start, end in recorded if int(start) < moment]
     expired = int(min(snapshot.expires, timestamp.expires).timestamp())
+    # Version 0 is the placeholder of a repository in which nothing is published yet.
     if timestamp.version and expired < moment:
         spans.append((expired, moment))
     return tuple(spans[-_MAX_OUTAGES:])

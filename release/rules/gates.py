@@ -16,9 +16,12 @@ class GateRules:
     """The requirements of one channel.
 
     Attributes:
-        policy: the list, `short` or `long`, that the checks come from. It is empty without a gate.
+        policy: the name of the list of checks that the keyring has chosen, `short` or `long`. It is
+            empty if the channel requires nothing.
         days: how long the previous channel must have offered a release.
-        support_end: the day from which a long-term line may be pruned. None means never.
+        rebuilders: how many independent parties must have reproduced the release.
+        support_end: for a brand's long-term channel, the day from which retention may remove
+            (prune) the images of its releases. None means never.
     """
 
     policy: str = ""
@@ -42,7 +45,12 @@ class GateRules:
 
 
 def stricter(published: GateRules | None, proposed: GateRules | None) -> GateRules:
-    """Combine two sets of rules. Of two definitions of one check, the published one stays."""
+    """Combine the published rules and those of a checkout, taking the stricter of each part.
+
+    The result has the checks of both, and the higher numbers of days and rebuilders. If both have a
+    check of one name, the published command and inputs stay, with the shorter maximum age; an age
+    of 0 means no limit. Support ends on the later day, and never if either side says never.
+    """
     if published is None or proposed is None:
         return published or proposed or GateRules()
     checks = {check.name: check for check in published.checks}

@@ -6,8 +6,10 @@ commit or a flavor. A *hold* is a brand's committed decision to keep a package a
 
 - A loss blocks unless a waiver names it, a hold explains it, or it was accepted before.
 - A channel publishes each loss that it accepts, with the reason, in a record called an exemption.
-- An accepted loss counts in every channel, for the release that it was accepted for and for later
-  ones. It counts only against an earlier release, and only for the versions that it names.
+- Once a loss is accepted for a release, it needs no new waiver in any channel, for that release or
+  a later one.
+- That acceptance has two limits. The channel's machines must come from a release before the one
+  for which the loss was accepted. And a package must not go back further than was accepted.
 
 For example, stable has 400.0.0 with podman 2. The cut of 402.0.0 goes back to podman 1, with
 `--waive package:podman`. 402.0.0 and 403.0.0 then enter stable without a waiver. But if stable gets
@@ -33,6 +35,7 @@ from services.lib.text.controls import printable
 NO_REASON = "no reason was given"
 """The published reason if a script passes one of the older flags without `--why`."""
 
+# Reads `AcceptedLoss.what`, such as `402.0.0 takes away package:podman (2 -> 1)`.
 _EXEMPTION = re.compile(r"(\d+\.\d\.\d+) takes away (\w+:\S+)(?: \((\S+) -> (\S+)\))?")
 _MAX_LINES = 20
 _MAX_NAMES = 4
@@ -41,7 +44,11 @@ _SHORTEST_COMMIT = len(f"{COMMIT}:") + 7
 
 @dataclass(frozen=True, slots=True)
 class AcceptedLoss:
-    """A published decision. `before` and `after` are a package's versions, and otherwise empty."""
+    """The published decision that the release `version` may lack something.
+
+    `name` is what a waiver calls the loss, such as `package:podman`. For a package, `before` and
+    `after` are its versions. They are empty for any other loss.
+    """
 
     version: Version
     name: str
@@ -83,6 +90,7 @@ def with_losses_accepted(
     for loss in losses:
         is_waived = any(_waives(pattern, loss) for pattern in waiver.names)
         reason = _known_reason(state, version, loss)
+        # The waiver's reason replaces a known one. A waiver without a reason does not.
         if is_waived and (waiver.reason or not reason):
             reason = waiver.reason or NO_REASON
         if reason:
@@ -112,10 +120,16 @@ def _waives(pattern: str, loss: Loss) -> bool:
 
 
 def _known_reason(state: PublishedState, version: Version, loss: Loss) -> str:
-    """Return the reason of a hold or an earlier acceptance that covers a loss, or ""."""
+    """Return the reason of a hold or an earlier acceptance that covers a loss, or "".
+
+    `version` is the new release. `loss.release` is the release that machines come from, and
+    `loss.reason` is set if a hold explains the loss. An acceptance counts if it was made for a
+    release after `loss.release`, up to and including `version`.
+    """
     if loss.reason:
         return loss.reason
-    if loss.release is None or loss.name.startswith(f"{LINE}:"):  # Each line moves on its own.
+    # Accepting that one long-term line moves to a newer system says nothing about another line.
+    if loss.release is None or loss.name.startswith(f"{LINE}:"):
         return ""
     decisions = [
         decision
@@ -123,7 +137,9 @@ def _known_reason(state: PublishedState, version: Version, loss: Loss) -> str:
         for decision in accepted_losses(channel)
         if decision.name == loss.name and loss.release < decision.version <= version
     ]
-    if loss.before:  # A package may have gone back in several steps.
+    if loss.before:
+        # A package may have gone back in several steps. Acceptances of 3 -> 2 and of 2 -> 1
+        # together cover the loss 3 -> 1, but neither 4 -> 1 nor 3 -> 0.
         ranges = [decision for decision in decisions if decision.before]
         covers_start = any(compare(decision.before, loss.before) >= 0 for decision in ranges)
         covers_end = any(compare(decision.after, loss.after) <= 0 for decision in ranges)
@@ -143,6 +159,10 @@ def _notes(decisions: Sequence[AcceptedLoss], channel: str) -> Iterator[str]:
 
 
 def _refusal(version: Version, losses: Sequence[Loss]) -> RefusedError:
+    """Return the error that lists the blocking losses, with the `--waive` that accepts them.
+
+    If there are too many to name, the hint waives whole kinds, such as `'package:*'`.
+    """
     lines = []
     for summary, group in groupby(losses[:_MAX_LINES], lambda loss: loss.summary):
         lines.append(f"{version} {summary}")

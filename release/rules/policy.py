@@ -35,11 +35,11 @@ SHORT, LONG = LISTS = ("short", "long")
 ALL, DAYS, REBUILDERS = RESERVED = ("all", "days", "rebuilders")
 """What a waiver can name besides checks."""
 EXEMPT = ("alpha",)
-"""The channels without a gate. A new channel has one."""
+"""The channels that require nothing of a release. All others do, including a brand's own."""
 GATED = tuple(channel for channel in CHANNELS if channel not in EXEMPT)
 FIELDS = ("release", "previous", "repository", "root", "channel", "brand", "version")
 FIELD = re.compile(r"(?<!\$)\{([a-z]+)\}")
-"""A placeholder in a command. A shell's `${name}` is none."""
+"""Matches a placeholder in a command, such as `{release}`, but not a shell's `${name}`."""
 
 _NAME = StringFormat("[a-z][a-z0-9-]{0,63}", "lowercase letters, digits and hyphens")
 _LIST = StringFormat("|".join(LISTS), " or ".join(LISTS))
@@ -58,7 +58,12 @@ class ChannelRules:
 
 @dataclass(frozen=True, slots=True)
 class OwnCheck:
-    """A brand's own check. Its command runs in the brand's directory."""
+    """A brand's own check. Its command runs in the brand's directory.
+
+    Attributes:
+        channel: the first channel that requires the check. All later channels require it too.
+        max_age_days: the age at which a pass expires, or 0 if it never does.
+    """
 
     name: str
     command: tuple[str, ...]
@@ -68,7 +73,11 @@ class OwnCheck:
 
     @property
     def paths(self) -> list[str]:
-        """The words of the command that may name a file, relative to the brand's directory."""
+        """The words of the command that may name a file, relative to the brand's directory.
+
+        Each argument counts as a whole, and is also split into words. So `["sh", "-c",
+        "checks/till.sh --fast"]` gives checks/till.sh, among others. Absolute paths are left out.
+        """
         words = re.findall(r"[\w./+-]+", " ".join(self.command))
         return sorted({w for w in (*words, *self.command) if not w.startswith("/")})
 
@@ -89,7 +98,10 @@ class QualificationPolicy:
     own: tuple[OwnCheck, ...] = ()
 
     def rules(self, channel: str) -> ChannelRules:
-        """Return a channel's rules, including what it inherits from the channels before it."""
+        """Return a channel's rules, including what it inherits from the channels before it.
+
+        The further checks and the rebuilders are inherited. The days are not.
+        """
         chain = [self.channels.get(name, ChannelRules()) for name in _up_to(channel)]
         also = tuple(dict.fromkeys(name for rules in chain for name in rules.also))
         return ChannelRules(also, chain[-1].days, max(rules.rebuilders for rules in chain))
@@ -160,6 +172,7 @@ def _own_check(row: Table, gated: Sequence[str]) -> OwnCheck:
 
 
 def _up_to(channel: str) -> tuple[str, ...]:
+    """Return a channel and those before it, in order. A brand's own channel follows stable."""
     if channel not in CHANNELS:
         return (*CHANNELS, channel)
     return CHANNELS[: CHANNELS.index(channel) + 1]

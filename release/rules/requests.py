@@ -33,10 +33,14 @@ ANY = "*"
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """The rules in the checkout that runs a command. They can only add to the published ones.
+    """The rules in the checkout that runs a command.
+
+    Where they are stricter than the published rules, they apply too. Where they are looser, they
+    are ignored, unless a `ChangeRules` with `loosen` publishes them.
 
     Attributes:
-        gates: by channel. The checkout says nothing about a channel that is missing.
+        gates: what the checkout requires of a release, by channel. A channel that is missing here
+            keeps its published requirements.
         obstacle: why the checkout's rules must not be published, such as `is on a hotfix branch`.
         unsignable: the channels whose rules cannot be published now, for lack of their keys.
     """
@@ -52,12 +56,14 @@ class Loss:
 
     Attributes:
         name: what a waiver calls it, such as `package:podman`.
-        summary: continues a sentence about the new release. Losses may share it.
+        summary: the text that follows the new release's version in a message, such as `lacks
+            arm64, …`. Consecutive losses with the same summary are listed under one line.
         detail: a line below the summary.
         remedy: how to avoid the loss. `command` may go with it.
         release: the release that has what is lost.
         before: for a package, its version in that release. `after` is the one in the new release.
-        reason: why it is meant, if the release's sources say so.
+        reason: why the loss is intended, if the release's sources say so, as when a brand holds a
+            package at an old version. A loss with a reason needs no waiver.
     """
 
     name: str
@@ -103,9 +109,10 @@ class Overrides:
         waiver: the names given to `--waive`, and the reason. A name with a colon is a loss.
         regressions: `--allow-regressions`, which waives every loss of a kind in `REGRESSIONS`.
         dropped: the architectures and flavors that the release may lack.
-        move_line: whether a long-term channel may move to another BUILD.
+        move_line: whether a brand's long-term channel may get a release with another first number,
+            as from 400.2.1 to 450.0.0.
 
-    Only `waiver` needs a reason.
+    The last three are other ways to waive losses. Unlike `waiver`, they need no reason.
     """
 
     waiver: Waiver = field(default_factory=Waiver)
@@ -120,7 +127,7 @@ class Overrides:
 
     @property
     def for_losses(self) -> Waiver:
-        """The part of the waiver that is about losses, in whichever spelling."""
+        """The waiver of losses, with the three other fields translated into KIND:WHAT names."""
         names = [name for name in self.waiver.names if ":" in name]
         names += map(variant_loss, self.dropped)
         if self.regressions:
@@ -137,12 +144,18 @@ def variant_loss(name: str) -> str:
 
 NO_OVERRIDES = Overrides()
 LOST = "Its files were lost when the repository was restored"
-"""The reason of a withdrawal that says nothing against the release."""
+"""The reason with which a restore withdraws a release that the backup lacks.
+
+Unlike any other withdrawal, this one does not block the release in other channels.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class AddRelease:
-    """A cut, or a promotion from `source`. Of `offer`, only the version and the files count."""
+    """A promotion from the channel `source`, or a cut if `source` is empty.
+
+    `offer` supplies the version and the files. The rules set its time, percentage and barrier.
+    """
 
     channel: str
     offer: Offer
@@ -181,7 +194,7 @@ class WithdrawRelease:
 
 @dataclass(frozen=True, slots=True)
 class PruneReleases:
-    """The retention setting, applied to some channels."""
+    """The removal of old releases' images from some channels. `keep` is the retention setting."""
 
     keep: int
     channels: tuple[str, ...]
@@ -199,11 +212,14 @@ class ChangeRules:
 
 @dataclass(frozen=True, slots=True)
 class RecordDecisions:
-    """The vendor's decisions about vulnerabilities, on which new advisories rest, by digest.
+    """The publication of the vendor's decisions about vulnerabilities, from its audit.toml.
 
     Attributes:
-        seen: the digests of the decisions in the checkout's git history.
-        obstacle: why the checkout cannot change what is published.
+        decisions: the checkout's decisions, by their digests. New advisories are based on them.
+        seen: the digests of all decisions in the checkout's git history. A published decision that
+            is in `seen` but not in `decisions` was removed on purpose.
+        obstacle: why the checkout must not change the published decisions, or "" if it may.
+        why: the reason to publish if the request undoes another checkout's change.
     """
 
     channels: tuple[str, ...]

@@ -32,15 +32,20 @@ _MAX_NAMED = 8
 
 @dataclass(frozen=True, slots=True)
 class UpdateRoute:
-    """The updates of a share of the machines that run one of some consecutive releases.
+    """The updates that a share of the machines on some releases install.
 
     Attributes:
-        steps: the releases that they install, in order.
+        starts: the releases that these machines run now, oldest first.
+        steps: the releases that they install, in order. It is empty if they get no update.
+        percent: their share of all machines on `starts`.
         is_stranded: they do not reach the release that is meant for them.
-        variant: the flavor or architecture, if its machines differ from the first one's.
-        first_in_line: the starts whose machines a hotfix reaches before the others, so that more
-            than `percent` of them update. The channel no longer knows how many.
-        older_percent: the share among machines with an agent that knows no cohorts, if it differs.
+        variant: a flavor or an architecture whose machines take another route than those of the
+            channel's main one. It is empty for the main one.
+        first_in_line: the starts for which `percent` is not exact. A hotfix has taken over their
+            rollout, and reaches their machines first, so more of those update than `percent` says.
+            The exact share is unknown, because the start's percentage before its pause is lost.
+        older_percent: the share among machines whose update agent is too old to know cohorts, or
+            None if it is the same as `percent`.
     """
 
     starts: tuple[Version, ...]
@@ -88,7 +93,11 @@ class UpdateRoute:
 def update_routes(channel: ChannelState, before: ChannelState | None = None) -> list[UpdateRoute]:
     """Return the routes from every release that the channel has carried.
 
-    `before` is the channel before a change. It knows how far a rollout got that is now paused.
+    The routes of the main variant come first. Another flavor or architecture is listed only where
+    its routes differ.
+
+    `before` is the channel before a change. When a hotfix enters, the release that it fixes is
+    paused. Only `before` still has the percentage that this release had reached.
     """
     before = before or channel
     main, *others = _variants(channel)
@@ -123,15 +132,17 @@ def named_versions(versions: Iterable[Version]) -> str:
 
 
 def _variants(channel: ChannelState) -> list[Variant]:
+    """Return the flavors and architectures of the newest release. The first is the main one."""
     if not channel.offers:
         return [variants.DEFAULT]
     return [files.variant for files in channel.offers[0].all_files]
 
 
 def _starts(channel: ChannelState, variant: Variant) -> list[Version]:
-    """Return the releases that a variant's machines may run.
+    """Return the releases that a variant's machines may run, oldest first.
 
-    A withdrawn release no longer names its variants, and counts for the channel's first one.
+    Machines may still run a withdrawn release, but the channel no longer lists its variants. It is
+    assumed to have had the default variant and the channel's main one, and no others.
     """
     if variant in (variants.DEFAULT, _variants(channel)[0]):
         lacking = {offer.version for offer in channel.offers if not offer.of_variant(variant)}
@@ -142,8 +153,9 @@ def _starts(channel: ChannelState, variant: Variant) -> list[Version]:
 def _routes(channel: ChannelState, before: ChannelState, variant: Variant) -> Iterator[UpdateRoute]:
     """Yield a variant's routes.
 
-    The machines on a release whose rollout a hotfix continues are the first of their cohort. If
-    the release got to 50 %, a hotfix at 50 % reaches all of them, and one at 10 % a fifth.
+    A start whose rollout a hotfix continues needs its own percentages. Suppose that 400.0.0 got to
+    50 %, and its hotfix selects machines in the same order. All machines on 400.0.0 are then in the
+    first half of that order. So a hotfix at 50 % reaches all of them, and one at 10 % a fifth.
     """
     offers = [offer for offer in channel.offers if offer.of_variant(variant)]
     starts = _starts(channel, variant)
@@ -156,6 +168,7 @@ def _routes(channel: ChannelState, before: ChannelState, variant: Variant) -> It
             else:
                 with_unknown_reach.add(start)
 
+    # Group neighbouring starts by their continued rollout, which is None for an ordinary start.
     for rollout, group in groupby(starts, continued.get):
         if rollout is not None:
             yield from _hotfix_routes(channel, variant, list(group), offers, rollout)
@@ -176,7 +189,10 @@ class _ContinuedRollout:
 def _continued_cohort(
     channel: ChannelState, offers: Sequence[Offer], start: Version
 ) -> Version | None:
-    """Return the cohort of `start`, if a later release of it is still being rolled out."""
+    """Return the cohort of `start` if a later release in that cohort is at 1 to 99 %, else None.
+
+    A cohort is named after its first release, so a release without one is its own cohort.
+    """
     own = channel.listing.offer(start)
     cohort = (own and own.cohort) or start
     live = {offer.version for offer in live_offers(channel)}
@@ -213,6 +229,8 @@ def _routes_from(
     channel: ChannelState, variant: Variant, starts: Sequence[Version], offers: Sequence[Offer]
 ) -> Iterator[UpdateRoute]:
     """Yield the routes from `starts`: one for each release on offer, and one for no update."""
+    # The percentage of each start's machines that get no update. The loop goes from the newest
+    # release to the oldest, and lowers it for the starts that are older than each release.
     not_updated = dict.fromkeys(starts, 100.0)
     remaining = Fraction(100)
     for version, exact in machine_shares(offers).items():
@@ -234,12 +252,17 @@ def _routes_from(
 def _paths(
     channel: ChannelState, goal: Offer, variant: Variant
 ) -> dict[Version, tuple[Version, ...]]:
-    """Return what machines in a release's rollout install, for each older version, oldest first."""
+    """Map each version before `goal` to what its machines install if they are selected for `goal`.
+
+    With the barrier 401.0.0 and the goal 402.0.0, 400.0.0 maps to (401.0.0, 402.0.0). A path that
+    does not end at the goal means that the machines are stranded. The keys are oldest first.
+    """
     barriers = {offer.barrier for offer in channel.offers}
     older = (o for o in channel.offers if o.version in barriers and o.version < goal.version)
     # Ask the agent's own code, about a channel that has only the goal and the barriers before it.
     view = replace(channel.listing, offers=(replace(goal, rollout=100), *older), withdrawn=())
     paths: dict[Version, tuple[Version, ...]] = {}
+    # Go from new to old, so that the rest of the path, from the first step on, is already known.
     for start in reversed(_starts(channel, variant)):
         if start >= goal.version:
             continue

@@ -50,6 +50,7 @@ _RULES = (
     "a fix is kept", "a line stays", "a withdrawal counts everywhere", "a fallback is paused",
     "a hotfix takes over", "a wider rollout is judged",
 )  # fmt: skip
+# Maps a part of a refusal's message to the situation in `_RULES` that the refusal shows.
 _REFUSALS = {
     ": failed": "a failure blocks",
     "counts for": "a pass expires",
@@ -63,7 +64,17 @@ _REFUSALS = {
 
 @dataclass(frozen=True)
 class _Account:
-    """The repository, and what the team knows that it has asked for. A backup has both."""
+    """The repository, and the model's own record of what was asked for. A backup has both.
+
+    Attributes:
+        barriers: each barrier that was asked for, as its channel, its version, and the first
+            release that needs it.
+        days: for how many days each channel has offered each version.
+        damaged: the channels in which a withdrawal has stranded machines on purpose. Only these
+            may have violations.
+        decisions: the decisions about vulnerabilities that are in force.
+        retracted: the decisions that were in force once, and must not come back.
+    """
 
     state: PublishedState
     barriers: frozenset[tuple[str, Version, Version]] = frozenset()
@@ -94,7 +105,14 @@ class _NoEffect(Exception):
 
 
 class _Team:
-    """The repository, the clones with their gates, the test results and some machines."""
+    """The repository, the clones with their gates, the test results and some machines.
+
+    Attributes:
+        origin: the gate that is committed on the main branch. `clones` has each engineer's own.
+        results: each release's test results, by a random string that stands for their digest.
+        waived: the channel and the digest of each result that a waiver has covered.
+        machines: the version that a machine runs, by its channel and its place.
+    """
 
     def __init__(self, dice: random.Random, counts: Counter[str]) -> None:
         self.dice, self.counts = dice, counts
@@ -102,7 +120,7 @@ class _Team:
         never = _START + 36500 * _DAY
         channels = {name: ChannelState(Channel(name, never)) for name in _CHANNELS}
         self.account = self.backup = _Account(PublishedState(channels))
-        self.origin = GateRules("short", _CHECKS[::2])
+        self.origin = GateRules("short", _CHECKS[::2])  # boot and audit
         self.clones = {"first": self.origin, "second": self.origin}
         self.results: dict[Version, dict[str, Result]] = {}
         self.waived: set[tuple[str, str]] = set()
@@ -124,6 +142,7 @@ class _Team:
         self._add(name, self._pick(source), source)
 
     def qualify(self, version: Version | None = None) -> None:
+        """Run every check. A run may fail, and may be a retry of the check's earlier failures."""
         results = self.results.setdefault(version or self._pick("alpha"), {})
         for check in _CHECKS:
             outcome = Outcome.FAILED if self._chance(0.05) else Outcome.PASSED
@@ -140,6 +159,7 @@ class _Team:
         self._roll_out(name, version, self.dice.choice((0, 0, 10, 100, 100)))
 
     def widen(self) -> None:
+        """Take a release that is below 100 % to all machines, perhaps after new test runs."""
         limited = [
             (n, o.version)
             for n in _PREVIOUS_CHANNEL
@@ -174,6 +194,7 @@ class _Team:
             self._check_wider(before, version)
         if not percent:
             assert not _reach(self._channel(name))[version], "nobody gets a paused release"
+            # More than one changed offer means that the pause has also paused another release.
             self.counts["a pause spreads"] += (
                 len({*before.offers} - {*self._channel(name).offers}) > 1
             )
@@ -230,6 +251,7 @@ class _Team:
             raise
 
     def advise(self) -> None:
+        """Publish some of the two decisions "a" and "b", from a clone that saw both or neither."""
         own = frozenset(name for name in "ab" if self._chance(0.5))
         seen = frozenset(self.dice.choice(("", "ab", "ab")))
         channels = (self.dice.choice(_CHANNELS),)
@@ -250,6 +272,7 @@ class _Team:
         self.backed_up = self.now
 
     def restore(self) -> None:
+        """Go back to the backup. The time since then is an outage, and every release is paused."""
         lost = int(self.backed_up.timestamp()), int(self.now.timestamp())
         state = replace(self.backup.state, outages=(*self.backup.state.outages, lost))
         self.account = replace(self.backup, state=state)
@@ -275,6 +298,7 @@ class _Team:
                     ), "the effect"
 
     def _count_days(self, days: int) -> None:
+        """Add `days` to each release that is not paused, and that no newer one at 100 % hides."""
         offered: Counter[tuple[str, Version]] = Counter()
         for name, channel in self.account.state.channels.items():
             newest_for_all = next((o.version for o in channel.offers if o.rollout == 100), None)
@@ -306,6 +330,7 @@ class _Team:
             self.waived.update((name, digest) for digest in self.results[version])
         assert not losses, "no fix is taken away"
         self.counts["a barrier is carried"] += bool(added.barrier and not barrier)
+        # If the previous release has the same first number, the new one is a hotfix of it.
         base = max((other for other in before.versions if other < version), default=version)
         fixed = before.listing.offer(base) if base not in before.pruned else None
         if fixed and base.build == version.build and policy.rollout is None:
@@ -323,6 +348,11 @@ class _Team:
                 self._check_gate(gate, request)
 
     def _check_wider(self, channel: ChannelState, version: Version) -> None:
+        """Check that a release was fit to go to more machines. `channel` is from before that.
+
+        If the release entered with an audit that was not waived, and the gate still requires one,
+        an audit must have run in the last two days.
+        """
         assert not self._is_suspect(channel.name, version), "a suspect release goes no further"
         record = channel.records.get(version)
         needs_audit = channel.gate and channel.gate.check("audit")
@@ -348,6 +378,7 @@ class _Team:
         return name != "alpha" and not failures <= settled
 
     def _check_gate(self, gate: GateRules, request: requests.AddRelease) -> None:
+        """Check, by the model's own record, that a release which was admitted has met a gate."""
         results = self.results[request.offer.version]
         passes = [result for result in results.values() if result.outcome is Outcome.PASSED]
         for digest, result in results.items():
@@ -366,7 +397,12 @@ class _Team:
         subject: Version | None = None,
         on_hotfix_branch: bool = False,
     ) -> GateRules:
-        """Send a request from some clone, check what always holds, and return the clone's rules."""
+        """Send a request from some clone, check what always holds, and return the clone's rules.
+
+        The clone may be unable to publish its rules: it may be behind or on a hotfix branch, or
+        lack a channel's keys. `subject` is the release whose percentage the request sets. A refusal
+        raises `_NoEffect`.
+        """
         own = self.dice.choice([*self.clones.values(), self.origin])
         obstacle = (
             "is behind" if on_hotfix_branch or (own != self.origin and self._chance(0.7)) else ""
@@ -433,6 +469,7 @@ class _Team:
     def _check_steps(
         self, channel: ChannelState, running: Version, steps: tuple[Version, ...]
     ) -> None:
+        """Check that a machine on `running` skips no barrier when it installs `steps`."""
         for step in steps:
             for name, barrier, needed_from in self.account.barriers:
                 if name == channel.name and step >= needed_from:
@@ -450,6 +487,7 @@ class _Team:
         return self.account.state.channels[name]
 
     def _pick(self, name: str) -> Version:
+        """Return one of a channel's releases, which is the newest at least half of the time."""
         if not (offers := self._channel(name).offers):
             raise _NoEffect
         return self.dice.choice(offers[:1] if self._chance(0.5) else offers).version
@@ -474,6 +512,7 @@ def _stored(channel: ChannelState) -> ChannelState:
 
 
 def _asks_more(one: GateRules | None, other: GateRules | None) -> bool:
+    """Return whether `one` requires anything that `other` does not. Each may ask more."""
     one, other = one or GateRules(), other or GateRules()
     return (
         bool({*one.checks} - {*other.checks})
@@ -491,7 +530,10 @@ def _walk(channel: ChannelState, running: Version, place: float) -> tuple[Versio
 
 
 def _reach(channel: ChannelState) -> Counter[Version]:
-    """Return the last percentile of machines that install each release."""
+    """Return the percentage of machines that install each release: 100, 10, or 0 if none do.
+
+    These are the only percentages that the histories use, so machines at two places are enough.
+    """
     found: Counter[Version] = Counter()
     for percent in (10, 100):
         for running in channel.versions:

@@ -50,7 +50,13 @@ class Violation:
 
 
 def caught_up(state: PublishedState, now: datetime.datetime) -> PublishedState:
-    """Return the state with a record of everything that older tools have done to it."""
+    """Return the state with a record of everything that older tools have done to it.
+
+    Older tools change only the list of releases. This adds their barriers to the channel's rules,
+    and brings each release's periods on offer up to date. A release that the channel's history
+    lacks was added by them, and gets a list of the rules that it bypassed. A channel that has no
+    history at all is from before the rules, so its releases have bypassed nothing.
+    """
     channels = {
         name: reconciled(with_offered_barriers(channel), now)
         for name, channel in state.channels.items()
@@ -71,6 +77,7 @@ def find_violations(
     """Yield what affects machines now. `facts` has the test results of the releases on offer."""
     for name, channel in caught_up(state, now).channels.items():
         stranded = stranded_versions(channel)
+        # Report the `abandoned` versions separately: someone has stranded those on purpose.
         for accepted in (False, True):
             if versions := [v for v in stranded if (v in channel.abandoned) is accepted]:
                 yield Violation(name, *describe_stranding(channel, versions), accepted)
@@ -79,6 +86,7 @@ def find_violations(
             yield Violation(name, problem, f"./strake rollout {barrier} {name} 100")
         for offer in installed_offers(channel):
             version = offer.version
+            # Setting the same percentage again makes the current tools apply their rules.
             repeat_rollout = f"./strake rollout {version} {name} {offer.rollout}"
             if (needed := barrier_for(channel, version)) != offer.barrier:
                 yield Violation(name, f"{version} lacks the barrier {needed}", repeat_rollout)
@@ -92,7 +100,9 @@ def find_violations(
                 repair = f"./strake qualify {version} --channel {name} --retry"
                 if finding.name == DAMAGED:
                     repair = "./strake repository restore --served COPY"
-                if finding.name != WITHDRAWAL:  # The withdrawal has left this channel out.
+                # A withdrawal from another channel breaks no rule here. Whoever withdrew the
+                # release chose to leave it in this channel.
+                if finding.name != WITHDRAWAL:
                     yield Violation(name, problem, repair)
 
 
@@ -111,7 +121,10 @@ def describe_stranding(channel: ChannelState, versions: Iterable[Version]) -> tu
 
 
 def _bypassed(state: PublishedState, channel: ChannelState, offer: Offer) -> Iterator[str]:
-    """Yield each rule that a release did not meet when older tools put it into a channel."""
+    """Yield each rule that a release did not meet when older tools put it into a channel.
+
+    Each text completes the sentence "older tools published VERSION despite …".
+    """
     gate = channel.gate or GateRules()
     findings = {f.name: f for f in channel.records.get(offer.version, Record(())).findings}
     waived = {name for name, finding in findings.items() if finding.waiver}
@@ -128,5 +141,6 @@ def _bypassed(state: PublishedState, channel: ChannelState, offer: Offer) -> Ite
         is_hotfix = is_hotfix_of(offer.version, previous.version)
         if is_hotfix and channel.history_of(previous.version).rollout < offer.rollout:
             yield f"the limit of {previous.rollout} % on {previous.version}"
+        # A brand's own long-term channel must stay at one first number, such as 400.x.y.
         if previous.version.build != offer.version.build and channel.name not in CHANNELS:
             yield f"the line being at {previous.version}"
