@@ -1,4 +1,8 @@
-"""Build SBOM components from Debian packages and from the image's root file system."""
+"""Build SBOM components from Debian packages and from the image's root file system.
+
+A *purl* is the package URL by which scanners identify a component. A *LicenseRef* is SPDX's name
+for a licence that is not on its list, and whose text the SBOM must therefore include.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +21,7 @@ from release.sbom.model import OWN_PURL, Component, File, Role
 from tools.debian.lock import LOCAL, VENDOR
 
 OWN = "own-files"
+"""The key in `files_of` for the files that come from neither a package nor the brand."""
 BRAND = "brand"
 """The origin that tree.json records for a brand's files."""
 _DEBIAN = "debian"
@@ -40,12 +45,14 @@ def packages(
 ) -> Iterator[Component]:
     """Yield a component for each locked package. `files` has each package's files in the image.
 
-    `system` is the distribution, for packages that do not include base-files.
+    `system` is the component of the Debian release, which each purl names. By default it is derived
+    from base-files, so a caller must pass it if `package_info` lacks that package.
     """
     system = system or distribution(package_info)
     for entry in locked:
         name = str(entry["name"])
         metadata = package_info[name].metadata
+        # A brand's own .deb files, and packages from its own archives, are not Debian's.
         is_own = str(entry.get("pool", "")).partition("/")[0] in (LOCAL, VENDOR)
         architecture = str(entry["arch"])
         yield Component(
@@ -73,16 +80,21 @@ def static_code(
     system: Component | None,
     notices: Mapping[str, str] = MappingProxyType({}),
 ) -> tuple[list[Component], dict[str, str]]:
-    """Return a component for each source package whose code is in one of the components.
+    """Return components for the code that is statically linked into the `linking` components.
 
-    Put them first in an SBOM. A reader that looks packages up by name then finds the binary
-    package, if one has the same name. The second result has the text of each LicenseRef.
+    There is one for each source package that their `links` name. The caller must put these first in
+    the SBOM. A source package may have the name of a binary package, and a reader that indexes
+    components by name keeps the last one, which should be the binary package.
 
     Args:
-        notices: the copyright file of each `NAME VERSION`, as far as it is known.
+        system: the component of the Debian release.
+        notices: the copyright file of each source package, by `NAME VERSION`, if it is known.
+
+    Returns:
+        the components, and the text of each LicenseRef that they use.
     """
     found, texts = [], dict[str, str]()
-    for name, version in sorted({source for each in linking for source in each.links}):
+    for name, version in sorted({source for component in linking for source in component.links}):
         notice = notices.get(f"{name} {version}", "")
         licences = read(name, notice) if notice else Licences("", {})
         texts.update(licences.texts)
@@ -106,12 +118,12 @@ def locked_notices(inputs: Mapping[str, Path]) -> dict[str, str]:
     """Return the copyright files of statically linked code, of the base and of the brand."""
     paths = (inputs.get(_NOTICES), inputs["brand"] / _NOTICES)
     documents = (json.loads(path.read_bytes()) for path in paths if path and path.is_file())
-    return {source: text for each in documents for source, text in each["texts"].items()}
+    return {source: text for document in documents for source, text in document["texts"].items()}
 
 
 def licence_texts(package_info: Mapping[str, PackageInfo]) -> dict[str, str]:
     """Return the text of each LicenseRef that the packages use."""
-    return {k: v for one in package_info.values() for k, v in one.licences.texts.items()}
+    return {k: v for info in package_info.values() for k, v in info.licences.texts.items()}
 
 
 def purl(metadata: DebMetadata, arch: str, system: Component | None) -> str:
@@ -152,7 +164,11 @@ def _installed_dependencies(
 def files_of(
     tree: Iterable[Mapping[str, object]], archive: Path, names: Iterable[str]
 ) -> dict[str, tuple[File, ...]]:
-    """Hash the image's files and group them by package. Other files go under `BRAND` or `OWN`."""
+    """Hash the image's files and group them by package. Other files go under `BRAND` or `OWN`.
+
+    `tree` has the entries of tree.json, which give each file's origin, and `archive` is root.tar.
+    `names` are the origins that get a group of their own, such as the packages.
+    """
     known = {*names, BRAND}
     origin = {str(node["path"]): str(node["origin"]) for node in tree if node["kind"] == "file"}
     found: defaultdict[str, list[File]] = defaultdict(list)

@@ -45,6 +45,7 @@ class Component:
     """A package or other component of a release.
 
     Attributes:
+        purl: the package URL by which scanners identify it, or empty.
         licence: an SPDX expression, or empty if the licence is unknown.
         hashes: the SHA-256 digests of the download. There are several if the lock lists wheels for
             several platforms.
@@ -96,7 +97,11 @@ class Bom:
         return {c.name: c for c in self.components if c.role not in (Role.TOOL, Role.STATIC)}
 
     def linked(self) -> Mapping[tuple[str, str], Component]:
-        """Return the components that `links` can name, by source package and version."""
+        """Return the components that `links` can name, by source package and version.
+
+        If the kernel and a statically linked component have the same source, the latter is
+        returned.
+        """
         return {
             c.source: c
             for role in (Role.KERNEL, Role.STATIC)

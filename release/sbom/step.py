@@ -44,7 +44,7 @@ _LICENCE_OF_LINUX = "GPL-2.0-only WITH Linux-syscall-note"
 _WHEEL_SUPPLIER = "Python Package Index"
 _DEBIAN_KERNEL = "linux-image-"
 _TOOLS, _EFI_PROGRAMS = "mkimage", "systemd-boot-efi"
-"""The set of the image's build tools, and the one package among them whose files are shipped."""
+"""The lock's set of the tools that build the image, and the one of them whose files are shipped."""
 
 
 def build(step: guest.Step) -> None:
@@ -66,12 +66,13 @@ def build(step: guest.Step) -> None:
     kernel_source = _source(step)
     package_components = list(collect.packages(package_info, locked, files))
     linux = kernel(step, _booted(kernel_source, package_components), brand.vendor, distribution)
-    # Debian's kernel packages name the source `linux`, which the kernel's component stands for.
+    # Debian's kernel packages say that they contain code of the source package `linux`. The
+    # component `linux` already describes that code, so it must not get a second, static one.
     with_linked_code = [
-        replace(each, links=tuple(link for link in each.links if link != linux.source))
-        if each.name.startswith(_DEBIAN_KERNEL)
-        else each
-        for each in package_components
+        replace(component, links=tuple(link for link in component.links if link != linux.source))
+        if component.name.startswith(_DEBIAN_KERNEL)
+        else component
+        for component in package_components
     ]
     static, texts = collect.static_code(
         with_linked_code, distribution, collect.locked_notices(step.inputs)
@@ -110,14 +111,24 @@ def build(step: guest.Step) -> None:
 
 
 def _is_shipped(package: Mapping[str, Any]) -> bool:
+    """Return whether a locked package has files in the release.
+
+    Packages that only build the image have none, except for the EFI programs. The kernel's source
+    package is left out too, because the kernel gets a component of its own.
+    """
     if package["sets"] == [_TOOLS]:
         return bool(package["name"] == _EFI_PROGRAMS)
     return not package["name"].startswith(_SOURCE)
 
 
 def _booted(source: debs.PackageInfo, listed: Sequence[Component]) -> debs.PackageInfo:
-    """Return the kernel's source package, at the version that Debian's kernel was built from."""
-    for package in (each for each in listed if each.name.startswith(_DEBIAN_KERNEL)):
+    """Return the kernel's source package, with the version of the kernel that machines boot.
+
+    An image may have Debian's prebuilt kernel, a `linux-image-*` package among `listed`. Debian may
+    have built that from another version of the source than the one in our lock, and the result then
+    has Debian's version. Otherwise `source` is returned as it is.
+    """
+    for package in (component for component in listed if component.name.startswith(_DEBIAN_KERNEL)):
         if version := dict(package.links).get(source.metadata.source):
             metadata = replace(source.metadata, version=version, source_version=version)
             return replace(source, metadata=metadata)
@@ -167,7 +178,11 @@ def kernel(
 
 
 def python_packages(locks: Path, shipped: Mapping[str, list[str]]) -> Iterator[Component]:
-    """Yield the Python packages in the image, and those used to build, test or cut the release."""
+    """Yield the Python packages in the image, and those used to build, test or cut the release.
+
+    `shipped` has the names of the packages in the image, by the name of their lock file. A package
+    that one lock ships and another uses as a tool is listed once, as shipped.
+    """
     found: dict[tuple[str, str], Component] = {}
     (listed,) = locks.rglob(wheel_licences.FILE)
     licences = wheel_licences.load(listed)
@@ -189,17 +204,17 @@ def _source(step: guest.Step) -> debs.PackageInfo:
 
 
 def _packages(package_info: Mapping[str, debs.PackageInfo], kernel: debs.PackageInfo) -> str:
-    rows = {name: _row(one) for name, one in {**package_info, "linux": kernel}.items()}
+    rows = {name: _row(info) for name, info in {**package_info, "linux": kernel}.items()}
     return json.dumps({"version": 1, "packages": rows}, indent=1, sort_keys=True) + "\n"
 
 
-def _row(one: debs.PackageInfo) -> dict[str, Any]:
+def _row(info: debs.PackageInfo) -> dict[str, Any]:
     return {
-        "version": one.metadata.version,
-        "source": one.metadata.source,
-        "source_version": one.metadata.source_version,
-        "licence": one.licences.expression,
-        "changes": [[entry.version, list(entry.fixes)] for entry in one.changes],
+        "version": info.metadata.version,
+        "source": info.metadata.source,
+        "source_version": info.metadata.source_version,
+        "licence": info.licences.expression,
+        "changes": [[entry.version, list(entry.fixes)] for entry in info.changes],
     }
 
 

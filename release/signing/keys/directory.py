@@ -8,6 +8,10 @@
 The directory contains no secrets unless private keys were generated into it. It can therefore be
 passed from one key holder to the next, and each holder runs `keys sign`.
 
+A root or targets version is *complete* once it has all the signatures that it needs. Until then it
+is a *draft*, and is not published. A root needs the threshold of its own root keys, and that of the
+previous root's.
+
 Once a key appears in the metadata, its public key is looked up there by name, and the private key
 is needed only for signing. A replacement key must therefore have a new name.
 """
@@ -46,7 +50,7 @@ from release.signing.keys.source import Prompt, check_access, load_public_key, o
 from services.lib import files
 from services.lib.trust.layout import KEY_NAME, KEYS, key_usage, labelled_keys
 
-_VERSIONED = re.compile(r"([1-9]\d{0,8})\.(root|targets)\.json")
+_VERSIONED = re.compile(r"(?P<version>[1-9]\d{0,8})\.(?P<role>root|targets)\.json")
 _Document = TypeVar("_Document", Root, Targets)
 
 
@@ -62,7 +66,7 @@ class MetadataDraft:
     @property
     def complete(self) -> bool:
         """Whether all thresholds are met, so that the document can be published."""
-        return all(each.complete for each in self.signatures)
+        return all(status.complete for status in self.signatures)
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +93,11 @@ class KeyDirectory:
         self._published: PublishedKeys | None = None
 
     def following(self, published: PublishedKeys) -> KeyDirectory:
-        """Return a view in which the published metadata counts wherever it is newer."""
+        """Return a copy of this object that also knows a repository's root and targets metadata.
+
+        A colleague may have published a newer version than this checkout has. The copy's
+        `complete_roots` and `complete_targets` then return the published one. No file is changed.
+        """
         view = copy.copy(self)
         view._published = published
         return view
@@ -130,7 +138,11 @@ class KeyDirectory:
         return self._opened[entry.name]
 
     def read_from(self, folder: Path, entries: Iterable[KeyEntry]) -> list[KeyEntry]:
-        """Return the entries with their key files in another folder, as far as it has them."""
+        """Return the entries, each with its URI changed to the key file of that name in `folder`.
+
+        For example, `file:private/root-1.pem` becomes `file:/media/usb/root-1.pem`. An entry stays
+        as it is if its key is not a file, or `folder` lacks that file.
+        """
         found = []
         for entry in entries:
             path = folder.absolute() / Path(entry.uri.removeprefix("file:")).name
@@ -206,7 +218,9 @@ class KeyDirectory:
         """
         root = self.complete_roots()[-1].signed
         known = self._targets()
-        if self._published:  # Of two with the same version, the published one counts.
+        if self._published:
+            # Version N is at index N - 1. So the published one goes just after our own of the same
+            # version, and the search below, which starts at the end, prefers it.
             known.insert(self._published.targets.signed.version, self._published.targets)
         for targets in reversed(known):
             if _accepts(root, targets):
@@ -224,6 +238,7 @@ class KeyDirectory:
         """
         found = {}
         targets = self.complete_targets()
+        # If the repository's targets are the ones in force, the key files come from there too.
         published = (
             self._published if self._published and self._published.targets is targets else None
         )
@@ -267,12 +282,14 @@ class KeyDirectory:
         complete = _complete(roots)
         # The versions of targets that the newest fully signed root accepts.
         accepted = [
-            each for each in all_targets if complete and _accepts(complete[-1].signed, each)
+            candidate
+            for candidate in all_targets
+            if complete and _accepts(complete[-1].signed, candidate)
         ]
         if accepted:
             require_channels(self.keyring.channels, accepted[-1].signed)
             _require_old_signers(accepted[-1].signed, files, revoke, all_targets[-1].signed)
-        targets_version = max((each.signed.version for each in accepted), default=0) + 1
+        targets_version = max((candidate.signed.version for candidate in accepted), default=0) + 1
         root = make_root(self.keyring, keys, len(complete) + 1, now)
         targets = make_targets(self.keyring, keys, targets_version, now, files)
         if "root" in renew or not (roots and same_content(root, roots[-1])):
@@ -293,7 +310,7 @@ class KeyDirectory:
             self._save(targets)
         for name, data in files.items():
             self._write(self.path / KEYS / name, data)
-        return tuple(each for each in self.drafts() if not each.complete)
+        return tuple(document for document in self.drafts() if not document.complete)
 
     def drafts(self) -> tuple[MetadataDraft, ...]:
         """Return the signature status of the newest root and the newest targets metadata."""
@@ -329,7 +346,8 @@ class KeyDirectory:
                 f"nothing to sign in {self.path}", command="./strake keys init --generate"
             )
         verifying_roots = [root.signed for root in roots[-2:]]
-        targets = next(iter(self._targets()[-1:]), None)
+        all_targets = self._targets()
+        targets = all_targets[-1] if all_targets else None
         for entry in entries:
             signer, used = self.signer(entry), False
             keyid = signer.public_key.keyid
@@ -364,6 +382,7 @@ class KeyDirectory:
         return self._known(self.roots(), self._targets())
 
     def _public_keys(self, known: Mapping[str, Key]) -> RoleKeys:
+        """Return each role's public keys. A key that is `known` from the metadata is not opened."""
         return {
             role: [
                 known.get(key.name) or self._public_key(key) for key in self.keyring.keys_for(role)
@@ -390,6 +409,7 @@ class KeyDirectory:
         return {str(key.unrecognized_fields.get(KEY_NAME)): key for key in keys}
 
     def _names(self, roots: Sequence[Root]) -> dict[str, str]:
+        """Return the name of each key by its ID. A key without a name gets the start of its ID."""
         return {
             keyid: str(key.unrecognized_fields.get(KEY_NAME, keyid[:12]))
             for root in roots
@@ -404,11 +424,12 @@ class KeyDirectory:
         return [self._load(path, Targets) for path in self._paths("targets")]
 
     def _paths(self, role: str) -> list[Path]:
+        """Return the files of `root` or `targets`, oldest first. Raises KeysError at a gap."""
         found = {}
         for path in self.path.iterdir():
             match = _VERSIONED.fullmatch(path.name)
-            if match and match[2] == role:
-                found[int(match[1])] = path
+            if match and match["role"] == role:
+                found[int(match["version"])] = path
         if sorted(found) != list(range(1, len(found) + 1)):
             raise KeysError(f"{self.path}: a version of {role} is missing", "restore it")
         return [found[number] for number in sorted(found)]
@@ -440,8 +461,15 @@ def _require_old_signers(
 ) -> None:
     """Refuse to drop a key whose signatures stay in the repository, unless `revoke` names it.
 
-    `signed` is the targets metadata in force, and `drafted` the newest version, signed or not.
-    `kept` are the names of the key files that the next version will list.
+    For example, someone replaces artifacts-1 with artifacts-2 in the keyring. Published releases
+    are signed with artifacts-1, and would no longer verify if the targets metadata stopped listing
+    it.
+
+    Args:
+        signed: the targets metadata in force.
+        kept: the names of the key files that the next version will list.
+        drafted: the newest version, signed or not. A key that it already lacks was dropped by an
+            earlier command, and need not be named in `revoke` again.
     """
     for path, file in signed.targets.items():
         name = key_usage(file).get("name")
@@ -478,12 +506,12 @@ def _complete(roots: Sequence[Metadata[Root]]) -> list[Metadata[Root]]:
     """Return the roots before the first root that misses its own or its predecessor's threshold."""
     found: list[Metadata[Root]] = []
     for root in roots:
-        verifying_roots = [each.signed for each in (*found[-1:], root)]
-        if not all(each.complete for each in signatures(root, verifying_roots, {})):
+        verifying_roots = [signer.signed for signer in (*found[-1:], root)]
+        if not all(status.complete for status in signatures(root, verifying_roots, {})):
             break
         found.append(root)
     return found
 
 
 def _accepts(root: Root, targets: Metadata[Targets]) -> bool:
-    return all(each.complete for each in signatures(targets, [root], {}))
+    return all(status.complete for status in signatures(targets, [root], {}))

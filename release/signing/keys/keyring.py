@@ -133,8 +133,11 @@ class Keyring:
 
     def lifetime_days(self, role: str) -> int:
         """Return the number of days for which a role's metadata is valid."""
+        # A brand's own channel has the default of stable.
         default = DEFAULT_LIFETIME_DAYS.get(role, DEFAULT_LIFETIME_DAYS[STABLE])
-        if role == "snapshot":  # The same job signs both, and machines need both.
+        # Machines need a valid snapshot as well as a valid timestamp. So with `timestamp = 30`,
+        # the snapshot's default rises from 14 to 30 days too.
+        if role == "snapshot":
             default = max(default, self.lifetime_days("timestamp"))
         return self.days.get(role, default)
 
@@ -205,6 +208,7 @@ def load_keyring(directory: Path) -> Keyring:
 
 
 def _line(row: Table) -> str:
+    """Return the name in a `[[channel]]` table. A brand's own channel is also called a line."""
     name = row.string("name")
     if problem := line_name_problem(name):
         row.fail(*problem)
@@ -230,10 +234,12 @@ def _entry(row: Table, lines: Sequence[str]) -> KeyEntry:
 
 
 def _numbers(table: Table, lines: Sequence[str]) -> dict[str, int]:
+    """Read `[threshold]` or `[days]`, which have a positive number for some of the roles."""
     return {role: table.integer(role, minimum=1) for role in (*ROLES, *lines) if role in table}
 
 
 def _keyless(table: Table) -> Keyless:
+    """Read `[keyless]`, which must have `identity`, `identities`, or both."""
     issuer = table.string("issuer")
     names = table.strings("identities", _IDENTITY, default=())
     if "identity" in table or not names:

@@ -1,4 +1,9 @@
-"""Create the initial keyring for `keys init`, and add a policy or a channel to an existing one."""
+"""Create the initial keyring for `keys init`, and add a policy or a channel to an existing one.
+
+A *policy* is the table `[qualification]`, which says what a release needs to enter a channel. A
+*qualifier* is a key that signs test results. A *ceremony* is the signed root and targets metadata
+in a key directory. *Test keys* are publicly known, and have a URI such as `test:root-1`.
+"""
 
 from __future__ import annotations
 
@@ -93,8 +98,12 @@ def add_policy(
 ) -> KeyEntry | None:
     """Append a policy to a keyring that has none, and leave the rest of the file as it is.
 
-    A keyring without a qualifier gets one, which is returned. Among test keys, it is one too.
-    `certified` are the names of all keys in the metadata, which may have had a qualifier before.
+    A policy needs a qualifier. If the keyring has none, one is added and returned: a test key if
+    all other keys are test keys, and otherwise a new key file. If the keyring has one, None is
+    returned.
+
+    `certified` are the names of all keys that the metadata has ever listed. A name is never used
+    twice, so if `qualifiers-1` is among them, the new key is `qualifiers-2`.
 
     Raises:
         KeysError: the keyring is missing or malformed, or the key file already exists.
@@ -128,7 +137,7 @@ def add_channel(directory: Path, name: str, passphrase: str, uri: str = "") -> K
 
 def _append(path: Path, lines: Sequence[str]) -> None:
     text = "\n".join([textfile.read(path, KeysError).rstrip(), "", *lines])
-    parse_keyring(text, str(path))
+    parse_keyring(text, str(path))  # Fail before writing if the result would be invalid.
     rewrite(path, text)
 
 
@@ -174,6 +183,8 @@ def discard_test_keys(directory: Path) -> bool:
     """Remove a ceremony that uses test keys. Return whether any file was removed.
 
     Anyone can sign with test keys, so chaining a new root to the old root would add no security.
+
+    This does not check whose keys they are. The caller must first ask `has_own_keys`.
     """
     documents = [*directory.glob("*.root.json"), *directory.glob("*.targets.json")]
     found = [*documents, *(directory / KEYS).glob("*.pem"), *directory.glob(FILE)]

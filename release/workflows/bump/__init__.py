@@ -8,6 +8,7 @@ The parts, from top to bottom:
     databases  names the databases whose major version changes
     report     what changed: versions, CVEs, maintainer scripts and new dependencies
     relock     chooses the packages, and writes the new locks
-    reviews    keeps os/rootfs/maintainer-scripts.toml in step with the lock
+    reviews    keeps the record of reviewed maintainer scripts, os/rootfs/maintainer-scripts.toml,
+               in step with the lock
     errors     the exception
 """

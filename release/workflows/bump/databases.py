@@ -25,7 +25,10 @@ _MAJOR_PARTS = {
     "slapd": 2,
     "valkey-server": 2,
 }
-"""How many parts of each package's version decide the format of its data."""
+"""How many leading numbers of each package's version decide the format of its data.
+
+With 2, redis-server 7.0.15 has the major version 7.0, so an update to 7.2.4 gets a warning.
+"""
 _POSTGRESQL = re.compile(r"postgresql-(\d+)")
 _ADVICE = "machines keep their data as it is, so migrate it in a unit, and test a rollback"
 
@@ -42,15 +45,21 @@ class VersionChange(Protocol):
 
 
 def major_versions(changes: Iterable[VersionChange]) -> Iterator[str]:
-    """Yield a warning for each database whose major version changes."""
+    """Yield a warning for each database whose major version changes.
+
+    PostgreSQL has its major version in the package's name. Its update therefore shows as one
+    package that is removed, such as postgresql-15, and another that is added, such as
+    postgresql-17.
+    """
     gone, new = [], []
     for change in changes:
-        name = change.name.partition(":")[0]
+        name = change.name.partition(":")[0]  # Without a suffix such as `:arm64`.
         if found := _POSTGRESQL.fullmatch(name):
+            major = found[1]
             if not change.after:
-                gone.append(found[1])
+                gone.append(major)
             elif not change.before:
-                new.append(found[1])
+                new.append(major)
         elif name in _MAJOR_PARTS and change.before and change.after:
             before, after = (
                 _major(version, _MAJOR_PARTS[name]) for version in (change.before, change.after)
@@ -66,4 +75,5 @@ def major_versions(changes: Iterable[VersionChange]) -> Iterator[str]:
 
 
 def _major(version: str, parts: int) -> str:
+    """Return the first numbers of a version, without its epoch: 7.0 for 5:7.0.15-1 and 2 parts."""
     return ".".join(re.findall(r"\d+", version.rpartition(":")[2])[:parts])

@@ -48,9 +48,11 @@ class Relocked:
     """A lock before and after the update.
 
     Attributes:
-        path: its file.
-        is_used: whether a brand is built from it. If not, its packages are not downloaded.
-        brand: the brand whose packages it locks, if it is that lock.
+        path: the lock's file.
+        is_used: whether any brand is built for the lock's architecture. If none is, the lock's
+            packages are not downloaded.
+        brand: the brand, if this is the lock of the packages that a brand adds. It is None for the
+            base's lock, and for the lock of the tools that build kernel modules.
         replaced: the base's packages that conflict with those of the brand.
     """
 
@@ -64,7 +66,11 @@ class Relocked:
 
     @property
     def is_changed(self) -> bool:
-        """Whether packages changed. A newer date of the indices alone does not count."""
+        """Whether the lock must be written. A newer date of the indices alone does not count.
+
+        It must if a package or its sets changed, or if someone edited a set's definition in the
+        package list. `wanted` has a digest of each definition.
+        """
         old, new = (
             {(package.sha256, package.sets) for package in lock.packages}
             for lock in (self.before, self.after)
@@ -102,7 +108,9 @@ def plan(
     Args:
         brands: the brands whose locks and architectures count.
         only: the source or binary names to update. If there are none, everything is updated.
-        built: the brand that is to be released. Its archive lacks what only other brands use.
+        built: the brand that is to be released. The archive has the packages that this brand uses,
+            but may lack others. If the locked version of such another package is gone from the
+            mirror too, the package is updated even if `only` does not name it.
         frozen_base: whether only the brands' packages may change, as in a product.
 
     Raises:
@@ -122,10 +130,12 @@ def plan(
     for scope in scopes:
         named, also_required = _select(names, scope, built, frozen_base=frozen_base)
         required = (also_required if scope.is_used else {}) | required
-        # What had to move on this architecture moves on the next too.
-        shipped = {each.name for each in scope.base.packages if sources.shipped_sets(each)}
+        # If a shipped package had to be updated on this architecture, treat it as named on the
+        # following ones, so that it is updated there too.
+        shipped = {package.name for package in scope.base.packages if sources.shipped_sets(package)}
         names |= _with_sources(shipped.intersection(also_required), [scope])
         kept = _kept_back(current_holds, scope, built)
+        # `stays` tells whether a package keeps its locked version.
         if only:
             _refuse_held(kept, {*named, *also_required})
             stays = _all_but({*named, *also_required})
@@ -136,14 +146,17 @@ def plan(
         relocked = _relock(root, scope, stays, frozen_base=frozen_base)
         _refuse_removed(kept, relocked)
         changed += relocked
-    for each in changed:
-        _refuse_downgrades(each)
+    for new_lock in changed:
+        _refuse_downgrades(new_lock)
     return Plan(tuple(changed), required, tuple(sorted(set(kept_back))))
 
 
 @dataclass(frozen=True, slots=True)
 class _KeptPackage:
-    """A package that a hold keeps back. `update` is the mirror's version, if that is another."""
+    """A package that a hold keeps at `version`.
+
+    `update` is the version that the mirror has instead, or "" if the mirror has no other.
+    """
 
     name: str
     version: str
@@ -159,7 +172,11 @@ class _KeptPackage:
 def _holds_by_name(
     holds: Sequence[PackageHold], scopes: Sequence[_Scope]
 ) -> dict[str, PackageHold]:
-    """Return the holds in force. One on a binary package is also listed under its source."""
+    """Return the holds that have not expired, by the name of the package that they hold.
+
+    A hold on a binary package, such as libssl3, is also listed under the package's source, openssl.
+    If the source has a hold of its own, that one stays.
+    """
     by_name = {entry.package: entry for entry in holds if not entry.expired}
     if not by_name:
         return {}
@@ -182,6 +199,8 @@ def _kept_back(
     if not holds:
         return {}
     newest = functools.cache(scope.catalogue.newest)
+    # On an architecture that no brand uses, a hold does not apply to a package whose locked version
+    # is gone, so that this package does not make the update fail.
     gone = {} if scope.is_used else _unavailable_unused(scope, (), built)
     found = {}
     for installation in scope.installations:
@@ -236,7 +255,7 @@ class _Scope:
     Attributes:
         is_used: whether a brand is built for the architecture. x86-64 always counts.
         own: each brand that adds packages, with its lock.
-        origin: the catalogue from which that of the architecture is derived.
+        origin: the catalogue that `plan` was given. `catalogue` derives this architecture's own.
         with_modules: the brands that have a further lock, for building kernel modules.
     """
 
@@ -249,12 +268,16 @@ class _Scope:
 
     @classmethod
     def of(cls, root: Path, brands: Sequence[Brand], name: str, catalogue: Catalogue) -> _Scope:
-        users = [each for each in brands if name in brand_packages.debian_architectures(each)]
-        own = [(e, brand_packages.load_brand_lock(e, name)) for e in users if e.packages]
+        users = [brand for brand in brands if name in brand_packages.debian_architectures(brand)]
+        own = [
+            (brand, brand_packages.load_brand_lock(brand, name))
+            for brand in users
+            if brand.packages
+        ]
         for brand, lock in own:
             local_files.add_to_store(lock.packages, brand.directory, catalogue.store)
         base = locks.load(commands.lock_path(root, name))
-        with_modules = [each for each in users if name == NATIVE and module_lock.is_needed(each)]
+        with_modules = [brand for brand in users if name == NATIVE and module_lock.is_needed(brand)]
         return cls(name, name == NATIVE or bool(users), base, own, catalogue, with_modules)
 
     @property
@@ -273,14 +296,19 @@ class _Scope:
         The base comes first, then each brand's image, and then each brand's tools for modules.
         """
         images = ((*self.base.subset("image"), *lock.packages) for _, lock in self.own)
-        modules = ((*self.module_tools, *module_lock.load(e).packages) for e in self.with_modules)
+        modules = (
+            (*self.module_tools, *module_lock.load(brand).packages) for brand in self.with_modules
+        )
         return list(map(self.catalogue.assumed_controls, (self.base.packages, *images, *modules)))
 
 
 def _relock(
     root: Path, scope: _Scope, keeps: Callable[[str], bool], *, frozen_base: bool
 ) -> list[Relocked]:
-    """Return the locks that change if all packages are updated, but for those that it `keeps`."""
+    """Resolve the locks of one architecture again, and return those that change.
+
+    A package for whose name `keeps` returns True stays at its version. All others are updated.
+    """
     base, catalogue, architecture = scope.base, scope.catalogue, scope.architecture
 
     def held(packages: Iterable[LockedPackage]) -> list[LockedPackage]:
@@ -297,7 +325,7 @@ def _relock(
             commands.lock_path(root, architecture), base, new_base, architecture, scope.is_used
         )
     ]
-    if not found[0].is_changed:
+    if not found[0].is_changed:  # That is the base's lock.
         new_base = base  # It will not be written, so the brands are resolved against the old lock.
     for brand, before in scope.own:
         resolved = resolution.resolve_packages(
@@ -313,14 +341,17 @@ def _relock(
         before = module_lock.load(brand)
         after = module_lock.resolve(root, brand, new_base, catalogue, held(before.packages))
         found.append(Relocked(brand.directory / module_lock.FILE, before, after))
-    return [each for each in found if each.is_changed]
+    return [relocked for relocked in found if relocked.is_changed]
 
 
 def write(relocked: Relocked, catalogue: Catalogue) -> source_lock.Gaps:
     """Write a lock, with its source lock and notices. Raises DebianError and OSError."""
     catalogue = catalogue.for_architecture(relocked.architecture)
     if relocked.path.match(str(module_lock.FILE)):
-        catalogue = module_lock.offering(catalogue, (each.name for each in relocked.after.packages))
+        # A driver may come from another component of Debian's archive than the usual ones.
+        catalogue = module_lock.offering(
+            catalogue, (package.name for package in relocked.after.packages)
+        )
     relocked.path.parent.mkdir(exist_ok=True)
     files.write(relocked.path, locks.dump(relocked.after).encode())
     return source_lock.update(relocked.path.parent, relocked.after.packages, catalogue)
@@ -339,7 +370,9 @@ def record_installations(root: Path, store: Path, relocked: Sequence[Relocked]) 
 
 
 def _with_sources(names: Collection[str], scopes: Sequence[_Scope]) -> set[str]:
-    """Add the source of each binary package, which has the same name on all architectures.
+    """Return `names`, and the source package of each binary package among them.
+
+    A binary package may exist on only one architecture, but its source has the same name on all.
 
     Raises:
         BumpError: no architecture has a package or source of one of the names.
@@ -365,9 +398,11 @@ def _with_sources(names: Collection[str], scopes: Sequence[_Scope]) -> set[str]:
 def _select(
     only: Collection[str], scope: _Scope, built: Brand, *, frozen_base: bool
 ) -> tuple[set[str], dict[str, str]]:
-    """Return the binary packages that the names mean, and the others that must move with them.
+    """Work out which packages of one architecture an update of the names in `only` moves.
 
-    A name means all packages of its source. Each of the others comes with the reason.
+    Returns:
+        the binary packages that the names stand for, such as all that are built from the same
+        source, and the further packages that must be updated with them, each with the reason.
     """
     if not only:
         return set(), {}
@@ -411,20 +446,30 @@ def _refuse_base_packages(scope: _Scope, named: set[str], required: Collection[s
 
 
 def _unavailable_unused(scope: _Scope, named: Collection[str], built: Brand) -> dict[str, str]:
-    """Return the packages that are no longer available, and that `built` does not use.
+    """Return the packages whose locked version is gone, and that the brand `built` does not use.
 
-    They are updated unasked, so that they do not stand in the way of a fix. Each comes with the
-    reason for the report.
+    For example, the user updates only openssl. The mirror has meanwhile dropped the locked version
+    of a test tool, which no cut has archived. Resolving the lock would fail on that tool, and hold
+    up the fix. So the tool is updated too, unasked. Each package maps to the reason for the report.
     """
     is_used = scope.architecture in brand_packages.debian_architectures(built)
     optional = set(_OPTIONAL_SETS)
     if scope.architecture == NATIVE:
         optional |= archive.unused_sets(built)
-    extras = [each for each in scope.base.packages if not is_used or optional.issuperset(each.sets)]
-    for brand, lock in (*scope.own, *((e, module_lock.load(e)) for e in scope.with_modules)):
+    extras = [
+        package
+        for package in scope.base.packages
+        if not is_used or optional.issuperset(package.sets)
+    ]
+    for brand, lock in (
+        *scope.own,
+        *((brand, module_lock.load(brand)) for brand in scope.with_modules),
+    ):
         extras += lock.packages if brand.directory != built.directory else ()
     lost = set(extras) - scope.catalogue.available_controls(extras).keys()
-    return {each.name: "the locked version is gone" for each in lost if each.name not in named}
+    return {
+        package.name: "the locked version is gone" for package in lost if package.name not in named
+    }
 
 
 def _unknown(name: str, installations: Iterable[Mapping[str, Stanza]]) -> BumpError:

@@ -72,42 +72,56 @@ class Report:
 
     @property
     def compiles_kernel(self) -> bool:
-        """Whether the kernel's source or the tools that compile it have changed."""
+        """Whether the kernel's source or the tools that compile it have changed.
+
+        A package whose version stays the same counts only if it has newly joined one of the
+        kernel's sets.
+        """
         return any(
-            _KERNEL_SETS.intersection(each.new_in if each.before == each.after else each.sets)
-            for each in self.changes
+            _KERNEL_SETS.intersection(
+                change.new_in if change.before == change.after else change.sets
+            )
+            for change in self.changes
         )
 
     def with_fixes(self, fixed: Callable[[str, str, str], Iterable[str]]) -> Report:
         """Add the CVEs that `fixed` returns for each entry of the changes' `sources`."""
-        known = {one: tuple(fixed(*one)) for one in {s for c in self.changes for s in c.sources}}
+        known = {
+            source: tuple(fixed(*source)) for source in {s for c in self.changes for s in c.sources}
+        }
 
         def fixes(change: PackageChange) -> tuple[str, ...]:
-            return tuple(sorted(set(change.fixes).union(*(known[one] for one in change.sources))))
+            return tuple(
+                sorted(set(change.fixes).union(*(known[source] for source in change.sources)))
+            )
 
         return replace(self, changes=tuple(replace(c, fixes=fixes(c)) for c in self.changes))
 
     def subject(self) -> str:
         """Return the subject of the commit."""
-        updated = [each for each in self.changes if _is_update(each)]
-        names = sorted({each.source for each in updated})
+        updated = [change for change in self.changes if _is_update(change)]
+        names = sorted({change.source for change in updated})
         if names and len(text := f"Update {', '.join(names)}") <= _WIDTH:
             return text
         return f"Update {counted(len(self.changes), 'Debian package')}"
 
     def text(self, *, diffs: bool = False) -> str:
         """Return the report. With `diffs`, it ends with the changes of the maintainer scripts."""
-        updated = [each for each in self.changes if _is_update(each)]
+        updated = [change for change in self.changes if _is_update(change)]
         sections = {
-            "Updated": [_update_line(each) for each in updated if each.shipped],
-            "Updated build and test tools": [_update_line(e) for e in updated if not e.shipped],
-            "New dependencies": [_new_line(each) for each in self.changes if each.new_in],
-            "Removed": [f"{each.name} {each.before}" for each in self.changes if not each.after],
+            "Updated": [_update_line(change) for change in updated if change.shipped],
+            "Updated build and test tools": [
+                _update_line(change) for change in updated if not change.shipped
+            ],
+            "New dependencies": [_new_line(change) for change in self.changes if change.new_in],
+            "Removed": [
+                f"{change.name} {change.before}" for change in self.changes if not change.after
+            ],
             "Fixed vulnerabilities": list(_fix_lines(self.changes)),
             "Changed maintainer scripts, which the build runs only for a brand's packages": [
-                f"{each.name}: {', '.join(each.scripts or ['the old package is gone'])}"
-                for each in self.changes
-                if each.scripts != {}
+                f"{change.name}: {', '.join(change.scripts or ['the old package is gone'])}"
+                for change in self.changes
+                if change.scripts != {}
             ],
             "Holds": list(map(str, self.holds)),
             "Kept back": list(self.kept_back),
@@ -118,8 +132,8 @@ class Report:
             for title, lines in sections.items()
             if lines
         ]
-        for each in self.changes if diffs else ():
-            for diff in (each.scripts or {}).values():
+        for change in self.changes if diffs else ():
+            for diff in (change.scripts or {}).values():
                 parts.append("\n".join(map(printable, diff.expandtabs().split("\n"))))
         return "\n\n".join(parts)
 
@@ -127,10 +141,10 @@ class Report:
 def changes(plan: Plan, catalogue: Catalogue) -> tuple[PackageChange, ...]:
     """Download the changed packages and compare them with the old ones. Raises DebianError."""
     found: dict[tuple[str, str, str], PackageChange] = {}
-    for relocked in (each for each in plan.locks if each.is_used):
+    for relocked in (lock for lock in plan.locks if lock.is_used):
         own = catalogue.for_architecture(relocked.architecture)
-        old = {each.name: each for each in relocked.before.packages}
-        new = {each.name: each for each in relocked.after.packages}
+        old = {package.name: package for package in relocked.before.packages}
+        new = {package.name: package for package in relocked.after.packages}
         pairs = [(old.get(name), new.get(name)) for name in sorted(old.keys() | new.keys())]
         pairs = [(was, now) for was, now in pairs if _differ(was, now)]
         paths = _download(pairs, own)
@@ -139,10 +153,18 @@ def changes(plan: Plan, catalogue: Catalogue) -> tuple[PackageChange, ...]:
             if now is None:
                 assert was is not None
                 shipped = bool(sources.shipped_sets(was))
-                change = PackageChange(was.name, "", was.version, "", was.sets, shipped)
+                change = PackageChange(
+                    was.name,
+                    source="",
+                    before=was.version,
+                    after="",
+                    sets=was.sets,
+                    shipped=shipped,
+                )
             else:
                 change = _compare(was, now, paths, controls, plan.required.get(now.name, ""))
             key = change.name, change.before, change.after
+            # The locks of x86-64 come first. A change that they have too is listed only once.
             if relocked.architecture != NATIVE and key not in found:
                 change = replace(change, name=f"{change.name}:{relocked.architecture}")
                 key = change.name, change.before, change.after
@@ -151,7 +173,11 @@ def changes(plan: Plan, catalogue: Catalogue) -> tuple[PackageChange, ...]:
 
 
 def _differ(was: LockedPackage | None, now: LockedPackage | None) -> bool:
-    """Return whether a package is added, removed, replaced, or in a set that it was not in."""
+    """Return whether a package is added, removed, replaced, or in a set that it was not in.
+
+    `was` is the package in the old lock, and `now` in the new one. Either is None where it is
+    absent.
+    """
     return not (was and now and was.sha256 == now.sha256 and set(now.sets) <= set(was.sets))
 
 
@@ -163,13 +189,13 @@ def _download(
     old = [was for was, now in pairs if was and now and sources.shipped_sets(now)]
     catalogue.note(f"getting {counted(len(new), 'changed package')}")
     absent = catalogue.fetch_available([*new, *old])
-    for each in new:
-        if each.sha256 in absent:
+    for package in new:
+        if package.sha256 in absent:
             raise PackageError(
-                f"the index lists {each.name} {each.version}, but {absent[each.sha256]}",
+                f"the index lists {package.name} {package.version}, but {absent[package.sha256]}",
                 "the mirror is being updated or broken; try again, or use another mirror",
             )
-    present = (each.sha256 for each in (*new, *old) if each.sha256 not in absent)
+    present = (package.sha256 for package in (*new, *old) if package.sha256 not in absent)
     return {sha256: blob_path(catalogue.store, sha256) for sha256 in present}
 
 
@@ -180,7 +206,14 @@ def _compare(
     controls: Mapping[LockedPackage, Mapping[str, str]],
     required: str,
 ) -> PackageChange:
-    """Describe an added or updated package. `paths` has the available .deb files, by SHA-256."""
+    """Describe an added or updated package.
+
+    Args:
+        was: the package in the old lock, or None if it is new. `now` is the one in the new lock.
+        paths: the available .deb files, by SHA-256.
+        controls: the control fields of every package in the new lock.
+        required: why the package had to be updated although it was not named, or "".
+    """
     source = origins.source(controls[now])
     new_in = tuple(name for name in now.sets if was is None or name not in was.sets)
     change = PackageChange(
@@ -199,6 +232,7 @@ def _compare(
     change = replace(change, scripts=_script_diffs(was, now, paths))
     if was is None or was.version == now.version:
         return change
+    # If the old .deb is gone, assume that its source had the same name, and the package's version.
     old_control: Mapping[str, str] = {"package": source.name, "version": was.version}
     if was.sha256 in paths:
         old_control = Deb(paths[was.sha256]).control()
@@ -267,7 +301,10 @@ def _diffs(package: str, old: Mapping[str, str], new: Mapping[str, str]) -> dict
 
 
 def _is_update(change: PackageChange) -> bool:
-    """Return whether a package's file has changed, as opposed to only joining a set."""
+    """Return whether a package's file has changed, as opposed to only joining a set.
+
+    A listed package with the same version and no new set can only have got another file.
+    """
     return bool(change.before and change.after) and (
         change.before != change.after or not change.new_in
     )
@@ -285,8 +322,8 @@ def _new_line(change: PackageChange) -> str:
 
 def _fix_lines(found: Iterable[PackageChange]) -> Iterator[str]:
     fixes: dict[str, dict[str, None]] = {}
-    for each in found:
-        fixes.setdefault(each.source, {}).update(dict.fromkeys(each.fixes))
+    for change in found:
+        fixes.setdefault(change.source, {}).update(dict.fromkeys(change.fixes))
     for source in sorted(filter(fixes.get, fixes)):
         yield f"{source}: {', '.join(fixes[source])}"
 

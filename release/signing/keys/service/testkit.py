@@ -5,7 +5,10 @@
         keys = make_service_keys(directory, vault.PREFIX, now)
 
 On the command line, pass `--service vault:transit/acme` to `keys init --generate` and to
-`brand secure-boot`. moto cannot replace `MockKms`, because it hashes a digest again.
+`brand secure-boot`.
+
+The library moto also mocks AWS KMS, but cannot replace `MockKms`. Our signers send a digest, and
+moto hashes that digest a second time, so its signatures do not verify.
 """
 
 from __future__ import annotations
@@ -42,6 +45,8 @@ from tests.harness.servers import in_thread
 PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 Reply = tuple[int, Mapping[str, Any]]
 
+# The external signing command. Its arguments are `create NAME TYPE`, `public-key NAME`, or any
+# other operation and a NAME, which signs the digest on stdin. Status 2 means no such key.
 _PROGRAM = """\
 import pathlib, sys
 from cryptography.hazmat.primitives import hashes, serialization as s
@@ -89,14 +94,21 @@ def make_service_keys(
 ) -> KeyDirectory:
     """Run a complete key ceremony whose online keys are in the service that `prefix` names."""
     provide = partial(provide_online_keys, ServiceUri.parse(prefix), directory, log=lambda _: None)
-    return make_keys(directory, now, generate_keyring(directory, 3, 2, "", policy, (), provide))
+    keyring = generate_keyring(
+        directory, roots=3, threshold=2, passphrase="", policy=policy, provide=provide
+    )
+    return make_keys(directory, now, keyring)
 
 
 class MockService:
-    """A JSON server. `signed` lists the name of the key of each signature.
+    """A JSON server, with attributes through which a test observes it and injects faults.
 
-    `tamper` changes each signature, and `failures` are statuses for the next requests. A
-    redirect among them leads to the server `active_url`.
+    Attributes:
+        signed: the name of the key of each signature so far.
+        tamper: is applied to each signature before it is returned.
+        failures: HTTP statuses with which the next requests fail, one status for each request.
+        active_url: the server to which a status 307 among `failures` redirects, as a standby Vault
+            server redirects to the active one.
     """
 
     def __init__(self) -> None:
@@ -142,7 +154,12 @@ class MockService:
             self.url = f"http://127.0.0.1:{server.server_port}"
             yield self
 
-    def _sign(self, name: str, key: PrivateKey, data: bytes, hashed: bool, pss: bool) -> str:
+    def _sign(self, name: str, key: PrivateKey, data: bytes, *, hashed: bool, pss: bool) -> str:
+        """Return a signature in base64.
+
+        `hashed` means that `data` is already a SHA-256 digest. `pss` selects the padding of an RSA
+        key, which is otherwise PKCS #1 v1.5.
+        """
         algorithm: Prehashed | SHA256 = Prehashed(SHA256()) if hashed else SHA256()
         if isinstance(key, rsa.RSAPrivateKey):
             scheme = padding.PSS(padding.MGF1(SHA256()), 32) if pss else padding.PKCS1v15()
@@ -174,7 +191,10 @@ class MockVault(MockService):
         return {"VAULT_ADDR": self.url, "VAULT_TOKEN": self.ROOT_TOKEN}
 
     def github_environment(self, job: str) -> dict[str, str]:
-        """Return the variables with which a job gets the JWT `JOB for AUDIENCE`."""
+        """Return the variables with which a GitHub Actions job asks for its JWT.
+
+        The mock's JWT is the plain text `JOB for AUDIENCE`, which a test can put into `roles`.
+        """
         return {
             "ACTIONS_ID_TOKEN_REQUEST_URL": f"{self.url}/github?api-version=2.0",
             "ACTIONS_ID_TOKEN_REQUEST_TOKEN": job,
@@ -193,19 +213,21 @@ class MockVault(MockService):
             return 403, {"errors": ["1 error occurred:\n\t* permission denied\n\n"]}
         if not (match := re.fullmatch(r"transit/(keys|sign)/([^/]+)", path)):
             return 404, {"errors": [f'no handler for route "{path}". route entry not found.']}
-        if match[1] == "sign":
-            return self._signature(match[2], body)
-        if body is not None and match[2] not in self.keys:
-            self.keys[match[2]] = [new_key(body["type"] == "rsa-2048")]
-        return self._description(match[2])
+        endpoint, name = match.groups()
+        if endpoint == "sign":
+            return self._signature(name, body)
+        if body is not None and name not in self.keys:  # A POST creates the key.
+            self.keys[name] = [new_key(is_rsa=body["type"] == "rsa-2048")]
+        return self._description(name)
 
     def _log_in(self, role: str, jwt: str) -> Reply:
         if role not in self.roles:
             return 400, {"errors": [f'role "{role}" could not be found']}
-        if jwt != self.roles[role][0]:
+        accepted_jwt, paths = self.roles[role]
+        if jwt != accepted_jwt:
             return 400, {"errors": ["error validating claims"]}
         token = f"hvs.{uuid.uuid4().hex}"
-        self.tokens[token] = self.roles[role][1]
+        self.tokens[token] = paths
         return 200, {"auth": {"client_token": token}}
 
     def _description(self, name: str) -> Reply:
@@ -223,7 +245,7 @@ class MockVault(MockService):
         version = body.get("key_version") or len(self.keys[name])
         key, data = self.keys[name][version - 1], base64.b64decode(body["input"])
         pss = body.get("signature_algorithm", "pss") == "pss"
-        signature = self._sign(name, key, data, body.get("prehashed", False), pss)
+        signature = self._sign(name, key, data, hashed=body.get("prehashed", False), pss=pss)
         return 200, {"data": {"signature": f"vault:v{version}:{signature}"}}
 
 
@@ -272,7 +294,8 @@ class MockKms(MockService):
         if algorithm.startswith("RSA") != isinstance(key, rsa.RSAPrivateKey):
             return 400, {"__type": "InvalidKeyUsageException", "message": "wrong algorithm"}
         hashed = body.get("MessageType") == "DIGEST"
-        return 200, {"Signature": self._sign(arn, key, data, hashed, "PSS" in algorithm)}
+        signature = self._sign(arn, key, data, hashed=hashed, pss="PSS" in algorithm)
+        return 200, {"Signature": signature}
 
 
 def _public(key: PrivateKey, encoding: Encoding) -> bytes:
