@@ -16,12 +16,13 @@ def escape(text: str) -> str:
 
 def escape_prose(text: str) -> str:
     """Escape text like `escape`, but keep code spans in backticks. Used for commit subjects."""
+    # The pattern has a group, so the parts at odd indexes are the code spans.
     parts = enumerate(_CODE.split(text))
     return "".join(part if index % 2 else escape(part) for index, part in parts)
 
 
 def sections_as_markdown(sections: Iterable[tuple[str, Iterable[str]]]) -> str:
-    """Return a heading and a list for each title with its lines of plain text."""
+    """Render each section, a title with lines of plain text, as a heading and a bullet list."""
     return "\n\n".join(
         "\n".join([f"## {title}", "", *(f"- {_list_item(line)}" for line in lines)])
         for title, lines in sections
@@ -29,4 +30,5 @@ def sections_as_markdown(sections: Iterable[tuple[str, Iterable[str]]]) -> str:
 
 
 def _list_item(line: str) -> str:
-    return " -> ".join(map(escape_prose, line.split(" -> ")))  # An arrow needs no escape.
+    """Escape a line, but leave the arrow in `1.0 -> 1.1` readable: Markdown ignores its `>`."""
+    return " -> ".join(map(escape_prose, line.split(" -> ")))

@@ -3,10 +3,12 @@
 The file has no markers for versions. A release's text is what the file has gained since the
 previous release, in blocks: paragraphs, list items, and fenced code.
 
-- A block that a commit edits is corrected: only its last form counts. An edit removes a block, and
-  adds a similar one.
-- A block that a commit reverts does not count.
-- Any other block that was released and then removed still counts.
+A channel may skip releases, so its notes also collect the blocks of the releases that it skipped:
+
+- If a commit removes a block and adds a similar one, that is a correction. The notes have only the
+  last wording.
+- If a revert removes a block, the notes leave the block out.
+- If any other commit removes a block that was released, the notes still have the block.
 
 For example, the file gets "Open port 9200 first." for one alpha, has 9201 instead for the second,
 and is emptied for the third. A channel that gets only the third is told to open port 9201.
@@ -74,13 +76,19 @@ def blocks(text: str) -> list[str]:
 
 
 def new_text(known: str, versions: Sequence[str], edits: Iterable[NotesEdit] = ()) -> str:
-    """Return what the released `versions` of the file have beyond the `known` one.
+    """Return the text that a channel's machines have not been told yet.
 
-    `edits` are the commits since the known version. Both lists are oldest first.
+    The result has the blocks that only the skipped releases had, and then those of the new release.
+
+    Args:
+        known: the file's text in the release that the channel has.
+        versions: the file's text in each later release, oldest first. The last is the new release.
+        edits: the commits since `known`, oldest first.
     """
     old = blocks(known)
     *gained_earlier, gained_now = (_gained(text, old) for text in versions)
-    # Follow each block of the earlier releases through the edits. An empty form drops it.
+    # Map each block of the skipped releases to its latest wording, or to "" if it is dropped.
+    # `changed.get(block)` brings a dropped block back if a later commit adds its first wording.
     last_forms = {block: block for gained in gained_earlier for block in gained}
     for edit in edits:
         changed = _changed_forms(edit, old)
@@ -93,13 +101,16 @@ def new_text(known: str, versions: Sequence[str], edits: Iterable[NotesEdit] = (
 
 
 def _gained(text: str, old: Sequence[str]) -> list[str]:
+    """Return the blocks of `text` that are not among the `old` blocks."""
     return [_new_part(block, old) for block in _without(blocks(text), old)]
 
 
 def _changed_forms(edit: NotesEdit, old: Sequence[str]) -> dict[str, str]:
-    """Return the form in which a commit leaves each block that it adds, edits or reverts.
+    """Map each block that a commit adds, corrects or reverts to its wording after the commit.
 
-    It is empty if the block is reverted, or corrected to one of the `old` blocks.
+    `old` are the blocks that the channel's machines have already been told. A block maps to "" if
+    the notes must drop it: the commit reverts it, or corrects it to one of the `old` blocks. A
+    block that is simply removed is not in the result, and so stays in the notes.
     """
     before = [_new_part(block, old) for block in blocks(edit.before)]
     after = [_new_part(block, old) for block in blocks(edit.after)]
@@ -108,6 +119,7 @@ def _changed_forms(edit: NotesEdit, old: Sequence[str]) -> dict[str, str]:
     if edit.is_revert:
         forms |= dict.fromkeys(removed, "")
     for new in added:
+        # A new block corrects the removed blocks that it contains, or else the most similar one.
         extended = [block for block in removed if block in new]
         edited = extended or get_close_matches(new, removed, n=1, cutoff=_CORRECTION)
         forms |= dict.fromkeys(edited, "" if new in old else new)
@@ -116,7 +128,7 @@ def _changed_forms(edit: NotesEdit, old: Sequence[str]) -> dict[str, str]:
 
 
 def _without(listed: Sequence[str], others: Iterable[str]) -> list[str]:
-    """Leave out each block as often as `others` has it."""
+    """Return `listed` minus `others`, counting repeats: [a, a, b] without [a] is [a, b]."""
     left = Counter(others)
     kept = []
     for block in listed:
@@ -128,7 +140,12 @@ def _without(listed: Sequence[str], others: Iterable[str]) -> list[str]:
 
 
 def _new_part(block: str, old: Sequence[str]) -> str:
-    """Return a block without the old paragraph that it continues or precedes."""
+    """Return a block without the lines of an `old` block at its start or its end.
+
+    Someone may write "Reboot twice." directly below the old paragraph "Open port 9200.", without an
+    empty line. The two lines are then one block, but only "Reboot twice." is new. Fenced code is
+    never cut.
+    """
     for known in old:
         if not _FENCE.match(block):
             block = block.removeprefix(f"{known}\n").removesuffix(f"\n{known}")
@@ -136,6 +153,7 @@ def _new_part(block: str, old: Sequence[str]) -> str:
 
 
 def _joined(listed: Sequence[str]) -> str:
+    """Join blocks with an empty line between them, but keep consecutive list items together."""
     text = ""
     for previous, block in pairwise(["", *listed]):
         is_same_list = _ITEM.match(previous) and _ITEM.match(block)

@@ -16,7 +16,9 @@ from services.lib.release.version import Version
 from services.lib.web import colours, style_sheet
 
 _HERE = Path(__file__).resolve().parent
+# Matches a relative link to a README.md. Group 1 is all that comes before the file name.
 _INDEX_LINK = re.compile(r"(\]\([^):\s]*)README\.md")
+# The script of a redirect page. Unlike a meta refresh, it keeps the URL's #anchor.
 _FOLLOW_WITH_ANCHOR = (
     'location.replace(document.querySelector("link[rel=canonical]").href + location.hash)'
 )
@@ -40,9 +42,8 @@ def write(docs: Path, theme: Theme, version: Version, directory: Path) -> None:
     children = pages.navigation(found)
     for path, page in found.items():
         for target, _ in page.links():
-            if target not in found and not (
-                target.startswith("images/") and (docs / target).is_file()
-            ):
+            is_image = target.startswith("images/") and (docs / target).is_file()
+            if target not in found and not is_image:
                 raise ManualError(f"docs/{path} links to {target}, which is not in the manual")
         text = page.text
         if path == INDEX:
@@ -67,8 +68,12 @@ def write(docs: Path, theme: Theme, version: Version, directory: Path) -> None:
 def _write_groups(index: pages.Page, children: Sequence[str], directory: Path) -> list[str]:
     """Make a page of each section of an index, so that the sidebar has the same groups.
 
+    `children` are the pages below the index. A child goes into the group of the first `##` section
+    that links to it. A section that links to no remaining child gets no page.
+
     Returns:
-        the pages that are directly below the index: those in no group, and the groups.
+        the sidebar's entries directly below the index: the children that are in no group, and then
+        the pages of the groups.
     """
     ungrouped = list(children)
     groups = []
@@ -95,7 +100,10 @@ def _write_page(directory: Path, path: str, text: str) -> None:
 
 
 def _document(path: str) -> str:
-    """Return Sphinx's name of a page. A folder's index must be what a web server looks for."""
+    """Return Sphinx's name of a page, such as `operate/logs` for operate/logs.md.
+
+    operate/README.md becomes `operate/index`, because a web server looks for index.html.
+    """
     folder, name = posixpath.split(path)
     return posixpath.join(folder, "index" if name == INDEX else name.removesuffix(".md"))
 
@@ -124,8 +132,8 @@ def _settings(theme: Theme, version: Version) -> dict[str, object]:
         "html_show_sphinx": False,
         "html_use_index": False,
         "html_theme_options": {
-            "light_css_variables": _colours(theme, 0),
-            "dark_css_variables": _colours(theme, 1),
+            "light_css_variables": _colours(theme, scheme=0),
+            "dark_css_variables": _colours(theme, scheme=1),
             "top_of_page_buttons": [],
         },
     }
@@ -142,10 +150,15 @@ def _colours(theme: Theme, scheme: int) -> dict[str, str]:
 
 
 def write_redirects(site: Path, moved: Mapping[str, str]) -> None:
-    """Make `NAME/` lead to each page that has moved. Units name such URLs in `Documentation=`.
+    """Write a redirect at the former URL of each page that has moved.
 
-    Where a folder now has the name, its index stays, and must link to the page. A name of the form
-    `FOLDER/PAGE` is a former path of the site, and is redirected from `FOLDER/PAGE.html`.
+    `moved` maps a former name to the page's present path below docs/. A name has one of two forms:
+
+    - `NAME` is redirected from `NAME/index.html`. Units name such URLs in `Documentation=`.
+    - `FOLDER/PAGE` is a former path of the site, and is redirected from `FOLDER/PAGE.html`.
+
+    No existing file is replaced. If the manual now has a folder `NAME`, the folder's index stays,
+    and must itself link to the page.
 
     Raises:
         ManualError: a page that a former name leads to does not exist.

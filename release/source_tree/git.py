@@ -131,10 +131,16 @@ class WorkTree:
         return tuple(sorted({*map(os.fsdecode, listed), *self.uncommitted()} - {""}))
 
     def hints_for_hidden(self, paths: Sequence[str]) -> dict[str, str]:
-        """Return a hint for each of the uncommitted `paths` that `git status` does not show."""
+        """Return a hint for each of the uncommitted `paths` that `git status` does not show.
+
+        `uncommitted` disregards the user's git configuration, so it can report a file although `git
+        status` says that the tree is clean. A personal ignore file is one cause. The hint names
+        that file and its line, or else advises a fresh clone.
+        """
         status = ("status", "--porcelain", "-z", "--untracked-files=all", "--no-renames")
         listed = self._run([*self._base_argv(), *status]).stdout.split(b"\0")
-        shown = {os.fsdecode(each[3:]) for each in listed}
+        # An entry is two letters of status, a space, and the path.
+        shown = {os.fsdecode(entry[3:]) for entry in listed}
         hidden = [path for path in paths if path not in shown]
         given = "\0".join(hidden).encode("utf-8", "surrogateescape")
         args = ("check-ignore", "--verbose", "-z", "--stdin")
@@ -191,6 +197,7 @@ class WorkTree:
 
     def author(self) -> str:
         """Return the author of HEAD as `NAME <EMAIL>`. Raises GitError."""
+        # rev-list prints a line `commit ID` before the formatted one.
         return self._line("rev-list", "--max-count=1", "--format=%an <%ae>", "HEAD").split("\n")[1]
 
     def restore(self, path: Path) -> None:
@@ -216,7 +223,7 @@ class WorkTree:
         where = ["--", str(path)] if path else ["--"]
         text = self._git(*args, *where, output=Output.INTERACTIVE).decode("utf-8", "replace")
         rows = (line.split("\0", 2) for line in text.split("\n") if "\0" in line)
-        return tuple(Commit(row[0], int(row[1]), row[2]) for row in rows)
+        return tuple(Commit(commit, int(time), subject) for commit, time, subject in rows)
 
     def changes(self, span: str) -> tuple[Change, ...]:
         """Return the non-merge commits of a range, children first. Raises GitError."""
@@ -227,8 +234,10 @@ class WorkTree:
             "--format=%x00%H%x00%at%x00%B%x00",
         )
         fields = self._git("rev-list", *args, span, "--").decode("utf-8", "replace").split("\0")
+        # Each commit has four fields: rev-list's own header, the ID, the date and the message.
         commits = fields[1::4]
         paths: dict[str, list[str]] = {commit: [] for commit in commits}
+        # The output has a commit's ID, then the paths that it changes, then the next ID.
         current: list[str] = []
         for name in map(os.fsdecode, self._diffs(commits, "--name-only", "-z").split(b"\0")):
             if name in paths:
@@ -296,12 +305,15 @@ class WorkTree:
         self._run([*self._base_argv(), *args], output=Output.INTERACTIVE)
 
     def fetch_origin(self) -> None:
-        """Fetch all branches and tags of `origin`, even in a clone of one. Raises GitError."""
+        """Fetch all branches and tags of `origin`, even in a single-branch clone.
+
+        Raises GitError.
+        """
         references = ("+refs/heads/*:refs/remotes/origin/*", "refs/tags/*:refs/tags/*")
         self._git("fetch", "--quiet", "origin", *references, output=Output.INTERACTIVE)
 
     def try_fetch_origin(self) -> bool:
-        """Fetch the branches of `origin` without a prompt or a long wait. Return if that worked."""
+        """Fetch the branches of `origin` without a prompt or a long wait. Return True if done."""
         args = ("fetch", "--quiet", "origin", "+refs/heads/*:refs/remotes/origin/*")
         with suppress(StrakeError):
             self._run([*self._base_argv(), *_CONFIG_OVERRIDES, *args], timeout=_FETCH_TIMEOUT_S)
@@ -330,6 +342,8 @@ class WorkTree:
         """Return the message of each annotated tag that matches a glob. Raises GitError."""
         layout = "--format=%(objecttype)%00%(refname:strip=2)%00%(contents)%00"
         fields = self._line("for-each-ref", layout, f"refs/tags/{pattern}").split("\0")
+        # Each tag has three fields: its object type, its name and its message. The type of a
+        # lightweight tag is `commit`.
         rows = zip(fields[::3], fields[1::3], fields[2::3], strict=False)
         return {name: message for kind, name, message in rows if kind.strip() == "tag"}
 
@@ -452,7 +466,7 @@ class WorkTree:
 
         Return no options if `user.useConfigOnly` is set.
         """
-        with suppress(GitError):
+        with suppress(GitError):  # `git var` fails if git cannot work out a name and an email.
             for person in ("AUTHOR", "COMMITTER"):
                 self._line("var", f"GIT_{person}_IDENT")
             return ()

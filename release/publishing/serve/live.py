@@ -1,4 +1,9 @@
-"""Render a repository's web pages on each request, including the verification results."""
+"""Render a repository's web pages on each request, including the verification results.
+
+A `Verification` is the state of the check that runs in the background. Its `report` is None until
+the check has finished. Until then, the pages list the releases without results. An `Entry` is a
+release in a channel, and a `Supplement` is a signed file beside the releases, such as an advisory.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +36,13 @@ _compare = functools.lru_cache(maxsize=32)(compare_releases)
 
 @dataclass(frozen=True, slots=True)
 class PageSettings:
-    """Settings for rendering pages: the theme, the image formats, and a reader for text diffs."""
+    """Settings for rendering pages.
+
+    Attributes:
+        formats: the image formats, by name.
+        read: reads files from a release's root file system, so that a comparison can show line
+            diffs. Without it, a comparison shows only digests.
+    """
 
     theme: Theme
     formats: Mapping[str, Format] = field(default_factory=dict)
@@ -73,19 +84,27 @@ def _pairs(site: Site, path: str) -> Iterator[tuple[Entry, Entry]]:
 
 
 def _site(directory: Path, verification: Verification, settings: PageSettings, url: str) -> Site:
+    """Collect all that the pages show, with the results of the verification if it has any."""
     report = verification.report
     channels = report.channels if report else verification.channels
     by_name = {channel.name: channel for channel in channels}
     ordered = tuple(by_name[name] for name in recommended_first(by_name))
     listed = {
-        each.path: Supplement(each.location, custom_fields(each.custom))
-        for each in (report.supplements if report else ())
+        supplement.path: Supplement(supplement.location, custom_fields(supplement.custom))
+        for supplement in (report.supplements if report else ())
     }
-    releases = {each.name: tuple(_entries(directory, each, report, listed)) for each in ordered}
+    releases = {
+        channel.name: tuple(_entries(directory, channel, report, listed)) for channel in ordered
+    }
     site = Site(
         settings.theme, settings.formats, ordered, releases, _signature_status(verification), url
     )
-    intact = (entry for each in releases.values() for entry in each if not entry.problems)
+    intact = (
+        entry
+        for channel_entries in releases.values()
+        for entry in channel_entries
+        if not entry.problems
+    )
     return replace(site, compared=frozenset(_compared(site, intact)), feeds=feeds(listed))
 
 
@@ -100,17 +119,20 @@ def _compared(site: Site, intact: Iterator[Entry]) -> Iterator[str]:
 def _entries(
     directory: Path, channel: Channel, report: Report | None, listed: Supplements
 ) -> Iterator[Entry]:
+    """Yield a channel's releases, with the verification's results for those that it has checked."""
     found = {
-        each.version: each
-        for each in (report.releases if report else ())
-        if each.channel == channel.name
+        release.version: release
+        for release in (report.releases if report else ())
+        if release.channel == channel.name
     }
     for entry in entries(directory / "targets", channel, listed):
         yield _with_report(entry, found[entry.version]) if entry.version in found else entry
 
 
 def _with_report(entry: Entry, release: ReleaseReport) -> Entry:
-    problems = tuple((each.path.rpartition("/")[2], each.message) for each in release.problems)
+    problems = tuple(
+        (problem.path.rpartition("/")[2], problem.message) for problem in release.problems
+    )
     return replace(
         entry,
         problems=problems,
@@ -135,6 +157,10 @@ def _rebuilds(release: ReleaseReport, found: Tally) -> str:
 
 
 def _signature_status(verification: Verification) -> SignatureStatus:
+    """Return the banner that says whether the repository is verified.
+
+    A status has a text, then its style ("good" or "bad"), and then the problems to list.
+    """
     report = verification.report
     if verification.error:
         return SignatureStatus(f"Verification failed: {verification.error}", "bad")
@@ -144,7 +170,7 @@ def _signature_status(verification: Verification) -> SignatureStatus:
         return SignatureStatus(
             f"Verification is in progress: {percent} % read. The files are not verified yet."
         )
-    problems = tuple(f"{each.path} {each.message}" for each in report.problems)
+    problems = tuple(f"{problem.path} {problem.message}" for problem in report.problems)
     test_keys_note = "signed with test keys, which are public"
     if problems:
         count = counted(len(problems), "problem")
@@ -156,7 +182,8 @@ def _signature_status(verification: Verification) -> SignatureStatus:
             f"For testing only: the repository is intact, but is {test_keys_note}.", "bad"
         )
     until = f"{report.expires.day} {report.expires:%B, %H:%M} UTC"
-    is_whole = len(report.releases) == sum(len(each.offers) for each in report.channels)
+    # The verification may have checked only the newest release of each channel.
+    is_whole = len(report.releases) == sum(len(channel.offers) for channel in report.channels)
     files = "all files" if is_whole else "the files of each channel's newest release"
     return SignatureStatus(
         f"Verified: {files} match their signatures. Valid until {until}.", "good"

@@ -21,7 +21,11 @@ _HOST = re.compile(r"[A-Za-z0-9.-]+(:\d+)?|\[[0-9a-fA-F:.]+\](:\d+)?")
 
 
 class Server(ThreadingHTTPServer):
-    """A server for the repository in `directory`. Port 0 selects a free port."""
+    """A server for the repository in `directory`. Port 0 selects a free port.
+
+    Web pages are rendered on each request, with the latest results of `watch`, which verifies the
+    repository in the background. Every other path is served as a static file.
+    """
 
     daemon_threads = True
     request_queue_size = 64  # A machine opens eight connections at once, and the default is five.
@@ -70,8 +74,11 @@ class _Handler(BaseHTTPRequestHandler):
         path = self.path.partition("?")[0]
         if live.is_page(path):
             host = headers.get("host", "")
+            # A page shows the repository's URL. Use the name by which the client has reached us,
+            # unless the Host header is malformed.
             url = f"http://{host}/" if _HOST.fullmatch(host) else server.url
             verification = server.watch.poll()
+            # If the repository is in a bucket, list its files once for the whole page.
             with Store(server.directory).indexed():
                 page = live.render_page(
                     server.directory, verification, server.page_settings, url, path
@@ -86,6 +93,7 @@ class _Handler(BaseHTTPRequestHandler):
         if not with_body:
             headers.pop("range", None)  # Ranges apply only to GET (RFC 9110, 14.2).
         response = respond(self.server.directory, self.path, headers)
+        # A browser gets an error page. Other clients get only the status.
         if response.status == 404 and "text/html" in headers.get("accept", ""):
             self._send_page(
                 not_found_page(server.page_settings.theme), with_body=with_body, status=404
@@ -123,6 +131,8 @@ class _Handler(BaseHTTPRequestHandler):
                     sent = os.sendfile(
                         self.connection.fileno(), file.fileno(), start, min(left, _CHUNK)
                     )
+                    # The file has become shorter than the Content-Length that was sent. Closing the
+                    # connection tells the client that the body is incomplete.
                     if sent == 0:
                         self.close_connection = True
                         return

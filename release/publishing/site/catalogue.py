@@ -44,9 +44,11 @@ Supplements = Mapping[str, Supplement]
 
 @dataclass(frozen=True, slots=True)
 class Advisory:
-    """What is published about the vulnerabilities of one flavor.
+    """What is published about the vulnerabilities of one flavor of a release.
 
-    `assessment` is None if its file is damaged. A document has a format, a file name and a URL.
+    Attributes:
+        assessment: the list of its vulnerabilities, or None if that file is damaged.
+        documents: the format (OpenVEX or CSAF), the file name and the URL of each document.
     """
 
     flavor: str
@@ -59,15 +61,18 @@ class Entry:
     """A release in a channel.
 
     Attributes:
+        offer: the channel's signed entry for the release.
         files: the release's artifacts. It is empty if the manifest is missing or corrupt.
         problems: a file name and a description for each problem found.
         deltas: the source version and the size of each delta that leads to this release.
         rebuilds: a sentence about independent rebuilds, or empty.
         qualification: what the release has passed, if anything is known.
         sources: the URL of the page with its source code, or empty.
-        is_pruned: retention has removed files, which `files` then lacks.
-        follows: what a machine from these images follows, if that is not this channel.
-        notes: what it changes for the channel's machines. Older tools have not recorded that.
+        is_pruned: whether retention has removed some of its files. `files` does not list those.
+        follows: the channel from which a machine updates if it is installed from this release's
+            images. It is empty if that is `channel` itself.
+        notes: what the release changes for the channel's machines. It is empty if older tools
+            published the release.
     """
 
     channel: str
@@ -90,8 +95,8 @@ class Entry:
 
     def without(self, pruned: Collection[str]) -> Entry:
         """Return the entry without the files that retention has removed."""
-        files = tuple(each for each in self.files if each.name not in pruned)
-        problems = tuple(each for each in self.problems if each[0] not in pruned)
+        files = tuple(file for file in self.files if file.name not in pruned)
+        problems = tuple((name, what) for name, what in self.problems if name not in pruned)
         return replace(self, files=files, problems=problems, is_pruned=bool(pruned))
 
     def problem(self, name: str) -> str:
@@ -132,7 +137,11 @@ def feeds(supplements: Supplements) -> frozenset[str]:
 
 
 def _advisories(targets: Path, entry: Entry, supplements: Supplements) -> Iterator[Advisory]:
-    for flavor in (each.variant.name for each in entry.offer.all_files):
+    """Yield an advisory for each flavor of a release that has a list of vulnerabilities.
+
+    A document belongs to the advisory if its signed fields name this version and this flavor.
+    """
+    for flavor in (files.variant.name for files in entry.offer.all_files):
         name = vulnerabilities.file_name(entry.version, flavor)
         listed = supplements.get(target_path(entry.channel, VULNERABILITIES, name))
         if listed is None:
@@ -142,11 +151,11 @@ def _advisories(targets: Path, entry: Entry, supplements: Supplements) -> Iterat
             (
                 "OpenVEX" if path.endswith(names.OPENVEX_SUFFIX) else "CSAF",
                 path.rpartition("/")[2],
-                f"targets/{each.location}",
+                f"targets/{supplement.location}",
             )
-            for path, each in supplements.items()
+            for path, supplement in supplements.items()
             if path.startswith(target_path(entry.channel, ADVISORIES, ""))
-            and about.items() <= each.fields.items()
+            and about.items() <= supplement.fields.items()
         )
         try:
             assessment = _assessment(targets / listed.location)
@@ -176,11 +185,13 @@ def compare_releases(
     digests.
     """
     try:
-        old, new = (_contents(targets, each) for each in (before, after))
+        old, new = (_contents(targets, entry) for entry in (before, after))
     except (StrakeError, OSError, ValueError, LookupError):
         return None
     sizes: Mapping[Version, int] = new.deltas
-    update = diff.DownloadSize(sizes[before.version], True) if before.version in sizes else None
+    update = None  # The size of the delta from `before` to `after`, if one is published.
+    if before.version in sizes:
+        update = diff.DownloadSize(sizes[before.version], published=True)
     found = diff.compare(old, new, update)
     try:
         return diff.with_line_diffs(found, old, new, read) if read else found

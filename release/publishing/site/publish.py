@@ -1,8 +1,14 @@
 """Write the static web pages into a repository. This runs after each change to the repository.
 
 There is a front page, a page for each release in a channel, and one that compares each release with
-the one before it. An *archived* release is older than those that the front page shows. Its page is
-*settled*, and is not rendered again, while the digest of its inputs stays the same.
+the one before it.
+
+Rendering hundreds of old releases after each change would be slow. An *archived* release is one
+that is older than those that the front page shows. The file `.pages` keeps a digest of all that
+goes into the page of each archived release. If the digest is unchanged and the page exists, the
+page is *settled*: it is not rendered again.
+
+A *supplement* is a signed file beside the releases, such as an advisory.
 """
 
 from __future__ import annotations
@@ -63,6 +69,8 @@ FRONT = "index.html"
 _RENDERED = ".pages"
 """Lists a digest of the inputs of each archived release's page, as it was last written."""
 _FOLDERS = ("releases", "changes")
+# The name of an OpenVEX or a CSAF document, such as acme-400.0.0-metal.openvex.json or
+# acme-400_0_0-metal.json.
 _DOCUMENT = re.compile(r".+-[0-9]+[._][0-2][._][0-9]+-[a-z]+(\.openvex)?\.json")
 
 
@@ -99,19 +107,21 @@ def write(
     existing_comparisons = {path for path in pairs if (store.directory / path).exists()}
     pages = {}
     for path, (before, after) in pairs.items():
-        if (
-            path not in existing_comparisons
-            and after in releases[after.channel][:MAX_RECENT_RELEASES]
-        ):
+        if path in existing_comparisons:
+            continue
+        # Only a channel's newest releases get a comparison page that they lack.
+        if after in releases[after.channel][:MAX_RECENT_RELEASES]:
             found = compare_releases(store.targets, before, after, read)
             if found is not None:
                 pages[path] = comparison(theme, before, after, found)
     comparison_paths = frozenset(existing_comparisons | pages.keys())
     status = _signature_status(state)
-    site = Site(theme, formats, channels, releases, status, "", comparison_paths, feeds(listed))
+    site = Site(
+        theme, formats, channels, releases, status, compared=comparison_paths, feeds=feeds(listed)
+    )
     _link_advisories(store, state, listed)
     _write_security_txt(store, site, state.timestamp.signed.expires)
-    for entry in (entry for each in releases.values() for entry in each):
+    for entry in (entry for channel_entries in releases.values() for entry in channel_entries):
         if (path := release_path(entry.channel, entry.version)) not in settled:
             pages[path] = release(site, entry)
         if entry.problems:
@@ -131,7 +141,11 @@ def write(
 def _archived_inputs(
     state: State, channels: Sequence[Channel], listed: Supplements, style: object
 ) -> Iterator[tuple[str, str]]:
-    """Yield the page and a digest of its inputs, for the releases that no other page shows."""
+    """Yield the path of each archived release's page, and a digest of all that the page shows.
+
+    `style` is whatever affects every page, such as the theme. A channel's oldest release has no
+    predecessor, and is left out, so its page is always rendered.
+    """
     supplements_by_version: dict[object, list[str]] = {}
     for supplement in listed.values():
         supplements_by_version.setdefault(supplement.fields.get("version"), []).append(
@@ -139,7 +153,8 @@ def _archived_inputs(
         )
     style_digest = hashlib.sha256(repr(style).encode()).hexdigest()
     for channel in channels:
-        # The number of paused releases before the newest one on offer.
+        # Offers are newest first. Skip those that other pages may need in full: the paused ones at
+        # the top, the recent ones, and one more, with which the last recent one is compared.
         paused = next((n for n, offer in enumerate(channel.offers) if offer.rollout), 0)
         archived = channel.offers[paused + MAX_RECENT_RELEASES + 1 :]
         for offer, previous in pairwise(archived):
@@ -168,12 +183,17 @@ def _supplements(state: State) -> Supplements:
 
 
 def _link_advisories(store: Store, state: State, listed: Supplements) -> None:
-    """Give each advisory a URL without its digest, for feed readers and scripts."""
+    """Give each advisory a URL without its digest, for feed readers and scripts.
+
+    For example, targets/stable/advisories/DIGEST.feed.atom also becomes
+    advisories/stable/feed.atom. The copies of documents that are no longer published are removed.
+    """
     for channel in state.channel_names():
         prefix = target_path(channel, ADVISORIES, "")
         wanted = {
-            store.directory / names.fixed_path(channel, path.removeprefix(prefix)): each.location
-            for path, each in listed.items()
+            store.directory
+            / names.fixed_path(channel, path.removeprefix(prefix)): supplement.location
+            for path, supplement in listed.items()
             if path.startswith(prefix)
         }
         for copy, signed in wanted.items():
@@ -195,7 +215,7 @@ def _write_security_txt(store: Store, site: Site, now: datetime.datetime) -> Non
         return
     csaf = [
         names.fixed_url(theme.servers[channel], channel, names.CSAF_PROVIDER)
-        for channel in (each.name for each in site.channels)
+        for channel in (listing.name for listing in site.channels)
         if channel in site.feeds and channel in theme.servers
     ]
     if (data := security_txt.render(theme.security, now, csaf, theme.lines).encode()) != known:
@@ -205,15 +225,21 @@ def _write_security_txt(store: Store, site: Site, now: datetime.datetime) -> Non
 def _entries(
     store: Store, state: State, channel: Channel, listed: Supplements, settled: Container[str]
 ) -> Iterator[Entry]:
+    """Yield a channel's releases, newest first, with all that their pages show.
+
+    The sizes of deltas are those of the release's first flavor.
+    """
     name = channel.name
     for offer in channel.offers:
         if release_path(name, offer.version) in settled:
-            yield Entry(name, offer, ())  # Other pages only link to it.
+            # Its page is not rendered, and other pages only link to it, so read no manifest.
+            yield Entry(name, offer, files=())
             continue
         (entry,) = entries(store.targets, replace(channel, offers=(offer,)), listed)
         role = state.roles[release_role(name, entry.version)].signed
         flavor = offer.all_flavors[0].flavor
         found = tuple(
+            # `origin` is the version and the root hash from which the delta starts.
             (origin[0], file.length)
             for path, file in role.targets.items()
             if delta_flavor(path) == flavor and (origin := parse_delta(path, file.custom))
@@ -242,6 +268,7 @@ def _signature_status(state: State) -> SignatureStatus:
 
 
 def _write_page(store: Store, path: Path, text: str) -> None:
+    """Write a page, unless it is unchanged, or the existing file was not generated by us."""
     data = text.encode()
     if path.exists():
         known = path.read_bytes()
@@ -251,6 +278,7 @@ def _write_page(store: Store, path: Path, text: str) -> None:
 
 
 def _generated_pages(directory: Path, without: Container[str]) -> Iterator[Path]:
+    """Yield the release and comparison pages that we generated, except for those in `without`."""
     for folder in _FOLDERS:
         for path in sorted((directory / folder).glob("*/*.html")):
             name = f"{folder}/{path.parent.name}/{path.name}"
