@@ -6,8 +6,7 @@ report that it cannot install the set.
 
 `locked` has the control fields (a `Stanza`) of each locked package, by name. A *family* is a source
 package, or all sources of the kernel: its binary packages move together. A relation such as
-`libc6 (>= 2.41) | other` is a list of *options*. Each is a match of `_RELATION`, whose groups are
-the name, the operator and the version.
+`libc6 (>= 2.41) | other` is a list of *options*. Each option is a match of `_RELATION`.
 """
 
 from __future__ import annotations
@@ -27,10 +26,11 @@ KERNEL = frozenset({"linux", "linux-signed-amd64", "linux-signed-arm64"})
 """The sources of the kernel. Debian signs its own build in a source package of its own."""
 
 Newest = Callable[[str], Stanza | None]
-"""Returns the newest version of a binary package that the indices have."""
+"""Returns the newest version of a binary package that the indices have, or None."""
 
 _RELATION = re.compile(
-    r"\s*([a-z0-9][a-z0-9.+-]*)(?::\w+)?\s*(?:\(\s*(<<|<=|=|>=|>>)\s*([^)\s]+)\s*\))?"
+    r"\s*(?P<name>[a-z0-9][a-z0-9.+-]*)(?::\w+)?\s*"
+    r"(?:\(\s*(?P<operator><<|<=|=|>=|>>)\s*(?P<version>[^)\s]+)\s*\))?"
 )
 _OPERATORS = {
     "<<": operator.lt,
@@ -44,30 +44,45 @@ _OPERATORS = {
 def selected(name: str, locked: Mapping[str, Stanza], newest: Newest) -> set[str] | None:
     """Return the locked packages that a source or binary name means, or None if it is unknown.
 
-    These are all packages from the same source, and the packages that Debian has rebuilt with
-    another version of that source linked in.
+    A name means all packages of its family: `openssl` also selects `libssl3t64`. It also means the
+    packages that have the family's code linked in statically, but only if Debian has rebuilt them
+    with another version of that code. For example, `golang-1.24` selects a Go program whose newest
+    version was built with another Go release than the locked version was.
     """
     family = KERNEL if name == "kernel" else _family(name)
     if name in locked:
         family |= _family(origins.source(locked[name]).name)
-    found = {each for each, fields in locked.items() if origins.source(fields).name in family}
-    linked = {each: was for each, fields in locked.items() if (was := _linked(fields, family))}
+    found = {package for package, fields in locked.items() if origins.source(fields).name in family}
+    linked = {
+        package: sources
+        for package, fields in locked.items()
+        if (sources := _linked(fields, family))
+    }
     if not found and not linked:
         return None
-    return found | {
-        each for each, was in linked.items() if _linked(newest(each) or locked[each], family) != was
+    rebuilt = {
+        package
+        for package, sources in linked.items()
+        if _linked(newest(package) or locked[package], family) != sources
     }
+    return found | rebuilt
 
 
 def with_required(
     names: Collection[str], locked: Mapping[str, Stanza], newest: Newest
 ) -> dict[str, str]:
-    """Return the other locked packages that must be updated with `names`, each with the reason."""
-    reasons = dict.fromkeys(names, "")
+    """Return the other locked packages that must be updated with `names`, each with the reason.
+
+    For example, the newest `libssl3t64` needs `libc6 (>= 2.42)`, and the lock has libc6 2.41. The
+    result then has libc6 and the rest of its family. Their new versions may require further
+    updates, so the search repeats until it finds no more.
+    """
+    reasons = dict.fromkeys(names, "")  # All packages to update. `names` need no reason.
     while True:
         state = _after_update(reasons, locked, newest)
         held = {name for name in locked if name not in reasons and newest(name)}
-        # If an unmet relation has exactly one held side, that side must be updated too.
+        # A relation has two sides: the package that states it, and the package that it names. If it
+        # is unmet, and exactly one side is still held, that side must be updated too.
         forced = {}
         for fields in state.values():
             package = fields["package"]
@@ -79,9 +94,9 @@ def with_required(
             return {name: reason for name, reason in reasons.items() if name not in names}
         for name, reason in sorted(forced.items()):
             family = _family(origins.source(locked[name]).name)
-            for each, fields in locked.items():
+            for relative, fields in locked.items():
                 if origins.source(fields).name in family:
-                    reasons.setdefault(each, reason)
+                    reasons.setdefault(relative, reason)
 
 
 def kept_back(
@@ -89,13 +104,17 @@ def kept_back(
 ) -> dict[str, str]:
     """Return the packages that cannot move while some sources or binaries keep their versions.
 
-    These are the packages that `names` select, and those whose update would update or remove one.
-    Each maps to the name that keeps it back.
+    Each package in the result maps to the one of `names` that keeps it back. There are three kinds:
+
+    - The packages that `names` select, such as `libc6` for `glibc`.
+    - The outdated packages of a family whose update would update or remove a kept package, such as
+      a `libssl3t64` whose newest version needs a newer libc6.
+    - The packages that a kept package depends on, and that Debian has since removed.
     """
     kept = {package: name for name in names for package in selected(name, locked, newest) or ()}
     if not kept:
         return {}
-    outdated: dict[frozenset[str], set[str]] = {}
+    outdated: dict[frozenset[str], set[str]] = {}  # by family
     for package, fields in locked.items():
         if package not in kept and (newest(package) or fields)["version"] != fields["version"]:
             outdated.setdefault(_family(origins.source(fields).name), set()).add(package)
@@ -125,6 +144,7 @@ def indices_holding(
     indices: Sequence[SuiteIndex], held: Mapping[LockedPackage, Stanza]
 ) -> list[SuiteIndex]:
     """Return indices in which each held package has only its locked version."""
+    # Remove the held packages from all indices, and add their locked versions to the first index.
     first, *others = indices_without(indices, [package.name for package in held])
     blocks = [first.packages] if first.packages else []
     for package, control in held.items():
@@ -148,7 +168,9 @@ def indices_without(indices: Sequence[SuiteIndex], names: Collection[str]) -> li
 
 def _dependencies(fields: Stanza) -> list[str]:
     return [
-        option[1] for options in _relations(fields, "pre-depends", "depends") for option in options
+        option["name"]
+        for options in _relations(fields, "pre-depends", "depends")
+        for option in options
     ]
 
 
@@ -158,7 +180,7 @@ def _family(source: str) -> frozenset[str]:
 
 def _linked(fields: Stanza, names: Collection[str]) -> list[origins.Source]:
     """Return those of the named sources whose code is statically linked into a package."""
-    return [each for each in origins.embedded(fields) if each.name in names]
+    return [source for source in origins.embedded(fields) if source.name in names]
 
 
 def _after_update(
@@ -169,34 +191,42 @@ def _after_update(
     queue = [fields for name in names if name in locked and (fields := newest(name))]
     state |= {fields["package"]: fields for fields in queue}
     provided = {
-        options[0][1] for fields in state.values() for options in _relations(fields, "provides")
+        options[0]["name"]
+        for fields in state.values()
+        for options in _relations(fields, "provides")
     }
     while queue:
         for options in _relations(queue.pop(), "pre-depends", "depends"):
-            is_met = any(option[1] in state or option[1] in provided for option in options)
-            if not is_met and (added := newest(options[0][1])):
+            is_met = any(
+                option["name"] in state or option["name"] in provided for option in options
+            )
+            # If no option of a dependency is installed, assume that apt adds the first one.
+            if not is_met and (added := newest(options[0]["name"])):
                 state[added["package"]] = added
                 queue.append(added)
     return state
 
 
 def _unmet(fields: Stanza, state: Mapping[str, Stanza]) -> Iterator[tuple[str, str]]:
-    """Yield each package whose version is wrong for this one, with the relation that says so."""
+    """Yield each package whose version does not suit `fields`, with the relation that says so."""
     for options in _relations(fields, "pre-depends", "depends"):
-        present = [option for option in options if option[1] in state]
+        present = [option for option in options if option["name"] in state]
         if present and not any(_matches(option, state) for option in present):
-            yield present[0][1], f"needs {present[0][0].strip()}"
+            yield present[0]["name"], f"needs {present[0].group().strip()}"
     for option, *_ in _relations(fields, "breaks", "conflicts"):
-        if option[2] and option[1] in state and _matches(option, state):
-            yield option[1], f"breaks {option[0].strip()}"
+        # A conflict without an operator concerns all versions, so no update can resolve it.
+        if option["operator"] and option["name"] in state and _matches(option, state):
+            yield option["name"], f"breaks {option.group().strip()}"
 
 
 def _relations(fields: Stanza, *names: str) -> Iterator[list[re.Match[str]]]:
+    """Yield the options of each relation in the control fields `names`."""
     for relation in ",".join(fields.get(name, "") for name in names).split(","):
         if options := [found for text in relation.split("|") if (found := _RELATION.match(text))]:
             yield options
 
 
 def _matches(option: re.Match[str], state: Mapping[str, Stanza]) -> bool:
+    """Return whether the package that an option names has a version that the option covers."""
     name, relation, bound = option.groups()
     return not relation or bool(_OPERATORS[relation](compare(state[name]["version"], bound), 0))

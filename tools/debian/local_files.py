@@ -35,7 +35,7 @@ def add_to_store(packages: Iterable[LockedPackage], directory: Path, store: Path
     """Copy those of the packages that are files in a brand's directory into the store.
 
     Raises:
-        PackageError: such a file is missing, or is not the locked one.
+        PackageError: a .deb file is missing from `directory`, or differs from its lock entry.
         StoreError: the store cannot be written.
     """
     for package in packages:

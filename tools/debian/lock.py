@@ -42,7 +42,14 @@ def _invalid_lock(message: str) -> LockError:
 
 @dataclass(frozen=True, slots=True)
 class LockedPackage:
-    """One binary package. `pool` starts with the archive's name; `size` is in bytes."""
+    """One binary package.
+
+    Attributes:
+        pool: the file's path, which starts with the archive's name: `debian/pool/main/...`.
+        size: in bytes.
+        sets: the package sets that have it, such as `image`.
+        url: where to download it, if it comes from a brand's apt archive. Otherwise "".
+    """
 
     name: str
     version: str
@@ -97,8 +104,9 @@ class Lock:
         epoch: the date of the newest suite, as Unix time.
         wanted: the digest of each set's definition in the package list.
         dates: for each set, the `epoch` of the lock in which its packages last changed. A build
-            step takes its timestamp from its own sets. Updating the lock therefore rebuilds the
-            kernel only if the compiler or the kernel source changed.
+            step takes its timestamp from the dates of the sets that it uses, not from `epoch`.
+            Updating the lock therefore rebuilds the kernel only if the compiler or the kernel
+            source changed.
     """
 
     epoch: int
@@ -142,7 +150,7 @@ class Lock:
 
     def files(self, set_name: str) -> frozenset[str]:
         """Return the SHA-256 digests of the packages in a set."""
-        return frozenset(one.sha256 for one in self.packages if set_name in one.sets)
+        return frozenset(package.sha256 for package in self.packages if set_name in package.sets)
 
 
 def for_architecture(path: Path, architecture: str) -> Path:
@@ -204,7 +212,7 @@ def packages_from(items: Iterable[object], where: str) -> tuple[LockedPackage, .
 
 
 def load_packages(path: Path) -> tuple[LockedPackage, ...]:
-    """Read a subset file, which is a JSON list of lock entries.
+    """Read a subset file, which is a JSON list of lock entries, such as those of one set.
 
     Raises:
         LockError: the file is unreadable, or an entry is malformed.

@@ -10,7 +10,8 @@ A package comes from the first of these sources that delivers it:
 
 Some settings mean that the host is offline, and end the list after the user's mirrors: a
 content-addressed mirror alone, a Debian mirror that is a directory, or any mirror together with
-`STRAKE_DEBIAN_SNAPSHOT=off`.
+`STRAKE_DEBIAN_SNAPSHOT=off`. There is one exception: if the Debian mirror is a directory, and
+`STRAKE_DEBIAN_SNAPSHOT` is set to a URL, that snapshot archive is still tried.
 
 `STRAKE_MIRROR` is the path or URL of a directory created by `./strake mirror sync`. It has each
 package at `sha256/ab/abcdef...`.
@@ -90,8 +91,8 @@ class MirrorSelection:
         mirrors: the user's mirrors and the host's.
         origin: where the first source is set, for messages.
         snapshot: the URL of the snapshot archive, or "" if it is off.
-        store: the store that keeps `debootstrap`, which names the public mirrors. None if they are
-            not to be used.
+        store: the package store, or None if Debian's public mirrors are not to be used. Their URLs
+            are read from Debian's `debootstrap` package, which is kept in the store.
     """
 
     mirrors: tuple[Mirror, ...]
@@ -119,16 +120,18 @@ def choose(
     Raises:
         MirrorError: no source is known, or a setting is malformed.
     """
-    setting = settings.snapshot_archive(store, env)
-    named = _named(store, env)
-    if named is None:
-        return _without_setting(store, setting, etc_apt)
-    if setting == settings.OFF or named.debian is None:
-        return named
-    if named.is_offline:
-        return replace(named, snapshot=setting)
-    found = dict.fromkeys([*named.mirrors, *_of_host(etc_apt)])
-    return MirrorSelection(tuple(found), named.origin, setting or snapshot.URL, store)
+    snapshot_setting = settings.snapshot_archive(store, env)
+    users_mirrors = _named(store, env)
+    if users_mirrors is None:
+        return _without_setting(store, snapshot_setting, etc_apt)
+    if snapshot_setting == settings.OFF or users_mirrors.debian is None:
+        return users_mirrors
+    if users_mirrors.is_offline:
+        return replace(users_mirrors, snapshot=snapshot_setting)
+    found = dict.fromkeys([*users_mirrors.mirrors, *_of_host(etc_apt)])
+    return MirrorSelection(
+        tuple(found), users_mirrors.origin, snapshot_setting or snapshot.URL, store
+    )
 
 
 def choose_preferred(
@@ -141,9 +144,10 @@ def choose_preferred(
 def choose_debian(
     store: Path, env: Mapping[str, str] = os.environ, etc_apt: Path | None = None
 ) -> MirrorSelection:
-    """Select the mirrors for package indices. Content-addressed mirrors have none.
+    """Select the mirrors for package indices. Content-addressed mirrors have no indices.
 
-    A mirror that the user has set is the only one, because it decides which versions get locked.
+    If the user has set a Debian mirror, there is no fallback to other mirrors, because the indices
+    decide which versions get locked.
 
     Raises:
         MirrorError: no source is known, or a setting is malformed.
@@ -155,7 +159,10 @@ def choose_debian(
 
 
 def choose_with_debian(store: Path, env: Mapping[str, str] = os.environ) -> MirrorSelection:
-    """Like `choose`, but add Debian's mirrors, for files that no content-addressed one has yet."""
+    """Like `choose`, but add Debian's mirrors if the user has set only a content-addressed one.
+
+    This is for files that `mirror sync` cannot have copied yet, such as those of a new lock.
+    """
     chosen = choose(store, env)
     if chosen.mirrors and chosen.debian is None:
         with suppress(MirrorError):
@@ -165,6 +172,11 @@ def choose_with_debian(store: Path, env: Mapping[str, str] = os.environ) -> Mirr
 
 
 def _named(store: Path, env: Mapping[str, str]) -> MirrorSelection | None:
+    """Return the mirrors that the user has set, or None.
+
+    The first place that sets any mirror decides alone. For example, if the environment has
+    `STRAKE_MIRROR`, a Debian mirror in the user's config file is ignored.
+    """
     for origin, values in settings.layers(store, env):
         found: list[Mirror] = []
         if content := values.get(settings.CONTENT):
@@ -177,6 +189,12 @@ def _named(store: Path, env: Mapping[str, str]) -> MirrorSelection | None:
 
 
 def _without_setting(store: Path, snapshot_setting: str, etc_apt: Path | None) -> MirrorSelection:
+    """Select the sources for a user who has set no mirror.
+
+    `snapshot_setting` is a URL, `settings.OFF`, or "" if the user has not set it. If the host's apt
+    uses a directory as its mirror, the host is taken to be offline: the public mirrors are not
+    used, and the snapshot archive only if the user has set its URL.
+    """
     is_off = snapshot_setting == settings.OFF
     archive = "" if is_off else snapshot_setting or snapshot.URL
     if own := _of_host(etc_apt):
@@ -184,6 +202,8 @@ def _without_setting(store: Path, snapshot_setting: str, etc_apt: Path | None) -
         if host.is_offline:
             return MirrorSelection(own, host.origin, "" if is_off else snapshot_setting)
         return host
+    # Only the public mirrors are left. Their URLs are in the `debootstrap` package, which must be
+    # in the store already, since there is no snapshot archive to download it from.
     if is_off and not blob_path(store, debootstrap.package().sha256).exists():
         raise NO_MIRROR
     return MirrorSelection((), "Debian's defaults", archive, store)

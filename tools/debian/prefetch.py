@@ -1,4 +1,7 @@
-"""Download in advance the packages that tests cannot get, because the snapshot archive is off."""
+"""Before a test run, download the packages that only Debian's snapshot archive still has.
+
+The tests themselves run with the snapshot archive turned off, and find these packages in the store.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,9 @@ def from_snapshot(
     progress: fetch.ProgressCallback | None = None,
     env: Mapping[str, str] = os.environ,
 ) -> None:
-    """Download the packages that neither the store nor a mirror has, unless the archive is off.
+    """Download the packages that neither the store nor a mirror has.
+
+    Nothing is downloaded if the user's settings rule out the snapshot archive.
 
     Raises:
         DebianError: a server is unreachable, a setting is malformed, or the store is not writable.

@@ -2,7 +2,8 @@
 
 apt runs with `--simulate` in a temporary root directory that has its own configuration and only the
 verified indices. If a set extends another set (`on`), the base set's packages appear as installed.
-Omitted packages also appear as installed, so their dependencies are not pulled in.
+A set can also `omit` packages that others depend on. They appear as installed too, so apt selects
+neither them nor their dependencies.
 
 The result depends only on the indices, the package list and the version of apt. apt comes from the
 `resolve` tools tree, or from the host if there is no lock file yet.
@@ -32,8 +33,10 @@ _TUPLE_TABLE = "base-gnu-linux-<cpu> <cpu>\n"
 """apt would read these two tables of architectures from the host's dpkg, which most hosts lack."""
 _METHOD = "#!/bin/sh\nprintf '100 Capabilities\\nVersion: 1.0\\n\\n'\nwhile read -r _; do :; done\n"
 """Even in a simulation, apt starts a download method and reads its greeting."""
-_INSTALL = re.compile(r"Inst (\S+?)(?::\S+)? (?:\[\S+\] )?\((\S+) ")
+_INSTALL = re.compile(r"Inst (?P<name>\S+?)(?::\S+)? (?:\[\S+\] )?\((?P<version>\S+) ")
+"""A line of apt's simulation, such as `Inst jq (1.7.1-6 stable [amd64])`."""
 _UNMET = re.compile("epends:|Conflicts:|Breaks:")
+"""The lines in which apt lists unmet relations. `epends:` matches Depends and PreDepends."""
 _REMOVE = re.compile(r"(?:Remv|Purg) (\S+)")
 
 
@@ -79,7 +82,8 @@ class Candidates:
             for block in deb822.blocks(index.packages):
                 first = block.partition("\n")[0]
                 if first.startswith("Package: "):
-                    self._blocks.setdefault(first[9:].strip(), []).append((block, index))
+                    name = first.removeprefix("Package: ").strip()
+                    self._blocks.setdefault(name, []).append((block, index))
 
     def versions_of(self, name: str) -> list[Candidate]:
         """Return a package's candidates, newest first. Equal versions are in suite order."""
@@ -98,7 +102,10 @@ class Candidates:
         }
 
     def expand(self, names: Iterable[str]) -> tuple[str, ...]:
-        """Return the names, with each that contains `*` replaced by the packages it matches."""
+        """Return the names, with each that contains `*` replaced by the packages it matches.
+
+        A pattern that matches no package stays in the result as it is.
+        """
         found = (("*" in name and fnmatch.filter(self._blocks, name)) or [name] for name in names)
         return tuple(sorted({name for matches in found for name in matches}))
 
@@ -167,8 +174,10 @@ def extend(
 ) -> Extension:
     """Resolve packages on top of a fixed system, which is given by its packages' control fields.
 
-    The system's own dependencies count as met, so what it has omitted is installed only if one of
-    the new packages needs it. The indices must not have the system's packages.
+    The system may lack packages that its own packages depend on, because its set omits them. apt
+    must not add those just to repair the system, so it is not shown the system's dependencies. An
+    omitted package is thus installed only if one of the new packages needs it. The indices must not
+    have the system's packages.
 
     Raises:
         ResolveError: the packages cannot be installed. The message is apt's.
@@ -195,8 +204,11 @@ def _simulate(names: Sequence[str], root: Path, apt_get: Sequence[str]) -> Compl
 
 
 def _chosen(output: str, candidates: Candidates) -> dict[str, Candidate]:
+    """Return the packages that apt would install, by name, given the output of its simulation."""
     found = filter(None, map(_INSTALL.match, output.splitlines()))
-    return {match[1]: candidates.find_version(match[1], match[2]) for match in found}
+    return {
+        match["name"]: candidates.find_version(match["name"], match["version"]) for match in found
+    }
 
 
 def _resolve_set(
@@ -206,6 +218,7 @@ def _resolve_set(
     root: Path,
     apt_get: Sequence[str],
 ) -> dict[str, Candidate]:
+    """Return the packages that a set adds to `base`, the packages of the set that it extends."""
     for name in (*item.packages, *item.omit):
         if not candidates.versions_of(name):
             raise ResolveError(
@@ -228,6 +241,7 @@ def _resolve_set(
 
 
 def _merged(chosen: Mapping[str, Mapping[str, Candidate]]) -> tuple[LockedPackage, ...]:
+    """Return one lock entry for each package, with all its sets. `chosen` is by set name."""
     packages: dict[str, LockedPackage] = {}
     for set_name in sorted(chosen):
         for name, candidate in chosen[set_name].items():
@@ -243,6 +257,7 @@ def _merged(chosen: Mapping[str, Mapping[str, Candidate]]) -> tuple[LockedPackag
 
 
 def _write_root(root: Path, indices: Sequence[SuiteIndex]) -> None:
+    """Write apt's root directory, as if `apt-get update` had downloaded these indices."""
     lists = root / "lists"
     for directory in (
         lists / "partial",
@@ -307,6 +322,7 @@ def _config(root: Path, architecture: str) -> str:
 
 
 def _installed(fields: Mapping[str, str]) -> str:
+    """Return the stanza of dpkg's status file that marks a package as installed."""
     kept = {
         name: value for name, value in fields.items() if name not in ("filename", "size", "sha256")
     }
@@ -321,7 +337,11 @@ def _stub(fields: Mapping[str, str]) -> str:
 
 
 def _pins(omit: Sequence[str]) -> str:
-    # apt treats a stub as an older build of the same version, and upgrades it unless pinned.
+    """Return the apt preferences that forbid installing the omitted packages from the indices.
+
+    apt takes the stanza from `_stub` for an older build of the same version, and would otherwise
+    upgrade it to the real package.
+    """
     if not omit:
         return ""
     return f'Package: {" ".join(omit)}\nPin: origin "{_HOST}"\nPin-Priority: -1\n'

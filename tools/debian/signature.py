@@ -66,24 +66,31 @@ def dearmour(path: Path) -> bytes:
             return data
         text = data.decode("utf-8-sig")
         body = text[text.index(_BEGIN) : text.index(_END)].replace("\r", "")
+        # The base64 data follows the first empty line. A line that starts with `=` is a checksum.
         lines = body.split("\n\n", 1)[1].split()
         return base64.b64decode(
-            "".join(line for line in lines if not line.startswith("=")), None, True
+            "".join(line for line in lines if not line.startswith("=")), validate=True
         )
     except (OSError, ValueError, IndexError, binascii.Error) as error:
         raise SignatureError(f"{path} is not an armoured public key") from error
 
 
 def _check_status(status: Sequence[Sequence[str]], what: str, keys: Path) -> None:
-    words = {line[0] for line in status if line}
+    """Raise SignatureError unless gpgv has reported a good signature and no bad one.
+
+    `status` has the words of each status line, such as `["NO_PUBKEY", KEY_ID]`. A signature by an
+    expired or revoked key also gives VALIDSIG, so GOODSIG is required too. `keys` is the directory
+    of the pinned keys, for messages.
+    """
+    keywords = {line[0] for line in status if line}
     signers = [line[1] for line in status if line and line[0] == "VALIDSIG"]
-    if words & {"BADSIG", "NODATA", "UNEXPECTED"} or not words:
+    if keywords & {"BADSIG", "NODATA", "UNEXPECTED"} or not keywords:
         raise SignatureError(
             f"{what}: the signature does not match the content",
             "the file was modified on the mirror or in transit; use another mirror",
         )
-    expired = words & {"EXPKEYSIG", "REVKEYSIG", "EXPSIG"}
-    if not signers or "GOODSIG" not in words:
+    expired = keywords & {"EXPKEYSIG", "REVKEYSIG", "EXPSIG"}
+    if not signers or "GOODSIG" not in keywords:
         unknown = sorted({line[1] for line in status if line and line[0] == "NO_PUBKEY"})
         why = "by an expired or revoked key" if expired else f"by {', '.join(unknown) or 'nobody'}"
         raise SignatureError(

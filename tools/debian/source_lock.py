@@ -25,7 +25,9 @@ from tools.debian.store import as_store_error, blob_path
 
 NOTICES = "notices.json"
 
-_BUILT_FROM = re.compile(r"^Package: (\S+)\n(?:.+\n)*?Source: (\S+)", re.MULTILINE)
+_BUILT_FROM = re.compile(
+    r"^Package: (?P<binary>\S+)\n(?:.+\n)*?Source: (?P<source>\S+)", re.MULTILINE
+)
 _BOOT_CODE = ("linux-source-", "grub-pc-bin", "shim-signed")
 """The packages whose code is on the disk, but outside the root file system."""
 
@@ -51,16 +53,18 @@ class Gaps:
 
 
 def update(directory: Path, packages: Iterable[LockedPackage], catalogue: Catalogue) -> Gaps:
-    """Bring both files in `directory` up to date. Their entries are kept.
+    """Bring both files in `directory` up to date.
 
-    The files of another architecture are in a subdirectory, and reuse the entries of its parent's.
+    An entry that is still needed is taken from the old files, and is not looked up again. For
+    arm64, `directory` is a subdirectory, and the entries of the x86-64 files in its parent are
+    reused too. `catalogue` gives access to the mirror and its indices.
 
     Raises:
         DebianError: the mirror is unreachable, or an index or a file is invalid.
     """
     controls = catalogue.controls(filter(sources.has_source, packages))
     directories = [directory] if catalogue.architecture == NATIVE else [directory.parent, directory]
-    before = (row for each in directories for row in sources.load(each / sources.FILE).sources)
+    before = (row for folder in directories for row in sources.load(folder / sources.FILE).sources)
     lock = resolve(controls, SourceLock(sources=tuple(before)), catalogue)
     boot = {
         origins.source(control)
@@ -69,7 +73,7 @@ def update(directory: Path, packages: Iterable[LockedPackage], catalogue: Catalo
     }
     wanted = boot.union(*map(origins.embedded, controls.values()))
     kept = {
-        name: text for each in directories for name, text in _load_texts(each / NOTICES).items()
+        name: text for folder in directories for name, text in _load_texts(folder / NOTICES).items()
     }
     texts = _texts(wanted, kept, lock, catalogue)
     document = {"version": 1, "boot": sorted(map(str, boot)), "texts": texts}
@@ -77,8 +81,8 @@ def update(directory: Path, packages: Iterable[LockedPackage], catalogue: Catalo
         files.write(directory / sources.FILE, sources.dump(lock).encode())
         files.write(directory / NOTICES, f"{json.dumps(document, indent=0)}\n".encode())
     return Gaps(
-        tuple(each.source for each in lock.sources if not each.files),
-        tuple(each for each in sorted(wanted) if str(each) not in texts),
+        unlisted=tuple(row.source for row in lock.sources if not row.files),
+        without_notice=tuple(source for source in sorted(wanted) if str(source) not in texts),
     )
 
 
@@ -87,7 +91,7 @@ def resolve(
 ) -> SourceLock:
     """Return the source lock of packages. The indices are read only for what `before` lacks."""
     needed = sources.required(controls)
-    known = {each.source: each.files for each in before.sources if each.files}
+    known = {row.source: row.files for row in before.sources if row.files}
     known |= find(needed.keys() - known.keys(), catalogue)
     rows = (LockedSource(source, sets, known.get(source, ())) for source, sets in needed.items())
     return SourceLock(sources.fingerprint(controls), tuple(rows))
@@ -114,12 +118,18 @@ def _texts(
     lock: SourceLock,
     catalogue: Catalogue,
 ) -> dict[str, str]:
-    """Return each source's copyright file: from before, from the source, or from a binary."""
+    """Return the copyright file of each source for which one can be found, by `NAME VERSION`.
+
+    These places are tried in order: `before`, which has the texts of the old notices.json; the file
+    of the source package that has its `debian` directory; a binary package built from the source;
+    and another wanted version of the same source. Within this function, a text is "" until it is
+    found.
+    """
     texts = {source: before.get(str(source), "") for source in sorted(wanted)}
     packaging = {
-        each.source: file.download(each.source)
-        for each in lock.sources
-        if texts.get(each.source) == "" and (file := copyrights.packaging(each.files))
+        row.source: file.download(row.source)
+        for row in lock.sources
+        if texts.get(row.source) == "" and (file := copyrights.packaging(row.files))
     }
     if packaging:
         catalogue.note(f"getting {counted(len(packaging), 'copyright file')}")
@@ -128,13 +138,14 @@ def _texts(
         if download.sha256 not in absent:
             path = blob_path(catalogue.store, download.sha256)
             texts[source] = copyrights.from_source(path, download.name)
-    for source, package in _binaries([each for each in texts if not texts[each]], catalogue):
+    for source, package in _binaries([source for source in texts if not texts[source]], catalogue):
+        # `fetch_available` returns the files that it could not get, so an empty result is success.
         if not texts[source] and not catalogue.fetch_available([package]):
             path = blob_path(catalogue.store, package.sha256)
             texts[source] = copyrights.from_binary(path, package.name)
     # As a last resort, use the notice of another version of the same source.
     others = {source.name: (source.version, text) for source, text in texts.items() if text}
-    for source in (each for each in texts if not texts[each] and each.name in others):
+    for source in (source for source in texts if not texts[source] and source.name in others):
         version, text = others[source.name]
         texts[source] = f"This is the notice of version {version}, in place of its own.\n\n{text}"
     return {str(source): text for source, text in texts.items() if text}
@@ -144,12 +155,20 @@ def _binaries(
     wanted: Collection[Source], catalogue: Catalogue
 ) -> list[tuple[Source, LockedPackage]]:
     """Return the binary packages that were built from these sources, smallest first."""
-    names = {each.name for each in wanted}
+    # A binary package has no Source field if it has the name of its source.
+    names = {source.name for source in wanted}
     for index in catalogue.indices if wanted else ():
-        names |= {found[1] for found in _BUILT_FROM.finditer(index.packages) if found[2] in names}
-    listed = (each for name in sorted(names) for each in catalogue.candidates.versions_of(name))
-    found = ((origins.source(each.fields), each.locked(())) for each in listed)
-    return sorted((each for each in found if each[0] in wanted), key=lambda each: each[1].size)
+        names |= {
+            stanza["binary"]
+            for stanza in _BUILT_FROM.finditer(index.packages)
+            if stanza["source"] in names
+        }
+    listed = (
+        candidate for name in sorted(names) for candidate in catalogue.candidates.versions_of(name)
+    )
+    found = ((origins.source(candidate.fields), candidate.locked(sets=())) for candidate in listed)
+    pairs = [(source, package) for source, package in found if source in wanted]
+    return sorted(pairs, key=lambda pair: pair[1].size)
 
 
 def _load_texts(path: Path) -> dict[str, str]:

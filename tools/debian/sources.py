@@ -61,9 +61,15 @@ class SourceFile:
         return self.pool.rpartition("/")[2]
 
     def download(self, source: Source) -> LockedPackage:
-        """Return the file as `fetch` takes it."""
+        """Return the file in the form of a lock entry, which `tools.debian.fetch` can download."""
         return LockedPackage(
-            self.name, source.version, "source", "", self.pool, self.sha256, self.size
+            name=self.name,
+            version=source.version,
+            arch="source",
+            suite="",
+            pool=self.pool,
+            sha256=self.sha256,
+            size=self.size,
         )
 
 
@@ -78,7 +84,7 @@ class LockedSource:
 
 @dataclass(frozen=True, slots=True)
 class SourceLock:
-    """The contents of the file. `packages` is the `fingerprint` of the packages that it is for."""
+    """The contents of the file. `packages` is the `fingerprint` of the locked binary packages."""
 
     packages: str = ""
     sources: tuple[LockedSource, ...] = ()
@@ -97,7 +103,9 @@ def has_source(package: LockedPackage) -> bool:
 def fingerprint(packages: Iterable[LockedPackage]) -> str:
     """Return a hash of the shipped packages, which shows whether a source lock is current."""
     rows = sorted(
-        (each.sha256, sorted(shipped_sets(each))) for each in packages if has_source(each)
+        (package.sha256, sorted(shipped_sets(package)))
+        for package in packages
+        if has_source(package)
     )
     return hashlib.sha256(json.dumps(rows).encode()).hexdigest()[:16]
 
@@ -119,7 +127,7 @@ def listed(
     Raises:
         Deb822Error: the entry of such a source is malformed.
     """
-    first_lines = {f"Package: {each.name}" for each in wanted}
+    first_lines = {f"Package: {wanted_source.name}" for wanted_source in wanted}
     for block in deb822.blocks(index):
         if block.partition("\n")[0] not in first_lines:
             continue
@@ -154,12 +162,12 @@ def dump(lock: SourceLock) -> str:
     """Serialize a source lock deterministically."""
     rows = (
         {
-            "name": each.source.name,
-            "version": each.source.version,
-            "sets": each.sets,
-            "files": [[file.pool, file.sha256, file.size] for file in each.files],
+            "name": locked.source.name,
+            "version": locked.source.version,
+            "sets": locked.sets,
+            "files": [[file.pool, file.sha256, file.size] for file in locked.files],
         }
-        for each in lock.sources
+        for locked in lock.sources
     )
     body = ",\n".join(f"  {json.dumps(row)}" for row in rows)
     return (
@@ -168,7 +176,8 @@ def dump(lock: SourceLock) -> str:
 
 
 def _source(row: Mapping[str, list[list[str]]]) -> LockedSource:
-    # The name and the version become a directory's name, so they are checked as in a control file.
+    # The name and the version become a directory's name, so they must be validated. To that end,
+    # they are passed through `origins.source` as the Source field of a made-up control file.
     named = {"package": "a source", "source": f"{row['name']} ({row['version']})"}
     files = tuple(SourceFile(pool, sha256, int(size)) for pool, sha256, size in row["files"])
     return LockedSource(origins.source(named), tuple(map(str, row["sets"])), files)

@@ -262,9 +262,14 @@ class Archive:
         self.inrelease_path.write_bytes(clear_sign(self.release(index), key))
 
     def _index(self, architecture: str) -> bytes:
-        """Return an architecture's index, or nothing if it has no package of its own."""
+        """Return an architecture's index, or nothing if it has no package of its own.
+
+        Every stanza that is not for arm64 goes into the index of amd64, including those for `all`.
+        """
         is_arm = architecture == "arm64"
-        listed = [each for each in self.stanzas if (each.get("Architecture") == "arm64") == is_arm]
+        listed = [
+            stanza for stanza in self.stanzas if (stanza.get("Architecture") == "arm64") == is_arm
+        ]
         text = "\n".join(map(deb822.dump, listed))
         return lzma.compress(text.encode(), preset=0) if text else b""
 
@@ -286,8 +291,14 @@ class Archive:
 class FakeMirror:
     """The files and faults of the fake HTTP mirror.
 
-    The next `cuts_left` responses are truncated after `cut` bytes. The next requests get the
-    statuses in `refusals`, with the header `retry_after`.
+    Attributes:
+        files: the contents by URL path.
+        cut, cuts_left: the next `cuts_left` responses are truncated after `cut` bytes.
+        ranges: whether the mirror honours the Range header.
+        status: if it is not 200, the error status of every request for an existing file.
+        requests: the log, with one entry such as `GET /file bytes=10-` for each request.
+        refusals: the statuses of the next requests. With `[429, 503]`, the third is served.
+        retry_after: the Retry-After header of those refusals.
     """
 
     files: dict[str, bytes]
@@ -301,7 +312,10 @@ class FakeMirror:
 
 
 def snapshot_archive(contents: Mapping[LockedPackage, bytes]) -> FakeMirror:
-    """Return a mock of Debian's snapshot archive. It also lists another architecture's files."""
+    """Return a mock of Debian's snapshot archive that serves these packages.
+
+    The listing of each package also has a file for s390x, which the client must not choose.
+    """
     files = {}
     for entry, content in contents.items():
         sha1 = hashlib.sha1(content).hexdigest()

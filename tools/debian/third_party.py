@@ -45,6 +45,9 @@ def fetch_index(
 ) -> SuiteIndex:
     """Return an archive's packages for an architecture, as a suite that is called `name`.
 
+    A `suite` that ends with a slash, such as `./`, names a flat archive, as in sources.list(5). A
+    flat archive has InRelease and one Packages file in that directory, and no components.
+
     Raises:
         SignatureError: InRelease is not signed by the key or has expired, or an index does not
             match its signed hash.
@@ -55,14 +58,15 @@ def fetch_index(
     base = url + folder.rstrip("/")
     signed = transport.read(f"{base}/InRelease", _INRELEASE_LIMIT)
     fields = deb822.parse(signature.verify(signed, [key], f"{base}/InRelease", gpgv))
+    # Debian's parser needs a codename, which this archive may lack, so `name` is used as one.
     verified = release.parse(deb822.dump(fields | {"codename": name}))
     release.check(verified, name, now)
     if is_flat:
         texts = list(_indices(base, "Packages", verified, transport))
     else:
         stems = (
-            f"{each}/binary-{arch}/Packages"
-            for each in components
+            f"{component}/binary-{arch}/Packages"
+            for component in components
             for arch in (architecture, "all")
         )
         texts = [text for stem in stems for text in _indices(base, stem, verified, transport)]
@@ -84,7 +88,11 @@ def fetch_index(
 def _indices(
     base: str, stem: str, verified: release.SuiteRelease, transport: Transport
 ) -> Iterator[str]:
-    """Yield the text of an index in the best compression that the archive lists, if it has one."""
+    """Yield the text of one index, or nothing if the Release file does not list it.
+
+    `stem` is the index's path without a suffix. Of its xz, gzip and plain forms, the first that is
+    listed is downloaded.
+    """
     for suffix, decompress in _DECOMPRESSORS.items():
         if (file := verified.files.get(stem + suffix)) is None:
             continue

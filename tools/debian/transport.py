@@ -1,7 +1,7 @@
 """Streaming, resumable reads from http, https, file and copy URLs.
 
 Proxy and CA settings come from `settings.network`. The data is untrusted, so callers must verify
-its hash. For that reason, a mirror may redirect from HTTPS to HTTP.
+its hash. Since nothing relies on TLS for integrity, a redirect from HTTPS to HTTP is followed.
 """
 
 from __future__ import annotations
@@ -139,6 +139,7 @@ class Transport:
                 if status in BUSY_STATUSES or status == _BANDWIDTH_LIMIT_EXCEEDED:
                     pause = StatusError(response, has_login=False, sent_login=False).retry_after_s
                     raise MirrorBusyError(refusal, MIRROR_HINT, pause)
+                # Status 416 is no error here: `open` takes it for a download that is complete.
                 if status >= 300 and status != HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:
                     raise RefusedError(refusal, MIRROR_HINT)
                 yield response

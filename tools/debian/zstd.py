@@ -1,7 +1,8 @@
 """A Zstandard (RFC 8878) reader on libzstd, because Python has one only from 3.14.
 
-Ubuntu's dpkg-deb compresses with zstd. dpkg and systemd depend on the library, so it is in the
-build steps that read such a package, and on hosts that lack the program.
+A brand's own .deb file may be compressed with zstd, which is the default of Ubuntu's dpkg-deb. The
+library is used rather than the `zstd` program, because dpkg and systemd depend on the library. It
+is therefore present in the build steps that read packages, and on hosts that lack the program.
 """
 
 from __future__ import annotations
@@ -45,6 +46,8 @@ def decompress(read: Callable[[int], bytes]) -> Iterator[bytes]:
                 result = library.ZSTD_decompressStream(stream, target, source)
                 if library.ZSTD_isError(result):
                     raise ZstdError(library.ZSTD_getErrorName(result).decode())
+                # The result is 0 at the end of a frame. Within a frame, a full output buffer means
+                # that the library may have more output, even if all input is used.
                 is_inside_frame = result != 0
                 has_more_output = is_inside_frame and target.used == target.size
                 yield ctypes.string_at(space, target.used)
