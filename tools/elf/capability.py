@@ -1,4 +1,9 @@
-"""The codec of the security.capability xattr (struct vfs_cap_data in linux/capability.h)."""
+"""The codec of the security.capability xattr (struct vfs_cap_data in linux/capability.h).
+
+The attribute is a list of little-endian 32-bit words. The first word, `magic`, has the revision in
+its top byte, and the "effective" flag in its lowest bit. A permitted and an inheritable word follow
+for the capabilities 0 to 31 and, from revision 2 on, another such pair for 32 to 63.
+"""
 
 from __future__ import annotations
 
@@ -43,6 +48,10 @@ def capability_text(raw: bytes) -> str:
 def encode_capabilities(text: str) -> bytes:
     """Return the attribute for capabilities in the syntax of setcap(8).
 
+    A clause such as `cap_net_raw,cap_chown=p+e` has names, and then actions on the sets `e`, `i`
+    and `p`. `+` adds the capabilities to the sets that follow it, and `-` removes them from those
+    sets. `=` removes them from all three sets first, and then acts like `+`.
+
     Raises:
         ElfError: the text names an unknown capability.
     """
@@ -62,6 +71,7 @@ def encode_capabilities(text: str) -> bytes:
 
 
 def _bits(names: str) -> int:
+    """Return the bit mask of comma-separated names. As in setcap(8), no name means all."""
     if names in ("", "all"):
         return (1 << len(NAMES)) - 1
     wanted = {name.removeprefix("cap_") for name in names.split(",")}
@@ -71,6 +81,7 @@ def _bits(names: str) -> int:
 
 
 def _names(bits: int) -> list[str]:
+    """Return the names in a bit mask. A bit that `NAMES` lacks is named by its number: `cap_63`."""
     count = bits.bit_length()
     known = [*NAMES, *(str(bit) for bit in range(len(NAMES), 64))]
     return [f"cap_{known[bit]}" for bit in range(count) if bits >> bit & 1]

@@ -69,7 +69,11 @@ def live_cmdline(signed: str) -> str:
 
 
 def write_iso(job: Job) -> None:
-    """Write an ISO 9660 image whose ESP holds the live UKI and the slot. x86-64 gets GRUB too."""
+    """Write an ISO 9660 image whose ESP holds the live UKI and the slot.
+
+    On x86-64, the step has the input `bios` with GRUB's images, and the ISO then boots with a BIOS
+    too.
+    """
     root = job.step.build / "iso"
     root.mkdir()
     esp, live = root / "esp.img", job.step.inputs["live"] / "live.efi"
@@ -143,6 +147,7 @@ def make_fat(files: dict[str, Path], target: Path, seed: str, epoch: int) -> Non
     """Create a FAT32 image that is just large enough for `files`."""
     env = {"SOURCE_DATE_EPOCH": str(epoch), "MTOOLSRC": "/dev/null"}
     size = sum(path.stat().st_size for path in files.values())
+    # The size in KiB: that of the files, plus 2 % and 2 MiB for the file system's own data.
     blocks = size * 102 // 100 // 1024 + 2048
     serial = derive.serial(seed, "esp")
     run(
@@ -158,7 +163,8 @@ def make_fat(files: dict[str, Path], target: Path, seed: str, epoch: int) -> Non
 def write_ec2(job: Job) -> None:
     """Write a shell script that registers the raw disk image as an AMI."""
     disk = job.image / "disk.raw.zst"
-    # With `uefi`, EC2 refuses the Xen types, for which only the metal flavor has drivers.
+    # EC2's older instance types run on Xen, and EC2 refuses them for an AMI whose boot mode is
+    # `uefi`. Only the metal flavor has Xen's drivers, so only it gets the mode that allows them.
     has_xen = flavor.variant(job.step) == variants.METAL
     script = job.template(
         "register-ec2.sh",

@@ -2,12 +2,14 @@
 
 Inputs: those of `slot_step` and `uki_step`, except `slot`. Outputs: those of both.
 
-It differs from a release's image in two ways. Its kernel command line marks it. Its dm-verity salt
-depends on what goes into the UKI, so that a new kernel or argument gives a new root hash: a machine
-tells its two slots apart by that.
+A development image differs from a release's image in two ways. First, an argument on its kernel
+command line marks it as a development image. Second, its dm-verity salt depends on what goes into
+the UKI. A machine tells its two slots apart by their root hashes. With a fixed salt, two images
+that differ only in the kernel or in an argument would have the same root hash.
 
-It is compressed like a release. Plain lz4 would be faster, but would share no blocks with one, so
-the first push and the return to the channel would each transfer the whole slot.
+The slot is compressed like that of a release. Plain lz4 would be faster, but the slot would then
+share no blocks with a release's slot. The first push and the return to the channel would each
+transfer the whole slot.
 """
 
 from __future__ import annotations

@@ -47,9 +47,10 @@ _ALIGN = layout.MIB // gpt.SECTOR
 _ATTRIBUTES = {"root": gpt.READ_ONLY, "spare": gpt.READ_ONLY | gpt.NO_AUTO}
 """GPT attributes by partition content.
 
-Of several root partitions, disk image tools open the one whose label sorts last (UAPI.2). That
-would be the empty spare slot, so it is marked no-auto. The filled slot is not marked, because some
-tools would then mistake STATE for the root.
+If a disk has several root partitions, disk image tools open the one whose label sorts last
+(UAPI.2). That would be the empty spare slot, so the spare slot is marked no-auto, which makes tools
+skip it. The filled slot is not marked no-auto, because some tools would then mistake STATE for the
+root.
 """
 
 
@@ -59,7 +60,7 @@ def build(step: guest.Step) -> None:
     disk_layout = layout.load(step.inputs["layout.toml"])
     uki = json.loads((step.inputs["uki"] / "uki.json").read_text())
     slot = json.loads((step.inputs["slot"] / "slot.json").read_text())
-    if "slot_mib" in slot:
+    if "slot_mib" in slot:  # The brand has set its own slot size.
         disk_layout = disk_layout.with_slot_size(slot["slot_mib"])
     table = partition_table(disk_layout, slot["partition_uuid"], flavor.architecture(step))
     disk = step.build / "disk.raw"
@@ -104,6 +105,7 @@ def partition_table(
             uuid = type(uuid)(root_uuid)
         attributes = _ATTRIBUTES.get(spec.content, 0)
         end = at + sectors - 1
+        # Each architecture has its own partition type for a root, and one layout serves them all.
         is_slot = spec.type in partition_types.ROOT.values()
         kind = partition_types.ROOT[architecture] if is_slot else spec.type
         parts.append(gpt.Partition(kind, uuid, at, end, spec.label, attributes))
@@ -125,6 +127,7 @@ def write_table(table: gpt.Table, disk: Path, bios_loader: bytes = b"") -> None:
 
 def esp_files(step: guest.Step, name: str) -> dict[str, Path]:
     """Return the source of each file on the ESP. The UKI's name has a boot counter (UAPI.1)."""
+    # startup.nsh names the loader of x86-64, BOOTX64.EFI. For arm64, that becomes BOOTAA64.EFI.
     script, default = step.build / "startup.nsh", architectures.DEFAULT.uefi.upper()
     own = flavor.architecture(step).uefi.upper()
     text = step.inputs["startup.nsh"].read_bytes()
@@ -145,8 +148,9 @@ def esp_files(step: guest.Step, name: str) -> dict[str, Path]:
 def boot_programs(step: guest.Step, *, always_shim: bool = False) -> dict[str, Path]:
     """Unpack the boot files of the step's UKI, and return their sources by path on the ESP.
 
-    A disk begins with the shim only if the brand has signed that, so that firmware which trusts
-    nothing but the brand's key boots every disk.
+    Every disk must boot on firmware that trusts nothing but the brand's key. So the firmware starts
+    the shim only if the brand has signed the shim too, and otherwise starts systemd-boot directly.
+    With `always_shim`, which is for the ISO, it starts the shim in either case.
     """
     with (step.inputs["uki"] / "strake.efi").open("rb") as uki:
         files = boot_files.of(uki)

@@ -5,8 +5,9 @@ Inputs: `base` (the outputs of metal_base_step), `modules.toml`, and `initrd` (i
 Outputs: bzImage, config, initrd and kernel.json. On arm64, bzImage is the uncompressed `Image`.
 
 The initrd has up to two cpio archives, which the kernel unpacks in turn. On x86-64, the first has
-the CPU microcode, and must not be compressed. The second is compressed with LZ4, because a delta
-between two UKIs can open that format, and then has only the changes within the files.
+the CPU microcode, and must not be compressed. The second is compressed with LZ4, because delta
+updates can decompress that format. A delta between two UKIs then has only what changed in the
+initrd's files, and not the whole compressed archive.
 """
 
 from __future__ import annotations
@@ -86,6 +87,11 @@ def with_parents(members: Iterable[Member]) -> list[Member]:
 
 
 def _drivers(tree: Mapping[str, Node], release: str, step: guest.Step) -> Iterator[Member]:
+    """Yield the initrd's kernel modules, their firmware, and the indices that modprobe reads.
+
+    The modules are those that `modules.toml` selects for the initrd, with their dependencies. They
+    are also written to a scratch directory, in which depmod makes the indices.
+    """
     rules = module_rules(step)
     prefix, root = f"{MODULES}/{release}/kernel/", step.build / "modules"
     available = [path.removeprefix(prefix) for path in tree if path.endswith(".ko")]
@@ -96,7 +102,7 @@ def _drivers(tree: Mapping[str, Node], release: str, step: guest.Step) -> Iterat
     )
     built_in = content(tree, f"{MODULES}/{release}/modules.builtin").decode().split()
     modules.require_platform_drivers(rules, [*built_in, *kept], available)
-    for path in (prefix + each for each in kept):
+    for path in (prefix + module for module in kept):
         (root / path).parent.mkdir(parents=True, exist_ok=True)
         (root / path).write_bytes(content(tree, path))
         yield Member(path, _FILE, content(tree, path))

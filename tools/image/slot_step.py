@@ -57,6 +57,8 @@ def build(step: guest.Step, *, salt: bytes = b"") -> None:
     labelled = step.build / "root.tar"
     tree = stack.load(stack.load_base(step.inputs["base"]), step.inputs["tree-layer"])
     sizes = {}
+    # A brand with its own slot size has two sizes in this file: that of new disks, and that of its
+    # oldest installed machines. Updates must fit those machines too.
     if SLOT_SIZES in tree:
         new, oldest = map(int, content(tree, SLOT_SIZES).split())
         sizes = {"slot_mib": new, "oldest_slot_mib": oldest}

@@ -3,8 +3,9 @@
 Inputs: `packages.toml`, `layout.toml` (for its seed), `brand`, `version`, and `base` (to check that
 no file is also in the OS image). An optional input directory <name> holds an `overlay` and a
 `tree.toml` for the extension. For a brand's own extension, that directory is in the input
-`extensions`. The optional input `notices.json` has the notices of statically linked code, and
-`modules` has a brand's kernel modules, and `installed` its packages, whose libraries it may use.
+`extensions`. Three more inputs are optional. `notices.json` has the notices of statically linked
+code. `modules` has a brand's kernel modules. `installed` has the packages that a brand has added to
+the OS image, whose libraries the extension may use.
 
 Parameters: `name`, and `architecture` if it is not x86-64.
 
@@ -51,8 +52,8 @@ Customize = Callable[[dict[str, Node], guest.Step], None]
 def build(step: guest.Step, customize: Customize | None = None) -> None:
     """Build the extension image and its metadata. `customize` may change the tree first.
 
-    With the parameter `archive`, its /usr is also written as NAME.tar. The release checks read
-    that, because they cannot open the image.
+    With the parameter `archive`, the extension's /usr is also written as NAME.tar. The release
+    checks read that archive, because they cannot open the image.
     """
     step, name = flavor.with_plain_inputs(step), str(step.params["name"])
     seed = f"{layout.load(step.inputs['layout.toml']).seed} {name}"
@@ -111,7 +112,9 @@ def compose(
     brand = load_brand(step.inputs["brand"])
     level = load_version(step.inputs["version"]).build
     apply.overlay(tree, [release_file(name, brand.id, level, flavor.architecture(step))])
-    # A brand may have added one of the extension's packages to its image.
+    # An extension must not hide a file of the OS image, with two exceptions. A file of the
+    # extension's overlay may do so on purpose. And both files may come from the same package,
+    # because a brand may have added one of the extension's packages to its image.
     duplicates = sorted(
         path
         for path, node in tree.items()
@@ -176,7 +179,13 @@ def check_merged(tree: Mapping[str, Node], image: Mapping[str, Node], name: str)
     """
     merged = {**image, **tree}
     elf_report = tree_checks.report(merged, Policy())
-    lines = [v.line() for v in elf_report.violations if v.path.lstrip("/") in tree]
+    # Keep only the problems of the extension's own files. The message about a dangling link begins
+    # with the link's absolute path.
+    lines = [
+        violation.line()
+        for violation in elf_report.violations
+        if violation.path.lstrip("/") in tree
+    ]
     lines += [line for line in apply.dangling_links(merged, ()) if line[1:].split(" ")[0] in tree]
     lines += ordering.cycles(merged)
     if lines:
@@ -221,7 +230,7 @@ def write_image(
         (partition_types.USR[architecture], hash_info.partition_uuid, "usr", data),
         (partition_types.USR_VERITY[architecture], hash_info.tree_uuid, "usr-verity", tree),
     ):
-        sectors = -(-source.stat().st_size // layout.MIB) * _ALIGN
+        sectors = -(-source.stat().st_size // layout.MIB) * _ALIGN  # rounded up to whole MiB
         parts.append(gpt.Partition(kind, uuid, at, at + sectors - 1, label, gpt.READ_ONLY))
         at += sectors
     table = gpt.Table(derive.uuid(seed, "disk"), at + _ALIGN, tuple(parts))

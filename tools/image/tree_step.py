@@ -9,12 +9,16 @@ holds the layer of a brand's Containerfile. With the parameter `flavor`, the inp
 that flavor's own overlay and tree.toml, and the optional input `modules` a brand's kernel modules.
 The optional input `installed` holds the layer of a brand's packages (the outputs of tools.install).
 
-The base's rules of tidiness, such as that no link dangles, bind only the default brand.
+Some checks apply only to the default brand, such as the check that no symlink dangles. Another
+brand may have removed the link's target, or added packages that have dangling links.
+
 The tree maps paths to nodes, and each stage changes it in place. `state` is the files that belong
 on STATE, a machine's writable partition, and that tmpfiles.d creates there at boot.
 
-Parameters: `images` maps the names of carried container images to their inputs; the files that load
-them are in the input `carried`. `unchecked` is for the tree that a Containerfile will complete.
+Parameters: `images` maps the name of each container image that is built into the OS image to the
+input that has it. The files that load these images on a machine are in the input `carried`. With
+`unchecked`, the step skips the final checks and the container images. That is for the preliminary
+tree on which a brand's Containerfile runs.
 
 Outputs: layer.tar and layer.json (see `stack`), tree.json (the origin, owner, mode and hash of
 every path), elf.json, and the files of `excerpt`.
@@ -124,7 +128,9 @@ def build(step: guest.Step) -> None:
         known = sysusers.defined(_sysusers_files(tree), rules.ids)
         apply.overlay(tree, [installed.accounts(packages.report, ids, known)])
     if brand.id != DEFAULT_BRAND:
-        rules = replace(rules, modes={path: m for path, m in rules.modes.items() if path in tree})
+        # The brand may have removed a file for which tree.toml sets a mode. That is no error.
+        modes = {path: mode for path, mode in rules.modes.items() if path in tree}
+        rules = replace(rules, modes=modes)
     _add_accounts(tree, rules, step.epoch)
     apply.overlay(tree, list(certificates.nodes(tree)))
     cache = linker_cache.nodes(tree | state, step.build / "libraries", flavor.architecture(step))
@@ -139,6 +145,8 @@ def build(step: guest.Step) -> None:
         )
     guest.progress(f"write {len(tree)} paths")
     stack.write(tree, base, step.out, step.epoch)
+    # The paths from which the build derives other files: the brand's tmpfiles.d files that set
+    # owners, modes or links, and whatever the scripts of its packages read.
     read = [
         *overlay_rules.of(node for node in tree.values() if node.origin == "brand"),
         *(packages.report.read if packages else ()),
@@ -179,7 +187,10 @@ def _add_flavor(
     rules: config.TreeConfig,
     brand: Brand,
 ) -> config.TreeConfig:
-    """Apply a flavor's changes. Return `rules` with those of its rules that apply later."""
+    """Apply a flavor's tree.toml and overlay.
+
+    Return `rules` plus the flavor's `[[mode]]` and `[[dangling]]` entries, which later stages use.
+    """
     own = config.parse(textfile.read(source / "tree.toml"), "the flavor's tree.toml")
     apply.restore(tree, packaged, own.restore)
     merge.drop(tree, own.remove)
@@ -279,6 +290,7 @@ def _sysusers_files(tree: Mapping[str, Node]) -> dict[str, str]:
 
 
 def _add_accounts(tree: dict[str, Node], rules: config.TreeConfig, epoch: int) -> None:
+    """Create the account files in /etc from sysusers.d, and resolve the owners of all files."""
     files, accounts = _sysusers_files(tree), sysusers.Accounts()
     sysusers.apply(accounts, files, rules.ids)
     for name, text in sysusers.for_machines(files, accounts).items():
@@ -287,11 +299,13 @@ def _add_accounts(tree: dict[str, Node], rules: config.TreeConfig, epoch: int) -
     shadow = accounts.groups.get("shadow", 0)
     for path, (text, mode) in accounts.files(epoch).items():
         node = file(path, text.encode(), "sysusers.d", mode)
+        # The two files that are not world-readable, shadow and gshadow, get the group `shadow`.
         apply.overlay(tree, [node if mode & 0o004 else replace(node, gid=shadow)])
     apply.resolve_owners(tree, accounts, rules)
 
 
 def _clear_setid_bits(tree: dict[str, Node], policy: Policy) -> None:
+    """Clear the setuid and setgid bits of the files that setuid.toml lists under `[[drop]]`."""
     for path in policy.drop:
         node = tree.get(path.lstrip("/"))
         if node is not None and node.kind is Kind.HARDLINK:

@@ -7,16 +7,20 @@ Inputs: `kernel` (a directory with bzImage), `slot` (the outputs of slot_step), 
 Outputs: strake.efi, systemd-boot.efi (also signed) and uki.json. The UKI carries the shim, the boot
 loader and the key lists for the ESP; see `services.lib.secureboot.boot_files`.
 
-The kernel inside is not signed. The shim accepts it as a part of the UKI, from version 16.1 on. It
-must stay so: anybody could take a signed kernel out, and boot it with another initrd.
+The kernel inside the UKI has no signature of its own, and must not get one: anybody could extract a
+signed kernel, and boot it with another initrd. From version 16.1 on, the shim accepts the unsigned
+kernel as a part of the signed UKI.
 
 On x86-64, a BIOS boots the same file through GRUB, which cannot read a PE file. So the UKI has a
 *BIOS map* at a fixed offset, which gives the sectors of the kernel and the initrd.
 
-If the brand's private key is not in the source tree, detached signatures are used (see
-`signatures`). The signed kernel command line contains the dm-verity root hash, so the UKI's
-signature covers every block of the root file system. The same key signs the UKI's TPM policy, with
-which an encrypted machine unlocks STATE.
+The signed kernel command line contains the dm-verity root hash, so the UKI's signature covers every
+block of the root file system. The same key signs the UKI's TPM policy, with which an encrypted
+machine unlocks STATE.
+
+If the brand's private key is not in the source tree, the step uses signatures that were made
+elsewhere and stored with the brand (see `signatures`). If one is missing, the step still succeeds.
+The UKI then stays unsigned, and uki.json lists the data to sign under `unsigned`.
 """
 
 from __future__ import annotations
@@ -83,9 +87,11 @@ def build(step: guest.Step, more_arguments: tuple[str, ...] = ()) -> None:
     if (policy := add_policy(build_uki, unsigned, key, signing.signer)) is not None:
         missing[POLICY] = policy.hex()
     uki = unsigned.read_bytes()
-    if is_x86:  # The TPM policy does not cover the map's section.
+    if is_x86:  # The map can be filled in this late, because the TPM policy does not cover it.
         uki = bios.with_map(uki, line)
-    if not missing:  # The other signatures are a part of the UKI, which can be signed only then.
+    # The UKI contains the other signatures, such as the boot loader's and the policy's. So it can
+    # be signed only when none of them is missing.
+    if not missing:
         uki = signing.program("strake.efi", uki)
     signed = {"strake.efi": uki, "systemd-boot.efi": files.loader}
     for name, data in signed.items():
@@ -99,7 +105,7 @@ def build(step: guest.Step, more_arguments: tuple[str, ...] = ()) -> None:
         "root_hash": slot["root_hash"],
         "test_key": brand.keys.test,
         "sha256": {name: hashlib.sha256(data).hexdigest() for name, data in signed.items()},
-        "authenticode": {n: authenticode.pe_digest(d).hex() for n, d in signed.items()},
+        "authenticode": {name: authenticode.pe_digest(data).hex() for name, data in signed.items()},
     }
     if not is_x86:
         metadata["architecture"] = architecture.name
@@ -174,7 +180,9 @@ def _stub_with_bios_section(plain: Path, scratch: Path) -> Path:
     """Return the stub with an empty section for the BIOS map, which must precede the kernel."""
     zeros, sbat, stub = (scratch / name for name in ("zeros", "sbat", "stub.efi"))
     zeros.write_bytes(bytes(bios.SECTION_BYTES))
-    with plain.open("rb") as image:  # without a kernel, ukify would put in an add-on's SBAT data
+    # When ukify gets no kernel, it assumes that it builds an add-on, and would write an add-on's
+    # SBAT data (the shim's revocation data). So pass the stub's own data explicitly.
+    with plain.open("rb") as image:
         sbat.write_bytes(pe.sections(image)[".sbat"].read(image).rstrip(b"\0"))
     sections = (f"--section={bios.SECTION}:@{zeros}", f"--sbat=@{sbat}")
     _run_ukify([f"--stub={plain}", *sections], stub)
@@ -189,6 +197,7 @@ def kernel_release(image: bytes) -> str:
     """
     if image[0x202:0x206] != b"HdrS":
         raise ImageError("the kernel is not a bzImage")
+    # The header field at 0x20E has the offset of the version string, counted from 0x200.
     (offset,) = struct.unpack_from("<H", image, 0x20E)
     text, _, _ = image[0x200 + offset :][:256].partition(b"\0")
     return text.decode("ascii", "replace").split(" ")[0]

@@ -1,4 +1,9 @@
-"""What the build derives from the table that assigns SELinux types to paths."""
+"""What the build derives from the table that assigns SELinux types to paths.
+
+A rule of the table has a type, a scope and a path, as in `var_log_t dir /var/log`. A later rule
+overrides an earlier one. The scope `tree` covers the path and everything below it. The scope `dir`
+covers only the directory. Its contents are `data_t`, unless another rule names them.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +38,10 @@ def type_of(rules: Sequence[Rule], path: str) -> str:
 
 
 def rules_below(rules: Sequence[Rule], name: str) -> list[Rule]:
-    """Return the rules that can cover the entry `name` of the root directory, or a path in it."""
+    """Return the rules that can cover a top-level entry, such as `usr`, or a path below it.
+
+    These are the rule for `/`, and the rules whose first path component matches `name`.
+    """
     return [rule for rule in rules if all(map(fnmatchcase, [name], parts(rule.path)))]
 
 
@@ -49,6 +57,16 @@ def transitions(rules: Sequence[Rule]) -> str:
 
 
 def _transitions(rules: Sequence[Rule]) -> Iterator[str]:
+    """Yield the type transitions, of which there are two kinds.
+
+    A new file inherits the type of its directory by default. The first kind prevents that in a
+    directory with the scope `dir`: new files there get the type of the rule for `DIRECTORY/*`, or
+    else `data_t`.
+
+    The second kind gives a rule's own path its type: a directory named `log` that is created in a
+    directory of type `var_t` becomes `var_log_t`. Paths directly below `/`, and names with a
+    wildcard, get no such transition.
+    """
     types = {rule.path: rule.type for rule in rules}
     for rule in rules:
         if rule.scope == "dir":
@@ -69,8 +87,10 @@ def _transitions(rules: Sequence[Rule]) -> Iterator[str]:
 def file_contexts(rules: Sequence[Rule]) -> str:
     """Return file_contexts(5), with which systemd and the shadow tools label what they write.
 
-    It has no patterns. Each program would have to compile them, and systemd-tmpfiles would label
-    files in /etc, which copies them from the image to STATE.
+    The result has only literal paths, and no patterns such as `/etc/.*`, for two reasons. Each
+    program would have to compile the patterns. And systemd-tmpfiles would relabel the files in /etc
+    that they match. /etc is an overlayfs, so that would copy those files from the image to STATE,
+    the writable partition.
     """
     return "".join(
         f"{rule.path.replace('.', '[.]')} {context(rule.type)}\n" for rule in _literal(rules)

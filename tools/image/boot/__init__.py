@@ -13,6 +13,6 @@ The parts, from top to bottom:
     cmdline       the kernel command line, rendered from the argument templates in `cmdline.toml`
     cpio          writer for the cpio "newc" format of a Linux initramfs (the kernel's
                   buffer-format.rst)
-    lz4_legacy    the compression of an initrd, which a delta can open
+    lz4_legacy    compresses an initrd, in a format that delta updates can decompress
     key_lists     the signed key lists that systemd-boot enrolls in setup mode (UEFI 2.10, 8.2.6)
 """

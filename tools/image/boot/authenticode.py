@@ -33,6 +33,7 @@ _SHA256 = "2.16.840.1.101.3.4.2.1"
 _INDIRECT_DATA = "1.3.6.1.4.1.311.2.1.4"
 _PE_IMAGE_DATA = "1.3.6.1.4.1.311.2.1.15"
 _SEQUENCE, _SET, _OCTETS, _OID, _INTEGER, _NULL, _BITS = 0x30, 0x31, 0x04, 0x06, 0x02, 0x05, 0x03
+"""DER tags. In the code below, 0x80 and 0xA0 are ASN.1's context tag [0], and 0xA2 is [2]."""
 
 
 def sign_pe(image: bytes, certificate: bytes, sign: Signer) -> bytes:
@@ -50,12 +51,15 @@ def sign_pe(image: bytes, certificate: bytes, sign: Signer) -> bytes:
 
 def countersign_pe(image: bytes, certificate: bytes, sign: Signer) -> bytes:
     """Like `sign_pe`, but the new signature follows the existing ones, which stay valid."""
-    _without_signature(image)  # It refuses a file whose signatures are not at its end.
+    _without_signature(image)  # Only a check: it raises if the signatures are not at the end.
     image += bytes(-len(image) % 8)
     signature = _signed_data(pe_digest(image), certificate, sign)
     signature += bytes(-len(signature) % 8)
+    # The header of a WIN_CERTIFICATE: its length, revision 2.0, and the type PKCS#7 SignedData.
     result = bytearray(image + struct.pack("<IHH", 8 + len(signature), 0x0200, 0x0002) + signature)
     offsets = _offsets(image)
+    # Point the PE header's directory entry at the table of signatures. An unsigned file has no
+    # table yet (the offset is 0), so its table begins with the new signature.
     table = offsets.table or len(image)
     struct.pack_into("<II", result, offsets.directory, table, len(result) - table)
     struct.pack_into("<I", result, offsets.checksum, _checksum(result, offsets.checksum))
@@ -69,13 +73,13 @@ def sign_detached(data: bytes, certificate: bytes, sign: Signer) -> bytes:
 
 def pe_digest(image: bytes) -> bytes:
     """Return the Authenticode SHA-256 digest, which excludes the checksum and the signature."""
-    _offsets(image)
+    _offsets(image)  # Raises ImageError if this is not a PE file.
     return signed.digest(io.BytesIO(image))
 
 
 def signature_of(image: bytes) -> bytes:
-    """Return a PE file's first PKCS#7 signature, which may be empty. Raises ImageError."""
-    _offsets(image)
+    """Return a PE file's first PKCS#7 signature, or b"" if it has none. Raises ImageError."""
+    _offsets(image)  # Raises ImageError if this is not a PE file.
     return next(signed.signatures(io.BytesIO(image)), b"")
 
 
@@ -115,12 +119,15 @@ def _without_signature(image: bytes) -> bytes:
 
 def _checksum(image: bytearray, at: int) -> int:
     """Return the PE checksum: the 16-bit one's complement sum plus the file length."""
-    # 0x10000 is 1 modulo 0xFFFF, so the file as one number has the remainder of its words' sum.
+    # The checksum field, at the offset `at`, counts as zero. The one's complement sum is the sum of
+    # all 16-bit words modulo 0xFFFF, with 0xFFFF in place of 0. No loop over the words is needed:
+    # 0x10000 is 1 modulo 0xFFFF, so the file read as one integer has the same remainder.
     number = int.from_bytes(image[:at] + bytes(4) + image[at + 4 :], "little")
     return (number % 0xFFFF or 0xFFFF) + len(image)
 
 
 def _signed_data(digest: bytes, certificate: bytes, sign: Signer) -> bytes:
+    """Return the Authenticode signature, a PKCS#7 ContentInfo, for a PE file with this digest."""
     algorithm = _der(_SEQUENCE, _oid(_SHA256), _der(_NULL))
     image_data = _der(
         _SEQUENCE,
@@ -173,6 +180,7 @@ def _attribute(oid: str, value: bytes) -> bytes:
 
 
 def _oid(dotted: str) -> bytes:
+    """Return the DER encoding of an object identifier, whose arcs are written in base 128."""
     first, second, *rest = (int(part) for part in dotted.split("."))
     out = bytearray([40 * first + second])
     for arc in rest:

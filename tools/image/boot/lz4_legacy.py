@@ -1,7 +1,8 @@
 """Writer for LZ4's legacy format (`lz4 -l -9`), in which the kernel reads an initrd.
 
-The update agent can open one such stream in a UKI, patch what is in it, and compress it again. That
-needs this level and block size; see docs/reference/update-format.md.
+For a delta update, the update agent decompresses the initrd in a UKI, patches it, and compresses it
+again. The result must be bit-identical to the build's, so the agent and this module must use the
+same level and block size; see docs/reference/update-format.md.
 """
 
 from __future__ import annotations

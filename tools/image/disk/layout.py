@@ -88,7 +88,7 @@ def parse(text: str, name: str) -> Layout:
 
 
 def _parse_partition(row: Table) -> PartitionSpec:
-    row.string("reason")
+    row.string("reason")  # The key is required, although only people read it.
     return PartitionSpec(
         row.string("label", _LABEL),
         UUID(row.string("type", _TYPE)),

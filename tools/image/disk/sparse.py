@@ -50,6 +50,7 @@ def chunks(path: Path) -> Iterator[bytes | None]:
 
 
 def _next_data(fd: int, at: int) -> int:
+    """Return the offset of the first data at or after `at`, or the chunk's end if none follows."""
     try:
         return os.lseek(fd, at, os.SEEK_DATA)
     except OSError as error:
@@ -69,7 +70,8 @@ def digest(path: Path) -> Digest:
 
 def compress(path: Path, target: Path, jobs: int = 1) -> None:
     """Compress `path` to `target` with zstd. The result does not depend on `jobs`."""
-    # With any -T, zstd cuts its input into the same pieces. Only --single-thread differs.
+    # zstd cuts its input into the same pieces for any number of threads, even with -T1. Only
+    # --single-thread would give another output.
     argv = ["zstd", "-q", f"-{LEVEL}", f"-T{max(1, jobs)}", "-c", "--no-check"]
     zeros = run(argv, stdin=_ZEROS).stdout
     with target.open("wb", buffering=0) as out:

@@ -3,7 +3,7 @@
 The parts, from top to bottom:
 
     tree_checks, unit_checks, ordering    checks of the finished tree
-    excerpt                               what `./strake push` needs to know of it
+    excerpt                               what `./strake push` needs to know of the tree
     installed                             the layer that dpkg made of a brand's packages
     first_boot                            the keys and databases that each machine makes
     removals                              the parts that a brand leaves out

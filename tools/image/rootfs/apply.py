@@ -1,4 +1,8 @@
-"""Customization of the merged package tree with `tree.toml` and overlay files."""
+"""Customization of the merged package tree with `tree.toml` and overlay files.
+
+A tree maps paths without a leading slash to nodes. A node's `origin` names the package or file that
+the node comes from.
+"""
 
 from __future__ import annotations
 
@@ -85,7 +89,8 @@ def overlay(tree: dict[str, Node], nodes: Iterable[Node]) -> None:
             if node.kind is Kind.DIRECTORY:
                 continue
             _remove_empty_directories(tree, node)
-        if existing is not None:  # The search reads the whole tree, and a new path has no links.
+        # Finding hard links reads the whole tree, so skip that for a new path, which has none.
+        if existing is not None:
             _detach_hard_links(tree, node.path)
         add_node(tree, node)
 
@@ -105,8 +110,14 @@ def _remove_empty_directories(tree: dict[str, Node], node: Node) -> None:
 
 
 def _detach_hard_links(tree: dict[str, Node], path: str) -> None:
-    """Move the content of `path`, which is about to be replaced, to its other hard links."""
-    group = sorted(p for p, n in tree.items() if n.kind is Kind.HARDLINK and n.target == path)
+    """Move the content of `path`, which is about to be replaced, to its other hard links.
+
+    If `b` and `c` are hard links to `a`, and `a` is replaced, `b` gets the old content of `a`, and
+    `c` becomes a hard link to `b`.
+    """
+    group = sorted(
+        link for link, node in tree.items() if node.kind is Kind.HARDLINK and node.target == path
+    )
     if group:
         tree[group[0]] = replace(tree[path], path=group[0])
         for other in group[1:]:
@@ -123,7 +134,7 @@ def resolve_owners(tree: dict[str, Node], accounts: Accounts, config: TreeConfig
     problems = []
     for path, node in tree.items():
         user, group = node.owner
-        if not (user or group):
+        if not (user or group):  # The node has only IDs, so there are no names to resolve.
             continue
         uid = accounts.users[user].uid if user in accounts.users else None
         gid = accounts.groups.get(group)
@@ -172,5 +183,7 @@ def dangling_links(tree: Mapping[str, Node], allowed: Iterable[str]) -> list[str
                 f"/{path} ({node.origin}): points to {node.target}, which is missing;"
                 " drop it, or list it under [[dangling]] with a reason"
             )
-    unused = (p for p in patterns if p not in used)
-    return lines + [f"[[dangling]] {p}: matches no dangling link; remove the entry" for p in unused]
+    unused = (pattern for pattern in patterns if pattern not in used)
+    return lines + [
+        f"[[dangling]] {pattern}: matches no dangling link; remove the entry" for pattern in unused
+    ]

@@ -1,8 +1,13 @@
 """What `tools.push` must know of a root tree to change its files without a build.
 
-excerpt.tar, excerpt.json   the units and presets, /etc, and two tables
-covered.json                the paths at which an overlay hides another file, the files of the
-                            brand's packages, and the paths from which the build derives others
+excerpt.tar and its index excerpt.json have the contents of some files: the units and presets, /etc,
+the table of SELinux labels, and the list of etcd's compiled modules.
+
+covered.json has three lists of paths:
+
+    covered     where an overlay or a Containerfile has replaced the file of a package
+    installed   the regular files of the brand's packages
+    read        the files and directories from which the build derives other files
 """
 
 from __future__ import annotations
@@ -33,8 +38,8 @@ def write(
     """Write the excerpt of a tree.
 
     Args:
-        base: the paths that it has from the base's packages.
-        installed: the layer of the brand's packages.
+        base: the paths that the tree has from the base's packages.
+        installed: the files that the brand's packages have added or changed.
         read: the files and directories from which the build derives other files.
     """
     nodes = {

@@ -30,7 +30,10 @@ def units(rule: FirstBoot, *, at_every_boot: bool = False) -> Iterator[Node]:
     """Yield the service that runs the rule's command, and the links that pull it in.
 
     The service runs at each boot at which one of the files is missing, or with `at_every_boot`, at
-    every boot. If the rule names no units, it runs before all ordinary services.
+    every boot. It runs before the units in `rule.before`, which require it. If there are none, it
+    runs before basic.target, and so before all ordinary services.
+
+    A rule without a command needs no service, because the software makes the files by itself.
     """
     if not rule.command:
         return

@@ -6,8 +6,9 @@ It is stored in these files:
     layer.tar, layer.json   the new and changed files, with the names of their owners
     report.json             the accounts, the enabled units and the other fields of `Report`
 
-The layer goes over the base and its overlay, whose /etc the scripts have seen and may have changed.
-The brand's own overlay comes after it.
+The build applies the base's packages, the base's overlay, the layer, and the brand's overlay, in
+that order. The layer follows the base's overlay, because the packages' scripts have seen that
+overlay's /etc, and may have changed it.
 
 A tree maps paths to nodes, and a node's `origin` is the package or overlay that it comes from.
 STATE is a machine's writable partition. The `InstallLock` has the IDs of the packages' accounts,
@@ -133,10 +134,15 @@ def load(directory: Path) -> Installed:
 
 
 def add_files(tree: dict[str, Node], layer: Installed, listed: Collection[str]) -> None:
-    """Apply the files that belong into the image.
+    """Apply the layer to a tree, except for the files that belong on STATE.
 
-    A file of the base's overlay stays, unless the brand has `listed` the package that has its path.
-    So a mere dependency on kmod does not replace the base's `modprobe`.
+    A package and the base's overlay may have a file at the same path. The package's file wins if
+    the brand has asked for that package by name, which `listed` says. If the package was installed
+    only as a dependency, the base's file stays. For example, a mere dependency on kmod does not
+    replace the base's `modprobe`.
+
+    A directory that the tree has already is replaced only if the layer gives it another owner than
+    root:root.
     """
     for path in layer.report.removed:
         if not state_files.on_state(path):
@@ -161,10 +167,11 @@ def add_files(tree: dict[str, Node], layer: Installed, listed: Collection[str]) 
 
 
 def with_access(node: Node, layer: Installed) -> Node:
-    """Return a file of the brand's overlay with the owner and mode of the one that it replaces.
+    """Return a file of the brand's overlay with the owner and mode of the layer's file at its path.
 
-    git stores neither, and a package's config often has a password, or is written by its service.
-    The overlay still decides whether the file is executable, and it never becomes setuid.
+    git stores neither owners nor modes, but a package's config file often needs them: it has a
+    password, or its service writes to it. If the layer has no regular file at that path, the node
+    is returned unchanged.
     """
     old = layer.nodes.get(node.path)
     if old is None or not (old.kind is node.kind is Kind.FILE):
@@ -173,7 +180,11 @@ def with_access(node: Node, layer: Installed) -> Node:
 
 
 def in_place_of(old: Node, node: Node) -> Node:
-    """Return the file `node` with the access that `with_access` takes from the file `old`."""
+    """Return the file `node` with the owner and the read and write permissions of the file `old`.
+
+    If `node` is executable, whoever may read it may execute it: over a file with mode 0640, it gets
+    0750. The result is never setuid or setgid.
+    """
     mode = old.mode & 0o666
     if node.mode & stat.S_IXUSR:
         mode |= (mode & 0o444) >> 2
@@ -206,6 +217,8 @@ def accounts(report: Report, ids: InstallLock, known: Accounts) -> Node:
                 "give it the ID that your releases had, in both places",
             )
     owner_ids = install_lock.OWNER_IDS
+    # The `r` line makes systemd-sysusers on a machine give new accounts IDs from the range of the
+    # machine's owner. Debian's static accounts follow, unless their names or IDs are in use.
     lines = [f"r - {owner_ids[0]}-{owner_ids[-1]}", *sysusers.unclaimed(report.static, known)]
     lines += [f"g {name} {ids.groups[name]}" for name in report.groups if name not in known.groups]
     lines += [
@@ -226,8 +239,9 @@ def notices_in(tree: Mapping[str, Node]) -> tuple[notices.Notice, ...]:
 def require_allowed(layer: Installed, ids: InstallLock) -> None:
     """Raise ImageError if the layer has a privileged file that `lock` has not recorded."""
     if unknown := sorted(set(layer.privileged) - set(ids.privileged)):
+        origin = layer.nodes[unknown[0].removeprefix("/")].origin
         raise ImageError(
-            f"{layer.nodes[unknown[0][1:]].origin} gives {unknown[0]} privileges, but"
+            f"{origin} gives {unknown[0]} privileges, but"
             f" {install_lock.FILE} does not list that file",
             "lock the brand's packages again",
             command=_RELOCK,
@@ -240,7 +254,10 @@ def _is_privileged(node: Node) -> bool:
 
 
 def _init_script_units(tree: Mapping[str, Node], report: Report) -> Iterator[Node]:
-    """Yield a service for each init script that has none, since the image lacks the generator."""
+    """Yield a service for each enabled init script that has no unit.
+
+    On Debian, systemd-sysv-generator makes these units at boot. The image lacks that generator.
+    """
     for unit in report.enabled:
         name = unit.removesuffix(".service")
         if f"etc/init.d/{name}" in tree and f"{_UNITS}/{unit}" not in tree:
@@ -249,7 +266,10 @@ def _init_script_units(tree: Mapping[str, Node], report: Report) -> Iterator[Nod
 
 
 def _id_ranges(tree: Mapping[str, Node]) -> Iterator[Node]:
-    """Yield the settings that keep the owner's new system accounts out of the brand's IDs."""
+    """Yield login.defs and adduser.conf with a lower limit for the IDs of new system accounts.
+
+    An account that a machine's owner creates must not get an ID that is reserved for the brand.
+    """
     first = install_lock.OWNER_IDS[0]
     for path, settings in (
         ("etc/login.defs", f"SYS_UID_MIN {first}\nSYS_GID_MIN {first}\n"),

@@ -1,7 +1,8 @@
 """/etc/ld.so.cache, which libc-bin's trigger would create. `ldconfig -p` fails without it.
 
 ld.so also needs it for the directories that /etc/ld.so.conf adds, such as /usr/local/lib or a
-package's /opt/acme/lib. The cache names them as a machine has them, although they are on STATE.
+package's /opt/acme/lib. Those two are on STATE, a machine's writable partition, so the tree has
+their files below var/local and var/opt. The cache still has the paths that ld.so.conf gives.
 """
 
 from __future__ import annotations
@@ -40,7 +41,9 @@ def nodes(
     """
     if "etc/ld.so.conf" not in tree:
         return
-    # ldconfig ignores other architectures' libraries, and gets only the default directories.
+    # The real ldconfig runs on a scratch copy of the default directories, and ignores libraries of
+    # other architectures. So for arm64, or if a further directory has libraries, this module
+    # encodes the cache by itself.
     further = _directories(tree, architecture).keys() - _default_directories(architecture).keys()
     if architecture != architectures.DEFAULT or any(_names(tree, folder) for folder in further):
         yield file(CACHE, encode(dict(libraries(tree, architecture)), architecture), "libc-bin")
@@ -57,7 +60,11 @@ def nodes(
 
 
 def libraries(tree: Mapping[str, Node], architecture: Architecture) -> Iterator[tuple[str, str]]:
-    """Yield the name and path of the libraries that ldconfig would list. A later one wins."""
+    """Yield the name and path of the libraries that ldconfig would list.
+
+    The directories come in reverse search order. If two have a library of the same name, the one
+    that ld.so should use comes last, and so wins in a dict.
+    """
     for folder, listed_as in reversed(_directories(tree, architecture).items()):
         for name in _names(tree, folder):
             real = real_path(tree, f"{folder}/{name}")
@@ -67,12 +74,15 @@ def libraries(tree: Mapping[str, Node], architecture: Architecture) -> Iterator[
                 continue
             info = read_elf(io.BytesIO(data), f"{folder}/{name}")
             soname = info.soname or real.rpartition("/")[2]
-            is_its_name = name == soname or (name.endswith(".so") and soname.startswith(name))
-            if is_its_name and info.machine == _MACHINES[architecture]:
+            # ldconfig lists the soname, libz.so.1, and the link for compilers, libz.so, but not the
+            # file libz.so.1.3.
+            is_listed = name == soname or (name.endswith(".so") and soname.startswith(name))
+            if is_listed and info.machine == _MACHINES[architecture]:
                 yield name, f"{listed_as}/{name}"
 
 
 def _default_directories(architecture: Architecture) -> dict[str, str]:
+    """Map the default directories in the tree to their names in the cache: usr/lib to /lib."""
     return {f"usr{folder}": folder for folder in (f"/lib/{architecture.triplet}", "/lib")}
 
 
@@ -87,7 +97,10 @@ def _directories(tree: Mapping[str, Node], architecture: Architecture) -> dict[s
 
 
 def _configured(tree: Mapping[str, Node], path: str, parents: tuple[str, ...] = ()) -> list[str]:
-    """Return the directories in a file like ld.so.conf, and in the files that it includes."""
+    """Return the directories in a file like ld.so.conf, and in the files that it includes.
+
+    `parents` are the files that include this one. They are not read again, which ends a cycle.
+    """
     real = real_path(tree, path)
     if not real or real not in tree or real in parents or tree[real].kind is Kind.DIRECTORY:
         return []
@@ -97,7 +110,7 @@ def _configured(tree: Mapping[str, Node], path: str, parents: tuple[str, ...] = 
             case ["include", *patterns]:
                 for pattern in patterns:
                     whole = posixpath.join("/", posixpath.dirname(path), pattern).lstrip("/")
-                    for included in sorted(each for each in tree if fnmatchcase(each, whole)):
+                    for included in sorted(other for other in tree if fnmatchcase(other, whole)):
                         folders += _configured(tree, included, (*parents, real))
             case [folder] if folder.startswith("/"):
                 folders.append(folder.rstrip("/"))
@@ -114,6 +127,8 @@ def encode(paths: Mapping[str, str], architecture: Architecture) -> bytes:
     """Return the cache for libraries by name. The format is in glibc's dl-cache.h."""
     entries, strings, start = b"", b"", _HEADER.size + _ENTRY.size * len(paths)
     for name in sorted(paths, key=_order, reverse=True):
+        # An entry has the offsets of two strings: the library's name (the key) and its path (the
+        # value). The name is the end of the path, so only the path is stored.
         value = start + len(strings)
         strings += f"{paths[name]}\0".encode()
         key = start + len(strings) - len(name.encode()) - 1
@@ -123,6 +138,10 @@ def encode(paths: Mapping[str, str], architecture: Architecture) -> bytes:
 
 
 def _order(name: str) -> list[tuple[bool, int]]:
-    """Return the key of ld.so's binary search, in which numbers follow all other characters."""
+    """Return the sort key that ld.so's binary search expects.
+
+    A run of digits is compared as a number, so libx.so.9 is less than libx.so.10. A number is
+    greater than any other character.
+    """
     parts = re.findall(r"[0-9]+|.", name)
     return [(True, int(part)) if part.isdigit() else (False, ord(part)) for part in parts]

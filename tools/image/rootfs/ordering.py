@@ -73,11 +73,13 @@ def predecessors(units: Mapping[str, Settings]) -> dict[str, set[str]]:
         order[name].update(unit["After"])
         for later in unit["Before"]:
             order[later].add(name)
-        for first, then in _implicit_ordering(name, unit):
-            order[then].add(first)
+        for earlier, later in _implicit_ordering(name, unit):
+            order[later].add(earlier)
     for name, unit in units.items():
         if name.endswith(".target") and _has_default_dependencies(unit):
-            # Both sides must have default dependencies. So basic.target does not wait for timers.
+            # A target is ordered after the units that it wants or requires, unless the opposite
+            # order is set, or either unit has DefaultDependencies=no. For example, basic.target
+            # wants timers.target, but does not wait for it, since timers.target has that setting.
             wanted = {*unit["Wants"], *unit["Requires"]} & units.keys()
             order[name].update(
                 dependency
@@ -90,6 +92,7 @@ def predecessors(units: Mapping[str, Settings]) -> dict[str, set[str]]:
 def _implicit_ordering(name: str, unit: Settings) -> Iterator[tuple[str, str]]:
     """Yield the implicit ordering dependencies of a unit, as (earlier, later) pairs."""
     stem, dot, kind = name.rpartition(".")
+    # A socket, timer or path unit comes before the unit that it activates.
     if (target := _ACTIVATORS.get(dot + kind)) is not None:
         yield name, (unit["Service"] or unit["Unit"] or [f"{stem}.service"])[0]
     if not _has_default_dependencies(unit):
@@ -106,6 +109,7 @@ def _implicit_ordering(name: str, unit: Settings) -> Iterator[tuple[str, str]]:
 
 
 def _has_default_dependencies(unit: Settings) -> bool:
+    # The last assignment wins. Without any, the unit has default dependencies.
     return unit["DefaultDependencies"][-1:] not in (["no"], ["false"], ["0"])
 
 
@@ -118,6 +122,8 @@ def _units(tree: Mapping[str, Node]) -> dict[str, Settings]:
         scope = next((s for s in (SYSTEM.units, SYSTEM.links) if path.startswith(f"{s}/")), None)
         if scope is None:
             continue
+        # For `a.target.wants/b.service`, `owner` is a.target, `kind` is wants, and `rest` is
+        # b.service. For a unit file, `rest` is empty, and `name` is the unit.
         name, _, rest = path.removeprefix(f"{scope}/").partition("/")
         owner, _, kind = name.rpartition(".")
         if any(fnmatchcase(name if not rest else owner, other) for other in _EXCLUDED_UNITS):

@@ -6,9 +6,11 @@ A brand states them in its own tmpfiles.d(5) files:
     Z /etc/acme/keys ~0750 root acme
     L /etc/localtime - - - - ../usr/share/zoneinfo/Europe/Berlin
 
-The build carries out these three types of lines, so that they work in the read-only /usr, hold from
-the start of a boot, and do not count as the owner's changes of /etc. A machine then finds nothing
-left to do. Lines with modifiers or specifiers are left to the machine.
+`z` sets the mode and owner of a path, `Z` also those of everything below it, and `L` (or `L+`)
+makes a symlink. The build carries out these lines, rather than leaving them to systemd-tmpfiles on
+the machine. That way they work in the read-only /usr, are in effect from the start of a boot, and
+are not mistaken for changes that the machine's owner has made to /etc. Lines with other modifiers,
+such as `z!`, or with specifiers, such as `%h`, are left to the machine.
 """
 
 from __future__ import annotations
@@ -59,7 +61,7 @@ class Rule:
 
     def adjusts(self, path: str) -> bool:
         """Return whether the line sets the mode or the owner of a path."""
-        wanted, parts = (PurePosixPath(_real(each)).parts for each in (self.path, path))
+        wanted, parts = (PurePosixPath(_real(name)).parts for name in (self.path, path))
         is_deep_enough = (
             len(parts) >= len(wanted) if self.type == "Z" else len(parts) == len(wanted)
         )
@@ -74,6 +76,8 @@ def parse(text: str) -> Iterator[Rule]:
         except ValueError:
             continue
         if kind in ("z", "Z", "L", "L+") and "%" not in line:
+            # After the path come the mode, user, group, age and symlink target. The age is not
+            # used. The prefix `:`, which means "only when creating the path", is ignored.
             fields = [field.lstrip(":") or "-" for field in rest]
             yield Rule(kind[0], path.strip("/"), *fields[:3], *fields[4:5])
 
@@ -112,7 +116,11 @@ def with_access(node: Node, rules: Iterable[Rule]) -> Node:
 
 
 def links(rules: Iterable[Rule], tree: Mapping[str, Node]) -> Iterator[Node]:
-    """Yield the symlinks in /usr and /etc. A link replaces a file, but never a directory."""
+    """Yield the symlinks in /usr and /etc. A link replaces a file, but never a directory.
+
+    If a line has no target, the link points to the same path below /usr/share/factory, as
+    tmpfiles.d(5) specifies.
+    """
     for rule in rules:
         folder, _, name = rule.path.rpartition("/")
         path = f"{real_path(tree, folder)}/{name}"
@@ -124,13 +132,20 @@ def links(rules: Iterable[Rule], tree: Mapping[str, Node]) -> Iterator[Node]:
 
 
 def _real(path: str) -> str:
-    """Return a path without the base's links to /usr and to STATE."""
+    """Resolve the base's links to /usr and to STATE, a machine's writable partition.
+
+    For example, lib/x becomes usr/lib/x, opt/x becomes var/opt/x, and root/x var/roothome/x.
+    """
     path = re.sub(r"^root(?=/|$)", "var/roothome", path)
     return on_state(path) or re.sub(r"^(?=(s?bin|lib)/)", "usr/", path)
 
 
 def _mode(node: Node, rule: Rule) -> int:
-    """Return a node's mode under a rule. With `~`, a file that is not executable stays so."""
+    """Return a node's mode under a rule.
+
+    With `~`, a file that is not executable stays so: `~0750` gives it 0640, and gives a directory
+    or a program 0750.
+    """
     if not _MODE.fullmatch(rule.mode):
         raise ImageError(
             f"the overlay's tmpfiles.d line for /{rule.path} has the invalid mode {rule.mode}",
@@ -148,7 +163,8 @@ def _with_owner(node: Node, rule: Rule) -> Node:
     """Return a node with the user and group of a rule, where `-` keeps the node's.
 
     A node has either two names, in `owner`, or two IDs, in `uid` and `gid`. So `acme:500` is an
-    error. Only root is known in both forms: `0:acme` means `root:acme`, and `root:500` `0:500`.
+    error. Only root can be converted from one form to the other: `0:acme` is read as `root:acme`,
+    and `root:500` as `0:500`.
     """
     has_names = all(node.owner)
     current_user, current_group = node.owner if has_names else (str(node.uid), str(node.gid))

@@ -1,4 +1,9 @@
-"""The files of a brand or of an extension: `overlay`, and `ARCHITECTURE/overlay` over it."""
+"""Read the overlay of a brand or of an extension: the files that are copied into its image.
+
+The directory `overlay` is for all architectures. For arm64, the files in `arm64/overlay` are added,
+and replace those at the same paths. STATE is a machine's writable partition, which has /var, /home,
+/opt, /srv and /usr/local.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +24,12 @@ _X86_64_ELF = re.compile(rb"\x7fELF.{14}\x3e\0", re.DOTALL)
 def read(
     directory: Path, common: Path | None, architecture: Architecture, origin: str
 ) -> list[Node]:
-    """Return the nodes of the overlay `common`, and of a directory's overlay for an architecture.
+    """Return the nodes of an overlay for one architecture.
+
+    Args:
+        directory: the directory of the brand or the extension, which may have `arm64/overlay`.
+        common: the overlay for all architectures, or None if there is none.
+        origin: what the nodes name as their source, such as `brand`.
 
     Raises:
         TreeError: the architecture is not x86-64, but a file has code for x86-64.
@@ -47,10 +57,11 @@ def read(
 def through_links(nodes: Iterable[Node], tree: Mapping[str, Node]) -> list[Node]:
     """Return the nodes at their real paths in `tree`, so that no directory replaces a link.
 
-    For example, lib/x becomes usr/lib/x. Paths on STATE stay as they are. `nodes` has each
-    directory before its contents.
+    For example, `lib` is a link to usr/lib in the tree, so an overlay's lib/x becomes usr/lib/x. A
+    link is followed if it leads to a directory of the tree, or to STATE. A path that is on STATE
+    already, such as opt/x, stays as it is. `nodes` must have each directory before its contents.
     """
-    folders = {"": ""}
+    folders = {"": ""}  # The new path of each directory of the overlay. "" is the root.
     moved = []
     for node in nodes:
         parent, _, name = node.path.rpartition("/")
@@ -66,9 +77,10 @@ def through_links(nodes: Iterable[Node], tree: Mapping[str, Node]) -> list[Node]
 
 
 def state(nodes: Iterable[Node], packaged: Mapping[str, Node]) -> dict[str, Node]:
-    """Return `packaged`, the packages' files on STATE, with those of `nodes` that belong there.
+    """Return all files for STATE, by their paths there: those of packages and of the overlay.
 
-    A package's directory keeps its owner and mode.
+    `packaged` has the packages' files, and `nodes` is the whole overlay. A file of the overlay
+    replaces that of a package, but a package's directory keeps its owner and mode.
     """
     found = dict(packaged)
     for node in nodes:

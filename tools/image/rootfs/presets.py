@@ -30,7 +30,11 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class Install:
-    """The [Install] section of a unit and its drop-ins."""
+    """The [Install] section of a unit and its drop-ins.
+
+    `wanted` has a pair for each unit in WantedBy=, RequiredBy= and UpheldBy=. For example,
+    `WantedBy=multi-user.target` gives `("wants", "multi-user.target")`.
+    """
 
     wanted: tuple[tuple[str, str], ...] = ()
     also: tuple[str, ...] = ()
@@ -77,7 +81,8 @@ def parse_install(texts: Iterable[str], name: str, *, is_strict: bool = True) ->
     Assignments append to a list, and an empty assignment resets it.
 
     Raises:
-        DataError: a key is unknown, and `is_strict`. Otherwise it is ignored, as systemd does.
+        DataError: `is_strict` is set, and a key is unknown. Without `is_strict`, an unknown key is
+            ignored, as systemd does.
     """
     lists: dict[str, list[str]] = {key: [] for key in _KEYS}
     for text in texts:
@@ -113,6 +118,8 @@ class _Enabler:
         self.done.add(unit)
         stem, at, instance = unit.rpartition(".")[0].partition("@")
         suffix = unit.rpartition(".")[2]
+        # A template such as getty@.service is enabled as its DefaultInstance=. If it has none,
+        # only Alias= and Also= apply.
         if at and not instance:
             instance = install.default_instance
             unit = f"{stem}@{instance}.{suffix}"
@@ -178,20 +185,23 @@ def links(units: Mapping[str, Install], rules: Iterable[Rule]) -> dict[str, str]
     ordered = tuple(rules)
     for unit in sorted({*units, *_named_instances(ordered, units)}):
         enabled, instances = decide(ordered, unit)
+        # An instance that a rule names, such as getty@tty1.service, has no file of its own.
         if unit not in units and enabled:
             enabler.enable(unit, template(unit))
             continue
         if not enabled or not units[unit].has_effect:
             continue
         name, _, suffix = unit.rpartition(".")
-        for instance in instances if name.endswith("@") else ():
-            enabler.enable(f"{name}{instance}.{suffix}", unit)
-        if not (name.endswith("@") and instances):
+        if name.endswith("@") and instances:  # as in `enable getty@.service tty1 tty2`
+            for instance in instances:
+                enabler.enable(f"{name}{instance}.{suffix}", unit)
+        else:
             enabler.enable(unit, unit)
     return dict(sorted(enabler.links.items()))
 
 
 def _named_instances(rules: Iterable[Rule], units: Mapping[str, Install]) -> set[str]:
+    """Return the instances of templates that rules name directly, such as getty@tty1.service."""
     return {
         rule.pattern
         for rule in rules

@@ -38,7 +38,10 @@ def remove(tree: dict[str, Node], packages: Collection[str], parts: Collection[s
 
 
 def _without_units(tree: Mapping[str, Node], preset: str, gone: Collection[str]) -> bytes:
+    """Return a preset file without the lines, such as `enable etcd.service`, of removed units."""
+
     def names_removed_unit(line: str) -> bool:
+        # The unit is the second word, which an empty line lacks.
         return any(f"{SYSTEM.units}/{word}" in gone for word in line.split()[1:2])
 
     lines = content(tree, preset).decode().splitlines(keepends=True)

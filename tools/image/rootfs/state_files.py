@@ -4,11 +4,13 @@ These places are on the STATE partition, which is empty at the first boot and wh
 changes. So their contents go into /usr/share/factory, and tmpfiles.d(5) creates them at each boot:
 
     a directory                            is created if it is missing
-    a package's program or web page        becomes a link into the image, and so follows updates
+    a program or web page                  becomes a link into the image, and so follows updates
     any other file                         is copied if it is missing, and is then the machine's
 
 For example, /opt/acme/bin/agent becomes a link to /usr/share/factory/var/opt/acme/bin/agent, and
-/var/lib/acme/seed.db becomes a copy. Nothing that exists is changed, not even its owner or mode.
+/var/lib/acme/initial.db becomes a copy. A path that exists on the machine is never changed, not
+even its owner or mode. Any file counts as a program or web page if it belongs to root, is in /opt,
+/srv, /usr/local or /var/www, and comes from a package or the brand's overlay, not from a script.
 """
 
 from __future__ import annotations
@@ -25,6 +27,7 @@ TMPFILES = "usr/lib/tmpfiles.d/zz-packages.conf"
 _LINKED = {"home": "var/home", "opt": "var/opt", "srv": "var/srv", "usr/local": "var/local"}
 _FOR_PROGRAMS = ("var/local/", "var/opt/", "var/srv/", "var/www/")
 _CREATING_TYPES = "CDFLQdfpqv"
+"""The types of tmpfiles.d lines that create their path."""
 
 
 def on_state(path: str) -> str:
@@ -41,22 +44,30 @@ def nodes(
     """Yield the files for /usr/share/factory, and the tmpfiles.d file that puts them on STATE.
 
     A path is left out if another tmpfiles.d file of `tree` already creates it.
+
+    Args:
+        state: the nodes that belong on STATE.
+        packages: the origins whose programs become links: package names, and `brand`.
     """
     declared, lines = _declared(tree), []
     places = {on_state(node.path): node for node in state}
     files = [path for path, node in places.items() if node.blob]
     for path, node in sorted(places.items()):
+        # If other users cannot enter a directory on STATE, they must not read the copies of its
+        # files in the image either. So its counterpart in the image gets the same owner and mode.
         is_private = node.kind is Kind.DIRECTORY and not node.mode & 0o001
         if is_private and any(other.startswith(f"{path}/") for other in files):
-            yield replace(node, path=f"{FACTORY}/{path}")  # It hides the image's copies too.
+            yield replace(node, path=f"{FACTORY}/{path}")
         if path == "var" or path in declared:
             continue
         user, group = node.owner if all(node.owner) else (str(node.uid), str(node.gid))
         name, source = _escaped(f"/{path}"), _escaped(f"/{FACTORY}/{path}")
+        # The prefix `:` applies a mode or an owner only when the path is created.
         if node.kind is Kind.DIRECTORY:
             lines.append(f"d {name} :{node.mode:04o} :{user} :{group} -")
             continue
         is_program = path.startswith(_FOR_PROGRAMS) and node.origin in packages and user == "root"
+        # Any other empty file needs no copy in the image, because an `f` line creates it.
         if is_program or (node.blob is not None and node.blob.size):
             yield replace(node, path=f"{FACTORY}/{path}")
         if node.kind is Kind.SYMLINK:

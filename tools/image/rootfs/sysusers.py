@@ -22,6 +22,10 @@ _NAME = re.compile(r"[a-z_][a-z0-9_.-]{0,31}\Z", re.IGNORECASE)
 _DEFINITION = re.compile(
     r"""(?:^[ \t]*|['"]|\\n)(u!?|g)[ \t]+([A-Za-z_][\w.-]*)[ \t]+(\d+)(:\S+)?""", re.MULTILINE
 )
+"""A `u` or `g` line with a numeric ID, at the start of a line or of a string in a script.
+
+The groups are the type, the name, the ID, and `:GROUP` if the line names a primary group.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +77,12 @@ def _shadow(user: User, day: int) -> str:
 
 @dataclass(frozen=True, slots=True)
 class _Line:
+    """A line of a sysusers.d file. A field that is missing or `-` is "".
+
+    `where` is the file and line number. `kind` is `u` (a user), `u!` (a fully locked user), `g` (a
+    group) or `m` (a membership). `id` is an ID or `UID:GROUP`, and in an `m` line the group.
+    """
+
     where: str
     kind: str
     name: str
@@ -107,7 +117,10 @@ def apply(accounts: Accounts, files: Mapping[str, str], ids: Mapping[str, int]) 
 
 
 def defined(files: Mapping[str, str], ids: Mapping[str, int]) -> Accounts:
-    """Return the names and IDs that sysusers.d files define. They may refer to other groups.
+    """Return the names and IDs that sysusers.d files define, when further files are yet to come.
+
+    A user's primary group may be in one of those further files. So for `u acme 300:adm`, the group
+    is not looked up, and the user's `gid` is 0 as a placeholder. Memberships are ignored.
 
     Raises:
         DataError: a line is invalid, or an ID is missing or already in use.
@@ -127,8 +140,9 @@ def defined(files: Mapping[str, str], ids: Mapping[str, int]) -> Accounts:
 def for_machines(files: Mapping[str, str], accounts: Accounts) -> dict[str, str]:
     """Return the sysusers.d files with those lines commented out that machines must not apply.
 
-    systemd-sysusers would restore the memberships and regular accounts that an administrator
-    removed, and would warn about each line that an earlier one overrides.
+    systemd-sysusers runs on machines too. It would restore the memberships and the regular
+    accounts, such as `core`, that an administrator has removed. It would also warn about each line
+    for a name that an earlier line has defined. So these three kinds of lines are commented out.
     """
     seen: set[tuple[str, str]] = set()
 
@@ -157,7 +171,8 @@ def user_line(user: User, uid: int, group: str) -> str:
 
 def of_base_passwd(passwd: str, group: str) -> str:
     """Return a sysusers.d file for Debian's static accounts, given base-passwd's master files."""
-    lines = [f"g {row[0]} {row[2]}" for row in (text.split(":") for text in group.splitlines())]
+    groups = (text.split(":") for text in group.splitlines())
+    lines = [f"g {name} {gid}" for name, _, gid, *_ in groups]
     for name, _, uid, gid, gecos, home, shell in (text.split(":") for text in passwd.splitlines()):
         lines.append(user_line(User(name, 0, 0, gecos, home, shell), int(uid), gid))
     return _text(lines)
@@ -176,7 +191,11 @@ def unclaimed(text: str, accounts: Accounts) -> list[str]:
 
 
 def fixed_ids(text: str) -> tuple[dict[str, int], dict[str, int]]:
-    """Return the UIDs and GIDs in whatever looks like a sysusers.d line, also inside a script."""
+    """Return the UIDs and GIDs in whatever looks like a sysusers.d line, also inside a script.
+
+    A user's line without a primary group, such as `u acme 300`, also defines the group acme with
+    the GID 300, unless a `g` line gives that group another GID.
+    """
     uids: dict[str, int] = {}
     gids: dict[str, int] = {}
     own_groups: dict[str, int] = {}
@@ -196,8 +215,9 @@ def _parse(name: str, text: str) -> Iterable[_Line]:
             words = shlex.split(raw)
         except ValueError as error:
             raise DataError(f"{where}: {error}") from error
+        # A line with only one word gets an empty name, which is refused below.
         kind, account, *rest = [*words, "", ""][: max(2, len(words))]
-        if kind == "r":
+        if kind == "r":  # A range for automatic IDs, which this module never allocates.
             continue
         if kind not in ("u", "u!", "g", "m") or not _NAME.match(account):
             raise DataError(f"{where}: invalid sysusers.d line: {raw.strip()}")
@@ -206,6 +226,7 @@ def _parse(name: str, text: str) -> Iterable[_Line]:
 
 
 def _resolve_id(line: _Line, id_field: str, ids: Mapping[str, int]) -> int:
+    """Return the ID that a line states in `id_field`, or if that is empty, the one in `ids`."""
     if id_field.isdigit():
         return int(id_field)
     if id_field:
@@ -228,6 +249,10 @@ def _add_group(accounts: Accounts, line: _Line, gid: int) -> None:
 
 
 def _add_user(accounts: Accounts, line: _Line, ids: Mapping[str, int]) -> None:
+    """Add a user. Unless the line names a primary group, that is the group with the user's name.
+
+    If there is no group with the user's name yet, it is created with the UID as its GID.
+    """
     id_field, colon, group = line.id.partition(":")
     uid = _resolve_id(line, "" if id_field == "-" else id_field, ids)
     holder = next((user.name for user in accounts.users.values() if user.uid == uid), None)

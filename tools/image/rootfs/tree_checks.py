@@ -42,12 +42,20 @@ def report(tree: Mapping[str, Node], policy: Policy) -> ElfReport:
 def for_vendor(
     elf_report: ElfReport, tree: Mapping[str, Node], debian: Collection[str], own: Collection[str]
 ) -> ElfReport:
-    """Return the report without the violations in a brand's packages, with one exception.
+    """Return the report for a brand's image, with only the violations that its vendor must fix.
 
-    Debian's packages declare what they need, and plug-ins often rely on their program's libraries.
-    The exception is a program in one of the brand's `own` packages that needs a library which is
-    nowhere in the tree. Any other file may need a library that is on STATE or in the linker's
-    cache, since the ELF check sees neither.
+    `debian` and `own` name the packages that the brand has added: those from Debian, and its own.
+    The rules are:
+
+    - A missing library is accepted if it is among the files for STATE, a machine's writable
+      partition, or in the linker's cache. The ELF check looks in neither place.
+    - Violations in the added packages are accepted. Debian's packages declare what they need, and a
+      plug-in often relies on the libraries that its program has loaded.
+    - As an exception, a program in one of the `own` packages is reported if it needs a library that
+      is nowhere in the tree.
+    - A `stale` violation is accepted. It means that the base's setuid policy lists a file that the
+      tree lacks, and the brand may have removed that file.
+    - All other violations are reported, each with a remedy that a vendor can apply.
     """
     names = {path.rpartition("/")[2] for path in tree}
     on_state = {path.rpartition("/")[2] for path in tree if path.startswith(state_files.FACTORY)}
@@ -59,7 +67,8 @@ def for_vendor(
         if library and (library in on_state or f"/{library}\0".encode() in cache):
             continue
         if library and violation.package in own:
-            if elf_report.files[violation.path].interpreter and library not in names:
+            is_program = bool(elf_report.files[violation.path].interpreter)
+            if is_program and library not in names:
                 what = f"needs {library}, which no package has"
                 remedy = "add its package to Depends, or to packages in brand.toml"
                 kept.append(replace(violation, what=what, remedy=remedy))
@@ -91,14 +100,18 @@ def raise_on_problems(
 
 
 def _entry(tree: Mapping[str, Node], node: Node) -> elf_tree.TreeEntry:
-    owner = tree.get(node.target, node) if node.kind is Kind.HARDLINK else node
-    blob = None if node.path.endswith(_NEVER_ELF) else owner.blob
+    """Convert a node for the ELF check. A hard link gets its target's content, mode and owner.
+
+    A file that cannot be an ELF file, judging by its suffix or size, is not opened.
+    """
+    original = tree.get(node.target, node) if node.kind is Kind.HARDLINK else node
+    blob = None if node.path.endswith(_NEVER_ELF) else original.blob
     capability = dict(node.xattrs).get(elf_tree.CAPABILITY_XATTR, b"")
     return elf_tree.TreeEntry(
-        _FILE_TYPES[node.kind] | owner.mode,
+        _FILE_TYPES[node.kind] | original.mode,
         open=blob.open if blob is not None and blob.size > 4 else None,
         target=node.target if node.kind is Kind.SYMLINK else "",
         package=node.origin,
-        owner=(owner.uid, owner.gid),
+        owner=(original.uid, original.gid),
         capability=capability,
     )

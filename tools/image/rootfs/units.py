@@ -10,7 +10,11 @@ from tools.image.tree.nodes import Kind, Node, add_node, content, symlink
 
 ORIGIN = "presets"
 OWN_ORIGINS = ("overlay", "brand", "Containerfile")
-"""The origins of units whose author runs the build, and can correct them."""
+"""The origins of files that come from the base's or the brand's own sources, not from a package.
+
+An unknown key in [Install] is an error only in these units, because whoever runs the build can
+correct them.
+"""
 SUFFIXES = (
     ".service",
     ".socket",
@@ -38,7 +42,9 @@ USER = Scope("usr/lib/systemd/user", "usr/lib/systemd/user-preset", "etc/systemd
 
 
 def enable(tree: dict[str, Node], scope: Scope) -> dict[str, str]:
-    """Add the symlinks that enable units, and return them in the format of `presets.links`.
+    """Add the symlinks that enable units, and return the unit file that each points to.
+
+    The result has entries such as `"multi-user.target.wants/a.service": "a.service"`.
 
     Raises:
         DataError: a preset or an [Install] section is invalid.
@@ -47,7 +53,10 @@ def enable(tree: dict[str, Node], scope: Scope) -> dict[str, str]:
     units = {}
     for name in _unit_files(tree, scope):
         drop_ins = _texts(tree, f"{scope.units}/{name}.d", ".conf")
-        texts = [_text(tree, f"{scope.units}/{name}"), *(drop_ins[n] for n in sorted(drop_ins))]
+        texts = [
+            _text(tree, f"{scope.units}/{name}"),
+            *(drop_ins[drop_in] for drop_in in sorted(drop_ins)),
+        ]
         is_own = tree[f"{scope.units}/{name}"].origin in OWN_ORIGINS
         units[name] = presets.parse_install(texts, name, is_strict=is_own)
     links = presets.links(units, rules)
