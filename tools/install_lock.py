@@ -45,7 +45,7 @@ class InstallLock:
     Attributes:
         users, groups: the ID of each account that the brand has ever had.
         privileged: the files that packages may make setuid or setgid, or give capabilities.
-        replaced: the base's packages that conflict with one of the brand, and are left out.
+        replaced: the base's packages that are left out, because a brand's package conflicts.
     """
 
     users: Mapping[str, int] = field(default_factory=dict)
@@ -54,10 +54,11 @@ class InstallLock:
     replaced: tuple[str, ...] = ()
 
     def with_fixed(self, users: Mapping[str, int], groups: Mapping[str, int]) -> InstallLock:
-        """Add accounts whose IDs were chosen elsewhere.
+        """Add accounts whose IDs were chosen elsewhere, such as in a sysusers.d file.
 
         Raises:
-            InstallLockError: one has another ID here, or has the ID of another account.
+            InstallLockError: the lock has another ID for one of these accounts, or reserves its ID
+                for another account.
         """
         return replace(
             self,
@@ -66,7 +67,9 @@ class InstallLock:
         )
 
     def with_new(self, users: Iterable[str], groups: Iterable[str]) -> InstallLock:
-        """Give the accounts that have no ID yet an unused one. A user and its group share it.
+        """Give each account that has no ID yet the lowest unused one.
+
+        A new user and a new group of the same name get the same ID.
 
         Raises:
             InstallLockError: all IDs are used.

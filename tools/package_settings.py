@@ -54,7 +54,10 @@ _UNIT = StringFormat(r"[\w:.@-]+\.(service|socket|target)", "a unit such as acme
 
 @dataclass(frozen=True, slots=True)
 class AptArchive:
-    """A signed apt archive, as a line of sources.list(5) names it. `key` is in the brand."""
+    """A signed apt archive, as a line of sources.list(5) names it.
+
+    `key` is the path of the archive's public key, relative to the brand's directory.
+    """
 
     name: str
     url: str
@@ -143,7 +146,7 @@ def read_removed(table: Table) -> Removed:
                     f"{key}: {name} cannot be removed",
                     f"the system needs all of its {key} but these: {', '.join(sorted(known))}",
                 )
-            for user in known[name].needed_by:
-                if user not in removed.parts:
-                    table.fail(f"{user} needs {name}", f'add "{user}" to parts too')
+            for part in known[name].needed_by:
+                if part not in removed.parts:
+                    table.fail(f"{part} needs {name}", f'add "{part}" to parts too')
     return removed

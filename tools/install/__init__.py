@@ -1,9 +1,9 @@
 """Install a brand's packages with dpkg, so that they work as they do on Debian.
 
-The base is only unpacked, and its few maintainer scripts are replaced by data. That does not scale
-to whatever a vendor may add. So dpkg installs those packages in a scratch copy of the base, without
-a network and without root, and what it changes there becomes a layer of the root tree.
-`tools.image.rootfs.installed` applies that layer.
+The base's packages are only unpacked, and their few maintainer scripts are replaced by data. That
+does not scale to whatever a vendor may add. So dpkg installs a brand's packages in the *scratch
+root*, a temporary copy of the base, without a network and without root. What dpkg changes there
+becomes the *layer*, which `tools.image.rootfs.installed` adds to the root tree.
 
 The parts, from top to bottom:
 

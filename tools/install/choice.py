@@ -20,7 +20,8 @@ def essential(controls: Controls) -> set[str]:
 def with_dependencies(roots: Iterable[str], controls: Controls) -> list[str]:
     """Return some packages and all that they depend on, each after its dependencies.
 
-    Names that `controls` lacks are left out. A cycle is broken where it is first entered.
+    Names that `controls` lacks are left out. In a cycle, the package that the search reaches first
+    comes last: if `a` and `b` depend on each other, the root `a` gives `[b, a]`.
     """
     providers: dict[str, list[str]] = {name: [name] for name in controls}
     for name in sorted(controls):

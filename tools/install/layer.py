@@ -4,7 +4,8 @@ It is the difference between two trees: a scratch copy of the base before dpkg h
 that copy afterwards.
 
 Owners are recorded by name, because the IDs in the scratch root need not be those of the image.
-The links with which scripts enable units are only reported, because presets decide that.
+The links with which scripts enable units stay out of the layer, because in an image the presets
+decide which units are enabled. The layer's report lists those units instead.
 """
 
 from __future__ import annotations
@@ -34,9 +35,12 @@ _TEMPORARY = (
 _DOCUMENTATION = tuple(
     f"usr/share/{name}*" for name in ("bug/", "doc/", "doc-base/", "info/", "lintian/", "man/")
 )
-_ENABLING_LINK = re.compile(r"etc/systemd/(system|user)/[^/]+\.(wants|requires|upholds)(/[^/]+)?")
-_UNIT_IN_ETC = re.compile(r"etc/(systemd/(?:system|user)/[^/]+\.[a-z]+)")
-_INIT_LINK = re.compile(r"etc/rc[2-5S]\.d/S\d\d(.+)")
+_ENABLING_LINK = re.compile(
+    r"etc/systemd/(?P<manager>system|user)/[^/]+\.(wants|requires|upholds)(?P<unit>/[^/]+)?"
+)
+"""A directory such as multi-user.target.wants, or with the group `unit`, a link in it."""
+_UNIT_IN_ETC = re.compile(r"etc/(?P<below_etc>systemd/(?:system|user)/[^/]+\.[a-z]+)")
+_INIT_LINK = re.compile(r"etc/rc[2-5S]\.d/S\d\d(?P<name>.+)")
 
 
 def difference(
@@ -48,9 +52,10 @@ def difference(
     """Return the layer. Documentation is left out, except that of the brand's `own_packages`.
 
     Raises:
-        ImageError: a file belongs to an ID that has no name.
+        ImageError: the primary group of a new user does not exist.
     """
     users, groups = _rows(after, "etc/passwd"), _rows(after, "etc/group")
+    # The third field of a row is the UID or the GID.
     user_names = {int(row[2]): name for name, row in users.items()}
     group_names = {int(row[2]): name for name, row in groups.items()}
     nodes = {}
@@ -61,9 +66,9 @@ def difference(
         if not is_wanted or is_documentation or is_left_out:
             continue
         node = replace(node, origin=node.origin or SCRIPTS, path=_unit_path(node, after))
-        owner = (user_names.get(node.uid), group_names.get(node.gid))
-        if owner[0] and owner[1]:
-            node = replace(node, uid=0, gid=0, owner=(owner[0], owner[1]))
+        user, group = user_names.get(node.uid), group_names.get(node.gid)
+        if user and group:  # If either ID has no name, the node keeps both IDs.
+            node = replace(node, uid=0, gid=0, owner=(user, group))
         nodes[node.path] = _without_contents_of_logs(node)
     known_users, known_groups = _rows(before, "etc/passwd"), _rows(before, "etc/group")
     report = Report(
@@ -77,6 +82,11 @@ def difference(
 
 
 def _is_changed(old: Node | None, new: Node) -> bool:
+    """Return whether a node belongs in the layer. `old` is its path's node before dpkg, if any.
+
+    The scratch root starts with all files owned by root and without capabilities. So another owner
+    or an xattr is always the work of the installation.
+    """
     if old is None or new.xattrs or (new.uid, new.gid) != (0, 0):
         return True
     if new.kind is not Kind.FILE and f"{new.path}/".startswith("var/"):
@@ -86,7 +96,9 @@ def _is_changed(old: Node | None, new: Node) -> bool:
 
 
 def _signature(node: Node) -> tuple[object, ...]:
-    # The scratch root's files are always writable by their owner.
+    """Return what is compared to tell whether a node has changed."""
+    # All files are written to the scratch root as readable and writable by their owner, so a
+    # difference in those two bits is no change.
     return node.kind, node.mode | 0o600, node.blob.sha256 if node.blob else node.target
 
 
@@ -96,6 +108,8 @@ def _matches(path: str, patterns: Iterable[str]) -> bool:
 
 def _enables(node: Node) -> bool:
     """Return whether a node is one that `systemctl enable` makes: a dependency or an alias."""
+    # A link to /dev/null masks a unit. A node without an origin is in no package, so a script made
+    # it.
     is_alias = node.kind is Kind.SYMLINK and node.target != "/dev/null" and node.origin == ""
     return bool(
         _ENABLING_LINK.fullmatch(node.path) or (is_alias and _UNIT_IN_ETC.fullmatch(node.path))
@@ -103,10 +117,14 @@ def _enables(node: Node) -> bool:
 
 
 def _unit_path(node: Node, tree: Mapping[str, Node]) -> str:
-    """Return a node's path, with a unit file in /etc moved to where presets apply to it."""
+    """Return a node's path in the layer.
+
+    A unit file in /etc/systemd moves to /usr/lib/systemd, because presets apply only to the units
+    there. It stays in /etc if it overrides a unit of the same name in /usr.
+    """
     found = _UNIT_IN_ETC.fullmatch(node.path)
-    if found and node.kind is Kind.FILE and f"usr/lib/{found[1]}" not in tree:
-        return f"usr/lib/{found[1]}"
+    if found and node.kind is Kind.FILE and f"usr/lib/{found['below_etc']}" not in tree:
+        return f"usr/lib/{found['below_etc']}"
     return node.path
 
 
@@ -117,14 +135,20 @@ def _without_contents_of_logs(node: Node) -> Node:
 
 
 def _enabled(nodes: Iterable[Node], rules: InstallRules) -> set[str]:
-    """Return the system units and the init scripts that links enable, the latter as services."""
+    """Return the system units that the links among `nodes` enable.
+
+    An enabled init script, such as etc/rc2.d/S01acme, counts as acme.service. If a unit of that
+    name exists, the init script is ignored, as systemd ignores it. Units whose files `[leave_out]`
+    excludes from the layer are not returned.
+    """
     found, init_scripts, units = set(), set(), set()
     for node in nodes:
         name = node.path.rpartition("/")[2]
-        if (link := _ENABLING_LINK.fullmatch(node.path)) and link[1] == "system" and link[3]:
+        link = _ENABLING_LINK.fullmatch(node.path)
+        if link and link["manager"] == "system" and link["unit"]:
             found.add(name)
         elif script := _INIT_LINK.fullmatch(node.path):
-            init_scripts.add(f"{script[1].removesuffix('.sh')}.service")
+            init_scripts.add(f"{script['name'].removesuffix('.sh')}.service")
         elif node.path == f"usr/lib/systemd/system/{name}":
             units.add(name)
     found |= init_scripts - units
@@ -134,15 +158,18 @@ def _enabled(nodes: Iterable[Node], rules: InstallRules) -> set[str]:
 
 
 def _rows(tree: Mapping[str, Node], path: str) -> dict[str, list[str]]:
+    """Return the fields of each line of etc/passwd or etc/group, by the account's name."""
     rows = (line.split(":") for line in content(tree, path).decode().splitlines())
     return {row[0]: row for row in sorted(rows)}
 
 
 def _members(groups: Mapping[str, list[str]]) -> set[tuple[str, str]]:
+    """Return each pair of a user and a group. The fourth field of a group lists its members."""
     return {(user, name) for name, row in groups.items() for user in row[3].split(",") if user}
 
 
 def _user(row: list[str], group_names: Mapping[int, str]) -> tuple[User, str]:
+    """Return a user of etc/passwd, with 0 in place of its IDs, and its primary group's name."""
     name, _, _, gid, gecos, home, shell = row
     if int(gid) not in group_names:
         raise ImageError(f"a package's script gave the user {name} a group that does not exist")

@@ -1,11 +1,15 @@
-"""The parser of `install.toml`. Each of these tables maps a name or a pattern to its reason:
+"""The parser of `install.toml`, which adjusts how dpkg installs a brand's packages.
 
-    [tools]          packages that the scratch root has, but that are shipped only if one needs them
+dpkg runs in the *scratch root*, a temporary copy of the base. What it changes there is the *layer*,
+which goes into the image. Each of these tables maps a name or a pattern to the reason for the
+entry:
+
+    [tools]          packages for the installation, shipped only if a brand's package needs them
     [emulator]       the package that runs another architecture's programs
     [assumed]        packages of the base that scripts use without depending on them
     [skip]           programs that do nothing during the installation
     [restore]        files that the base drops from its packages, and that the layer brings back
-    [needs_port_53]  DNS servers for which systemd-resolved gives up its own port
+    [needs_port_53]  DNS servers; if one is installed, systemd-resolved does not listen on port 53
     [leave_out]      files that never go into the layer
 
 `[reads]` maps a file of a brand's overlay to the package whose script reads it.

@@ -4,7 +4,8 @@ It uses the sandbox of a Containerfile's RUN, which has one user and no network.
 that there are other users. The directory /.install has the files of os/packages/install/scratch,
 and those that this module and the script `install` exchange.
 
-The clock is real, because libfaketime deadlocks programs that use jemalloc. Only `date` is fixed.
+Scripts see the real clock, because libfaketime deadlocks programs that use jemalloc. Only the
+program `date` is replaced, by one that prints a fixed time.
 """
 
 from __future__ import annotations
@@ -54,7 +55,10 @@ class Emulator:
 
 
 class ScratchRoot:
-    """A scratch root in the directory `work`. Call its methods in their order."""
+    """A scratch root in the directory `work`.
+
+    Call `write`, `register`, `trigger`, `install` and `files`, in that order.
+    """
 
     def __init__(
         self, work: Path, epoch: int, time_zone: str = "UTC", hostname: str = "localhost"
@@ -87,13 +91,21 @@ class ScratchRoot:
     def register(
         self, packages: Sequence[Package], controls: Mapping[str, Mapping[str, str]]
     ) -> None:
-        """Write a database of dpkg in which these packages, which the tree has, are installed."""
+        """Write a database of dpkg that lists these packages as installed.
+
+        Their files must be in the tree that `write` got. Their dependencies are left out of the
+        database, so that dpkg does not miss the packages that the base omits.
+        """
         database, stanzas = self._root / _DATABASE, []
         for name in ("info", "updates", "alternatives", "triggers"):
             (database / name).mkdir(parents=True, exist_ok=True)
         (database / "info/format").write_text("1\n")
         for package in packages:
-            fields = {k: v for k, v in controls[package.name].items() if not k.endswith("depends")}
+            fields = {
+                key: value
+                for key, value in controls[package.name].items()
+                if not key.endswith("depends")
+            }
             stanzas.append(deb822.dump({**fields, "status": "install ok installed"}))
             is_shared = fields.get("multi-arch") == "same"
             stem = f"{package.name}:{fields['architecture']}" if is_shared else package.name
@@ -102,7 +114,11 @@ class ScratchRoot:
         (database / "status").write_text("\n".join(stanzas), "utf-8")
 
     def trigger(self, files: Mapping[str, Node], interests: Sequence[str]) -> None:
-        """Have `install` add files after the packages, and run the triggers that watch them."""
+        """Have `install` add files after the packages, and run the triggers that watch them.
+
+        `interests` are the paths that the packages' triggers watch, such as usr/share/fonts. Only
+        those that contain one of `files` are activated.
+        """
         for path, node in files.items():
             place = self._exchange / "overlay" / path
             place.parent.mkdir(parents=True, exist_ok=True)
@@ -122,7 +138,14 @@ class ScratchRoot:
         emulator: Emulator | None,
         log: Callable[[str], None],
     ) -> None:
-        """Install packages. dpkg unpacks them in the order of `debs`. Raises ImageError."""
+        """Install packages. Raises ImageError.
+
+        Args:
+            debs: the files by package name, in the order in which dpkg unpacks them.
+            ids: the locked IDs. adduser gives those below 1000 to the accounts that it creates.
+            skip: the programs that are replaced by one that does nothing, while dpkg runs.
+            emulator: runs the packages' programs, if they are for another architecture.
+        """
         (self._exchange / "debs").mkdir()
         for name, path in debs.items():
             link_or_copy(path, self._exchange / f"debs/{name}.deb")
@@ -142,6 +165,8 @@ class ScratchRoot:
     def files(self) -> dict[str, Node]:
         """Return the tree after the installation. A file's origin is its package, if it has one."""
         origins, tree = dict(self._listed()), {}
+        # The script `install` has listed all files with find(1), while it ran under fakeroot. Only
+        # there are the owners and modes visible that the packages have set.
         for row in os.fsdecode((self._exchange / "files").read_bytes()).split("\0")[:-1]:
             letter, mode, uid, gid, path = row.split(" ", 4)
             if letter not in _KINDS:
@@ -156,6 +181,8 @@ class ScratchRoot:
                 place.chmod(0o600)
                 node = replace(node, blob=Blob.of_file(place))
             tree[path] = node
+        # The sandbox cannot set capabilities, so a mock of setcap has recorded each call as a path
+        # and an argument. The argument `-r` removes the capabilities.
         for line in (self._exchange / "capabilities").read_text().splitlines():
             path, _, text = line.removeprefix("/").partition("\t")
             if path in tree:
@@ -164,6 +191,7 @@ class ScratchRoot:
         return tree
 
     def _listed(self) -> Iterator[tuple[str, str]]:
+        """Yield each path that dpkg's database lists, with its package."""
         for listing in sorted((self._root / _DATABASE / "info").glob("*.list")):
             package = listing.stem.partition(":")[0]
             for path in os.fsdecode(listing.read_bytes()).splitlines():
@@ -198,11 +226,19 @@ class ScratchRoot:
         if emulator:
             (self._exchange / "qemu").write_bytes(emulator.program)
             (self._exchange / "qemu").chmod(0o755)
+            # The last two fields of the line are the emulator's path and the flags. Replace the
+            # path.
             *match, _, flags = emulator.registration.strip().split(":")
             config["binfmt"] = ":".join((*match, f"/{_EXCHANGE}/qemu", flags))
         return config
 
     def _run(self, config: Mapping[str, object], log: Callable[[str], None]) -> None:
+        """Run the script `install` in the sandbox, and raise ImageError if it fails.
+
+        The error quotes dpkg's first failure: the last lines of output of the package that failed,
+        the line `dpkg: error processing ...`, and the indented line after it, which has the reason.
+        If dpkg has reported no failure, the error quotes the last lines of output.
+        """
         recent: collections.deque[str] = collections.deque(maxlen=_LINES_BEFORE_FAILURE)
         failure: list[str] = []
 

@@ -56,6 +56,7 @@ def select(
         paths.update(_DebWithTriggers(deb).interests())
     files = {}
     for node in overlay:
+        # In the image, /bin, /sbin and /lib are links into /usr.
         path = re.sub(r"^(?=(s?bin|lib)/)", "usr/", node.path)
         if node.blob and is_below(path, paths):
             files[path] = replace(node, path=path)

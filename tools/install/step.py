@@ -11,8 +11,11 @@ cannot start another. The packages' scripts run only in the scratch root, which 
 Tools: the brand's set `brand-tools`. Debs: the sets `image` and `brand`, and for arm64 also
 `brand-emulator`. Inputs: `install` (os/packages/install), `package-files` (the brand's install.lock
 and .deb files), `base-config` (tree.toml, and the overlay's /etc and sysusers.d) and
-`script-inputs` (see that module). The parameter `vary` gives scripts other IDs, another date and
-another host name, which shows `lock` the files that depend on them.
+`script-inputs` (the files of the brand's overlay that the packages' scripts read).
+
+With the parameter `vary`, the scripts get other account IDs, another date and another host name.
+The lock command compares an installation with `vary` and one without, to find the files that depend
+on these values.
 
 Outputs: layer.tar and its index layer.json, and report.json with the new accounts and the units
 that the scripts have enabled.
@@ -60,12 +63,21 @@ _NO_STUB_RESOLVER = file(
 _TOMORROW = "AHEAD-24"
 """A value of TZ that is 24 hours ahead of UTC, so that scripts see another date."""
 _UNUSUAL_IDS = (119, 120, 121, 997, 998, 999)
-"""The IDs that adduser, useradd and systemd-sysusers would give to the first new accounts."""
+"""The IDs that adduser, useradd and systemd-sysusers would give to the first new accounts.
+
+With `vary`, dummy accounts occupy these IDs, so that the packages' accounts get other ones.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class _Packages:
-    """A step's packages: the names in each set, and the file and control fields of each."""
+    """A step's packages.
+
+    Attributes:
+        sets: the names of the packages in each set.
+        paths, controls: the .deb file and the control fields of each package.
+        own: the packages that do not come from Debian.
+    """
 
     sets: Mapping[str, tuple[str, ...]]
     paths: Mapping[str, Path]
@@ -106,10 +118,17 @@ def _fetch(spec: StepSpec, store: Path) -> _Packages:
 def _install(
     spec: StepSpec, packages: _Packages, work: Path, log: Callable[[str], None]
 ) -> Installed:
+    """Install the brand's packages in a scratch root below `work`, and return the layer.
+
+    `shipped` are the packages that the brand adds to the image, and dpkg installs only those. The
+    packages that they and dpkg need besides are `present`: unpacked beforehand, and registered as
+    installed.
+    """
     source = spec.inputs["install"]
     settings = rules.load(source)
     ids = install_lock.load(spec.inputs["package-files"] / install_lock.FILE)
     shipped = packages.sets[BRAND]
+    # `ids.replaced` are the base's packages that conflict with one of the brand's.
     controls = {
         name: fields for name, fields in packages.controls.items() if name not in ids.replaced
     }
@@ -119,10 +138,13 @@ def _install(
     present = packages.read(set(needed) - set(shipped), work / "debs")
     before = merge.merge(present, {})
     static = _configure_base(before, spec)
-    # dpkg and the other tools must work before dpkg has installed them.
+    # A brand may ship one of the tools that the installation needs, such as dpkg itself. That tool
+    # must work before dpkg has installed it, so it is unpacked beforehand too.
     early = merge.merge(packages.read(set(tools) & set(shipped), work / "debs"), {})
     (selected,) = (path for name, path in spec.inputs.items() if name.endswith(script_inputs.INPUT))
     inputs = script_inputs.load(selected)
+    # A file that a script reads, such as /etc/locale.gen, must be in place before dpkg runs. The
+    # other script inputs are for triggers, and `root.trigger` has them added after the packages.
     apply.overlay(before, [node for path, node in inputs.files.items() if path in settings.reads])
     root = ScratchRoot(work, spec.epoch)
     if spec.params.get("vary"):
@@ -164,7 +186,10 @@ def _install(
 
 
 def _configure_base(tree: dict[str, Node], spec: StepSpec) -> str:
-    """Give unpacked packages the base's settings and accounts. Return Debian's static accounts."""
+    """Give the unpacked packages the base's settings and accounts.
+
+    Return Debian's static accounts, such as www-data, as the text of a sysusers.d file.
+    """
     source = spec.inputs["base-config"]
     changes = config.parse(textfile.read(source / "tree.toml"), "tree.toml")
     for path, node in list(tree.items()):
@@ -180,6 +205,7 @@ def _configure_base(tree: dict[str, Node], spec: StepSpec) -> str:
         *(directory(path, "base-files") for path in _DIRECTORIES),
         *(symlink(path, target, apply.ORIGIN) for path, target in links.items()),
         *from_directory(source / "overlay", "overlay"),
+        # Exit status 101 tells the packages' scripts not to start their services.
         file("usr/sbin/policy-rc.d", b"#!/bin/sh\nexit 101\n", "", 0o755),
         file(
             "usr/sbin/setcap",
@@ -199,6 +225,7 @@ def _configure_base(tree: dict[str, Node], spec: StepSpec) -> str:
             for name in ("passwd", "group")
         )
     )
+    # The first definition of a name wins, and `~` makes these files sort after the base's.
     files["~static"] = static
     if spec.params.get("vary"):
         files["~unused"] = "".join(f"u unused-{number} {number}\n" for number in _UNUSUAL_IDS)
