@@ -22,11 +22,15 @@ _KEPT = 20
 
 @dataclass(frozen=True, slots=True)
 class Baseline:
-    """An image.
+    """What a push compares the work tree with: one built image, and the sources that it came from.
 
     Attributes:
-        rows: the row of tree.json for each path.
-        excerpt, covered, installed, read: see `tools.image.rootfs.excerpt`.
+        sources: the digest of each source file at the time of the build.
+        rows: the row of tree.json for each path of the image: its origin, owner, mode and hash.
+        excerpt: the image's units, presets and /etc, and a few other files, with their contents.
+        covered: the paths at which an overlay has replaced the file of a package.
+        installed: the regular files of the brand's packages.
+        read: the files and directories from which the build derives other files.
     """
 
     sources: Digests
@@ -63,7 +67,7 @@ def load(cache: Path, root_hash: str) -> Baseline | None:
         sources = json.loads((directory / _SOURCES).read_bytes())
         rows = {row["path"]: row for row in json.loads((directory / _TREE).read_bytes())}
         found = Baseline(sources, rows, *excerpt.load(directory))
-        os.utime(directory)
+        os.utime(directory)  # `record` deletes the baselines with the oldest times.
     except (OSError, ValueError, TypeError):
         return None
     return found

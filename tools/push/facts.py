@@ -33,7 +33,7 @@ class Facts:
     @property
     def variant(self) -> Variant:
         """Its flavor and architecture."""
-        architecture = next(each for each in architectures.ALL if each.kernel == self.cpu)
+        architecture = next(known for known in architectures.ALL if known.kernel == self.cpu)
         return variants.of(architecture, flavors.of_command_line(self.command_line))
 
     @property

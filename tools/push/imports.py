@@ -1,4 +1,7 @@
-"""The modules that the services import. Patterns find them, since parsing all takes seconds."""
+"""Find the modules that the services import.
+
+Regular expressions find the imports, because parsing all files would take seconds.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,11 @@ class ImportGraph:
         self._imports: dict[str, frozenset[str]] = {}
 
     def closure(self, modules: Iterable[str]) -> set[str]:
-        """Return the files that modules need, with their own. Some of them may not exist."""
+        """Return the files of some modules, and of all that they import, directly or not.
+
+        The result has every file that could hold such a module, whether it exists or not. For
+        `services.lib`, it has both services/lib.py and services/lib/__init__.py.
+        """
         pending = [file for module in modules for file in _files(module)]
         found = set(pending)
         while pending:

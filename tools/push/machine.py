@@ -55,7 +55,9 @@ class DevelopmentMachine:
         if not self.session.has_ended:
             with suppress(Disconnected):
                 return self.facts()
-            return self.facts()  # A power cut shows only when the connection is used.
+            # After a power cut, the old connection looks open until it is used, as it just was. Try
+            # once more, which opens a new connection.
+            return self.facts()
         self.say(f"the connection has ended; waiting for {self.session.name}")
         deadline = time.monotonic() + _REBOOT_S
         while True:
@@ -72,10 +74,12 @@ class DevelopmentMachine:
     def push_files(
         self, facts: Facts, sources: Sources, baseline: Baseline, also: Sequence[str] = ()
     ) -> None:
-        """Lay the changed files over the running image, and restart their units and `also`.
+        """Lay the changed files over the running image, and restart the units that use them.
+
+        `also` names further units to restart.
 
         Raises:
-            NeedsImage: that is not enough. The machine is unchanged.
+            NeedsImage: a change takes effect only in a new image. The machine is unchanged.
         """
         now = sources.digests()
         wanted = plan.make(sources, now, baseline, facts.extensions)
@@ -90,7 +94,7 @@ class DevelopmentMachine:
             failed = restarts.still_failed(digests, running, _scripts(sources, now), graph)
             self._restart(sorted({*failed, *also}), {})
             return
-        # The paths that the image has after the push.
+        # The paths that the image has after the push. In `changes`, None marks a deleted path.
         tree = {path for path in {*baseline.rows, *digests} if wanted.changes.get(path, True)}
         actions = restarts.decide(changed, tree, running, _scripts(sources, now), graph)
         etc_merge_output = self.session.call(
@@ -101,6 +105,7 @@ class DevelopmentMachine:
             stop=actions.stop,
             commands=actions.commands,
         )
+        # A changed path that is not in `digests` was pushed earlier, and is now as in the image.
         for path in changed[:_MAX_LISTED]:
             verb = "pushed" if path in digests else "restored"
             self.say(f"{verb if path in tree else 'removed'} /{path}")
@@ -113,11 +118,16 @@ class DevelopmentMachine:
             self.say("note: etcd runs from source, at half speed, until you push an image")
         if actions.stop:
             self.say(f"stopped {', '.join(actions.stop)}")
-        if not self._restart([*actions.restart, *also], actions.start) and not actions.stop:
+        has_started_units = self._restart([*actions.restart, *also], actions.start)
+        if not has_started_units and not actions.stop:
             self.say("restarted nothing: no running unit is known to use that; see --restart")
 
     def _restart(self, units: Sequence[str], start: Mapping[str, str]) -> bool:
-        """Return whether there was a unit to start."""
+        """Restart `units`, start the newly enabled ones, and return whether there was any unit.
+
+        `start` maps the link that enables a unit to that unit. For each unit, the machine answers
+        with None if it has started, and otherwise with the end of its log.
+        """
         logs = (
             self.session.call("layer:restart", units=units, links=start) if units or start else {}
         )
@@ -145,6 +155,7 @@ class DevelopmentMachine:
             size = megabytes(sum(map(len, blobs.values())))
             self.say(f"writing the inactive slot of {self.session.name}, with {size} to send")
             self.session.call("image:install", blobs, name=uki["name"], runs=runs)
+        # The machine answers with the names of the extensions whose builds it did not have yet.
         replaced = extensions and self.session.call(
             "image:put_extensions",
             {f"{name}.raw": file.read_bytes() for name, file in extensions.items()},
@@ -156,7 +167,9 @@ class DevelopmentMachine:
             return
         after, is_healthy = self._reboot(facts)
         has_booted = after.root_hash == uki["root_hash"] and is_healthy
-        if replaced:
+        if (
+            replaced
+        ):  # The machine deletes the old builds, or after a failed boot goes back to them.
             self.session.call(
                 "image:settle_extensions", version=uki["release"], has_booted=has_booted
             )
@@ -172,7 +185,9 @@ class DevelopmentMachine:
             self.say(f"{self.session.name} is not modified")
             return
         if facts.is_development:
-            if facts.pushed:  # They may have broken the update agent.
+            if (
+                facts.pushed
+            ):  # Remove the pushed files first: they may have broken the update agent.
                 self.session.call("layer:apply", entries=[], digests={}, stop=[], commands=[])
             self.say(f"updating {self.session.name} from its channel")
             self.say(printable(self.session.call("image:update")))
@@ -184,7 +199,12 @@ class DevelopmentMachine:
         self.say(f"{self.session.name} runs {after.version}, and follows its channel again")
 
     def _reboot(self, before: Facts) -> tuple[Facts, bool]:
-        """Reboot, and return the facts and the health of the boot that lasts."""
+        """Reboot, and return the machine's facts and whether it is healthy.
+
+        If the machine boots another image, and that is unhealthy, it reboots again by itself, and
+        in the end falls back to the image that it ran `before`. This method waits through those
+        boots.
+        """
         self.say(f"rebooting {self.session.name}")
         with suppress(Disconnected):
             self.session.call("facts:reboot")
@@ -197,7 +217,6 @@ class DevelopmentMachine:
                 facts = self.facts()
                 if facts.boot_id != before.boot_id:
                     is_healthy = self.session.call("facts:finish_boot")
-                    # An unhealthy image in the other slot is about to reboot by itself.
                     if is_healthy or facts.root_hash == before.root_hash:
                         return facts, is_healthy
             except PushError:
@@ -209,6 +228,10 @@ class DevelopmentMachine:
                 )
 
     def _fell_back(self, before: Facts, what: str) -> PushError:
+        """Print the errors of the failed boot, and return the exception that reports the fallback.
+
+        If there are no such errors, the image is taken not to have booted at all.
+        """
         errors = self.session.call("facts:last_errors", before=before.boot_id)
         self._quote(errors)
         return PushError(

@@ -3,8 +3,18 @@
 The plan always holds every difference from the image, not from the last push. So a file that was
 changed and changed back is simply no longer in it.
 
-A file can be pushed if the build would only copy it. Where the image has a file, the proof is that
-it equals its source in the baseline. For any other change, `make` raises NeedsImage.
+The *baseline* describes the running image. `baseline.sources` has the digest that each source file
+had at the build, and `baseline.rows` has the kind, origin, owner, mode and hash of each path of the
+image. `now` has the digests of the sources in the work tree. A digest is a SHA-256, with the suffix
+`EXECUTABLE` or `LINK` for such files.
+
+A file can be pushed if the build would only copy it. For example, you edit a script in the overlay.
+If the image's script has the hash that its source had at the build, the build has copied it
+unchanged, and the new script is pushed. If the hashes differ, the build has done more. For that and
+any other change that needs a build, `make` raises NeedsImage.
+
+The pushed files in /usr become a system extension on the machine. Those in /etc travel in that
+extension too, in the archive from which the machine merges the image's /etc into its own.
 """
 
 from __future__ import annotations
@@ -45,6 +55,7 @@ _NEEDS_BUILD_OR_BOOT = re.compile(
 _EXTENSION = re.compile(r"os/(?:image|brands/[^/]+/extensions)/([^/]+)/.*")
 _CONSOLE = "services/console/"
 _LIBRARY = excerpt.COMPILED_INDEX.removesuffix(".json") + "-"
+"""How the paths of etcd's compiled libraries begin in the image."""
 _DELETED = "deleted"
 
 
@@ -74,7 +85,8 @@ class Plan:
         changes: includes /etc, and the links that presets make.
         entries: the system extension, with each directory before its contents.
         blobs: the contents of its files.
-        is_interpreted: whether etcd does without its compiled modules, because one is outdated.
+        is_interpreted: whether etcd must run from source, because a change has outdated one of its
+            compiled modules.
     """
 
     changes: Changes
@@ -104,7 +116,8 @@ def make(sources: Sources, now: Digests, baseline: Baseline, extensions: Collect
     tree = _changed(baseline.excerpt, changes)
     changes |= _preset_changes(baseline.excerpt, tree, changes)
     layer = {path: node for path, node in changes.items() if path.startswith("usr/")}
-    if len(layer) < len(changes):
+    has_changes_in_etc = len(layer) < len(changes)
+    if has_changes_in_etc:
         layer[etc_snapshot.ARCHIVE] = _etc_archive(_changed(tree, changes))
     is_interpreted = _outdates_compiled(modules, baseline, graph)
     if is_interpreted:
@@ -118,7 +131,13 @@ def make(sources: Sources, now: Digests, baseline: Baseline, extensions: Collect
 def _require_only_files(
     sources: Sources, changed: list[str], loaded: set[str], graph: ImportGraph, now: Digests
 ) -> None:
-    """Raise NeedsImage if a source of a build step has changed, or one of a loaded extension."""
+    """Raise NeedsImage for a changed source that is neither a service's file nor in an overlay.
+
+    BUILD and .proto files always need a build. A source of a system extension is a special case: it
+    needs a build if the machine has that extension `loaded`, and is ignored otherwise. The sources
+    of the extension `cockpit` include services/console and, if it is loaded, all that those modules
+    import.
+    """
     known = {"cockpit", "docker", "kubernetes", *sources.brand.extensions}
     console: set[str] = set()
     if "cockpit" in loaded:
@@ -140,15 +159,23 @@ def _require_only_files(
 def _overlay_changes(
     sources: Sources, now: Digests, baseline: Baseline
 ) -> Iterator[tuple[str, Node | None]]:
-    old, new = (_by_image_path(sources, each) for each in (baseline.sources, now))
+    """Yield the image path and the new node of each changed overlay file, or None if it is gone.
+
+    Raises:
+        NeedsImage: the build does more with one of these files than copy it.
+    """
+    old, new = (_by_image_path(sources, digests) for digests in (baseline.sources, now))
     for path in sorted({*old, *new}):
+        # The source's digest at the build, and its digest now. Each is "" if there is no source.
         was, digest = baseline.sources.get(old.get(path, ""), ""), now.get(new.get(path, ""), "")
         row, source = baseline.rows.get(path), new.get(path) or old[path]
-        is_own = source.startswith(sources.brand_path)
-        is_of_removed_part = was and row is None and not is_own and not was.endswith(LINK)
+        is_from_brand = source.startswith(sources.brand_path)
+        # If the base's overlay had the file, but the image lacks it, the brand has removed the part
+        # that the file belongs to. Such a file is not pushed.
+        is_of_removed_part = was and row is None and not is_from_brand and not was.endswith(LINK)
         if was == digest or is_of_removed_part:
             continue
-        if is_own and _is_more_than_copied(path, sources, new, baseline):
+        if is_from_brand and _is_more_than_copied(path, sources, new, baseline):
             raise NeedsImage(f"{source} takes effect only in a build")
         is_link = was.endswith(LINK) or digest.endswith(LINK)
         if is_link or _NEEDS_BUILD_OR_BOOT.fullmatch(path) or not _is_copied(path, was, baseline):
@@ -156,10 +183,12 @@ def _overlay_changes(
         if not digest and path in baseline.covered:
             raise NeedsImage(f"{source} is gone, so a package provides /{path} again")
         node = file(path, sources.read(source), "overlay", _mode(digest)) if digest else None
-        if node and row and path in baseline.installed and is_own:
+        if node and row and path in baseline.installed and is_from_brand:
+            # As in the build, a brand's file gets the owner and mode of the package's file.
             old_file = replace(node, mode=int(row["mode"], 8), uid=row["uid"], gid=row["gid"])
             node = installed.in_place_of(old_file, node)
         elif node and row and was:
+            # An edited file keeps its owner, and also its mode if the build has set one.
             has_own_mode = int(row["mode"], 8) != _mode(was)  # from tree.toml or tmpfiles.d
             mode = int(row["mode"], 8) if has_own_mode else node.mode
             node = replace(node, mode=mode, uid=row["uid"], gid=row["gid"])
@@ -179,7 +208,15 @@ def _by_image_path(sources: Sources, digests: Digests) -> dict[str, str]:
 def _is_more_than_copied(
     path: str, sources: Sources, overlay: Mapping[str, str], baseline: Baseline
 ) -> bool:
-    """Return whether the build reads a brand's file, or sets the mode of a new one."""
+    """Return whether the build does more with a file of the brand's overlay than copy it.
+
+    That is so in three cases:
+
+    - The file is a tmpfiles.d file with lines that the build carries out.
+    - The build derives other files from it, as from /etc/locale.gen.
+    - The file is new in the brand's overlay, and the build would set its owner or mode, because a
+      tmpfiles.d line covers it, or because its path is private, as in /etc/wireguard.
+    """
     rules = {
         name: list(overlay_rules.parse(sources.read(source).decode("utf-8", "replace")))
         for name, source in overlay.items()
@@ -193,13 +230,20 @@ def _is_more_than_copied(
 
 
 def _is_copied(path: str, was: str, baseline: Baseline) -> bool:
-    """Return whether the build puts an overlay's file at a path, and leaves it as it is."""
+    """Return whether the build puts an overlay's file at a path, and leaves it as it is.
+
+    `was` is the digest that the file had at the build, or "" if no overlay had it then.
+    """
     row = baseline.rows.get(path)
     if row is None:
+        # The path is new. If a parent is a symlink or a file, the build would not just add it.
         above = (baseline.rows.get(parent) for parent in parents(path))
-        return all(each is None or each["kind"] == Kind.DIRECTORY.value for each in above)
+        return all(entry is None or entry["kind"] == Kind.DIRECTORY.value for entry in above)
     if was:
         return bool(row.get("sha256") == was.removesuffix(EXECUTABLE))
+    # A new file of the overlay replaces one that the image has. That is a plain copy if the old
+    # file came from a package. It need not be if the build made the old file, for example from
+    # brand.toml, a Containerfile or the presets.
     return row["kind"] != Kind.DIRECTORY.value and row["origin"] not in (
         *units.OWN_ORIGINS,
         units.ORIGIN,
@@ -213,7 +257,11 @@ def _mode(digest: str) -> int:
 def _service_changes(
     sources: Sources, changed: list[str], now: Digests, baseline: Baseline, graph: ImportGraph
 ) -> Iterator[tuple[str, Node | None]]:
-    """Yield the changed files that the image has, new modules beside them, and their imports."""
+    """Yield the files of the services to push, by source path, with None for a deleted one.
+
+    These are the changed files that the image has, the new modules in directories that the image
+    has, and the modules that any of them import and that the image lacks.
+    """
 
     def is_shipped(path: str) -> bool:
         return f"{PAYLOAD}/{path}" in baseline.rows
@@ -233,7 +281,11 @@ def _service_changes(
 
 
 def _outdates_compiled(changed: Collection[str], baseline: Baseline, graph: ImportGraph) -> bool:
-    """mypyc also compiles constants and types of the modules that the compiled ones import."""
+    """Return whether the changed modules make etcd's compiled modules outdated.
+
+    A change to a module that a compiled one imports counts too, because mypyc compiles the imported
+    constants and types into the importing module.
+    """
     if not changed or excerpt.COMPILED_INDEX not in baseline.excerpt:
         return False
     compiled = json.loads(content(baseline.excerpt, excerpt.COMPILED_INDEX))["modules"]
@@ -265,6 +317,11 @@ def _etc_archive(tree: Mapping[str, Node]) -> Node:
 
 
 def _entries(layer: Changes, baseline: Baseline) -> list[Entry]:
+    """Return the entries of the system extension, with their parent directories.
+
+    A deleted path becomes a whiteout, which hides the image's file. If the image has bytecode for a
+    changed module, the bytecode gets an entry too, and the machine compiles it again.
+    """
     rules = labels.parse(content(baseline.excerpt, label_table.TABLE).decode())
     found: dict[str, Entry] = {}
 
@@ -276,6 +333,7 @@ def _entries(layer: Changes, baseline: Baseline) -> list[Entry]:
             entry = Entry(path, "file", node.mode, node.uid, node.gid, label, source, digest)
         found[path] = entry
 
+    # By source: a/b.py maps to a/__pycache__/b.cpython-313.pyc.
     bytecode = {
         path.rsplit(".", 2)[0].replace("/__pycache__/", "/") + ".py": path
         for path in baseline.rows
@@ -286,7 +344,8 @@ def _entries(layer: Changes, baseline: Baseline) -> list[Entry]:
         if path in bytecode:
             add(bytecode[path], node, source=path)
     for path in {parent for child in found for parent in parents(child)}:
-        # overlayfs shows the attributes of the topmost directory.
+        # overlayfs shows the owner and mode that a directory has in the extension, so they must be
+        # those of the image's directory.
         row = baseline.rows.get(path, {"mode": "0755", "uid": 0, "gid": 0})
         label = labels.context(labels.type_of(rules, path or "."))
         found[path] = Entry(path, "directory", int(row["mode"], 8), row["uid"], row["gid"], label)

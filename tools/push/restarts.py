@@ -2,11 +2,14 @@
 
 A unit uses its own file and its drop-ins. A service also uses:
 
-- the files that it names, and all others in a program's own directory, such as /usr/lib/acme;
-- the settings in /etc that are named after it, such as /etc/nginx;
-- while it runs or has failed, what its scripts name, and the Python modules that those import.
+- The files that its unit file names. If one is in a directory of a single program, such as
+  /usr/lib/acme/agent, the service uses all files in /usr/lib/acme.
+- The settings in /etc that are named after the service, such as /etc/nginx for nginx.service.
+- The files that its scripts name, and the Python modules that it imports.
 
-So a changed library restarts the daemons that import it, but not the steps of the boot.
+The last rule does not apply to a service in the state `exited`, which has done its work and ended.
+So a changed Python library restarts the daemons that import it, but does not repeat the one-shot
+services of the boot.
 """
 
 from __future__ import annotations
@@ -34,7 +37,9 @@ _RELOADS = re.compile(r"(usr/lib|etc)/systemd/system.*|.*/containers/systemd/.*"
 _OWN_DIRECTORY = re.compile(
     r"(?:etc|usr/(?:lib|libexec|share))/(?!(?:strake|systemd|containers|udev|[^/]*\.d)/)([^/]+)/"
 )
-_SETTINGS = re.compile(r"etc/([^/.]+)(/.+|\.[^/]+)")
+"""The directory of a single program, such as usr/lib/acme/. Shared directories are excluded."""
+_SETTINGS = re.compile(r"etc/(?P<program>[^/.]+)(/.+|\.[^/]+)")
+"""A program's settings, such as etc/nginx/nginx.conf or etc/rsyslog.conf."""
 _READERS = {
     "*/systemd/journald.conf*": "systemd-journald.service",
     "*/systemd/logind.conf*": "systemd-logind.service",
@@ -45,6 +50,7 @@ _READERS = {
     "*/sysctl.d/*": "systemd-sysctl.service",
     "etc/sysctl.conf": "systemd-sysctl.service",
 }
+"""Patterns of systemd's own settings, each with the service that reads them."""
 _NEVER = re.compile(r".*\.target|dbus\..*|(user|user-runtime-dir|sshd?|(serial-)?getty)@.*")
 """A restart of these would stop other units or end sessions."""
 _PATH = re.compile(r"(?<![\w.])/((?:usr|etc)/[\w@.+/-]+)")
@@ -79,7 +85,8 @@ def decide(
     """Return the actions for changed paths of the image.
 
     Args:
-        tree: the paths that the image has now.
+        tree: the paths that the image has after the push. A changed path that it lacks is deleted.
+        running: the machine's units that are not inactive, which includes failed ones.
         script: returns the text of a script in the image, or "".
     """
     names = {unit.name for unit in running}
@@ -89,6 +96,8 @@ def decide(
     for path in changed:
         if found := _ENABLING.fullmatch(path):
             name = found["unit"]
+            # A new link starts its unit if the unit that wants it is running. A unit is stopped
+            # when the last link that enables it is deleted.
             if path in tree and found["wanted_by"] in names and name not in names:
                 actions.start[f"/{path}"] = name
             elif name not in enabled:
@@ -96,14 +105,18 @@ def decide(
         elif (name := _defined_by(path)) and path not in tree:
             gone.add(name)
         elif name and _QUADLET.fullmatch(path) and name not in names:
+            # The Quadlet generator makes this link, if the file's [Install] section asks for it.
+            # The machine starts a unit only if its link exists.
             actions.start[f"/run/systemd/generator/multi-user.target.wants/{name}"] = name
+    # If a deleted unit file in /etc overrode one in /usr, the unit still exists.
     gone -= {name for path in changed if path not in tree and (name := _unhidden(path, tree))}
     for unit in (unit for unit in running if not _NEVER.fullmatch(unit.name)):
         if gone.intersection(unit_path.names(unit.name)):
             actions.stop.append(unit.name)
         elif _uses(unit, changed, script, graph):
             actions.restart.append(unit.name)
-    # systemd refuses to start a socket whose service is running.
+    # systemd refuses to start a socket whose service is running, so a running service is restarted
+    # together with its socket.
     sockets = (name.removesuffix(".socket") for name in actions.restart if name.endswith(".socket"))
     actions.restart = sorted({*actions.restart, *({f"{name}.service" for name in sockets} & names)})
     return actions
@@ -152,6 +165,7 @@ def _unhidden(path: str, tree: Collection[str]) -> str:
 def _uses(
     unit: Unit, changed: Collection[str], script: Callable[[str], str], graph: ImportGraph
 ) -> bool:
+    """Return whether a unit uses one of the changed paths, by the rules at the top of this file."""
     text = _COMMENT.sub("", unit.text)
     named = {*_PATH.findall(text)}
     named |= {
@@ -187,9 +201,14 @@ def _is_used(path: str, unit: str, named: set[str]) -> bool:
         return unit == f"{found['stem']}.service"
     if path in named or any(fnmatchcase(path, key) for key in _READERS if _READERS[key] == unit):
         return True
-    if path.startswith(f"{PAYLOAD}/") and not path.endswith(".py"):  # a Python package's data
+    if path.startswith(f"{PAYLOAD}/") and not path.endswith(".py"):
+        # A data file is used if the unit imports the package in its directory, or the one above.
         return any(f"{path.rsplit('/', depth)[0]}/__init__.py" in named for depth in (1, 2))
-    if (found := _OWN_DIRECTORY.match(path)) and any(f"{n}/".startswith(found[0]) for n in named):
+    directory = _OWN_DIRECTORY.match(path)
+    if directory and any(f"{other}/".startswith(directory.group()) for other in named):
         return True
     found = _SETTINGS.fullmatch(path)
-    return bool(found and re.fullmatch(rf"{re.escape(found[1])}(d|-server|@.*)?\.service", unit))
+    if not found:
+        return False
+    # /etc/acme belongs to acme.service, acmed.service, acme-server.service and acme@x.service.
+    return bool(re.fullmatch(rf"{re.escape(found['program'])}(d|-server|@.*)?\.service", unit))

@@ -1,6 +1,9 @@
 """Call functions on a machine as root, over one SSH connection.
 
-`services.update.push.server` describes the messages. The machine gets its code from the work tree.
+The image has none of the called code. The host sends the source of `services.update.push.server`
+when it connects, and then one JSON line for each call. Before the machine answers with a result or
+an error, it may send `read` requests, for parts of the call's blobs or for modules of the work
+tree. The server's module describes the messages.
 """
 
 from __future__ import annotations
@@ -99,11 +102,13 @@ class Session:
         assert process.stdin is not None and process.stdout is not None
         process.stdin.write(server)
         process.stdin.flush()
+        # This reads lines until the server's greeting, and so skips whatever the login prints.
         if _READY not in process.stdout:
             raise EOFError
         return process
 
     def _answer(self, request: Mapping[str, Any], blobs: Blobs) -> None:
+        """Send the requested part of a blob or a module. For an unknown name, the size is None."""
         name, offset = request["read"], request["offset"]
         data = blobs.get(name)
         if data is None and _MODULE.fullmatch(name) and (_CODE / name).is_file():
@@ -117,6 +122,7 @@ class Session:
         self._process.stdin.flush()
 
     def _lost(self) -> Disconnected:
+        """Close the connection, and return an error with the last line of ssh's error output."""
         self.close()
         self._errors.seek(0)
         last = self._errors.read().decode(errors="replace").strip().rpartition("\n")[2]

@@ -16,7 +16,7 @@ from tools.brand import Brand, load_brand, rebrand
 
 BRANDS = "os/brands"
 EXECUTABLE, LINK = "+x", "+link"
-"""The suffixes of the digests of such files."""
+"""The suffixes that are appended to the SHA-256 of an executable file and of a symlink."""
 
 Digests = Mapping[str, str]
 """The digest of each source, by its path in the work tree."""
@@ -29,9 +29,12 @@ _NO_INPUTS = re.compile(
     r"|tools/(buildsystem|formats|lab|lint|push|remote|reproduce|vm)|services/update/push"
     r"|(.*/)?(\.[^/]*|__pycache__|node_modules)"
 )
-"""The directories to skip. A brand's own is searched apart from the others."""
+"""The directories to skip.
+
+os/brands is among them, because only one brand counts. `Sources.paths` walks that one separately.
+"""
 _SCRATCH_FILES = re.compile(r".*~|.*\.(orig|rej)|\..*\.sw.|\.#.*|#.*#|\.DS_Store|\.gitkeep")
-"""What Pants or the image leave out, wherever it is."""
+"""The names of files that Pants or the image leave out in any directory, such as editor backups."""
 _NOT_BUILT = re.compile(
     r".*(_test\.py|/conftest\.py|/testkit\w*\.py|\.md|/\.git\w+)"
     r"|os/brands/[^/]+/(page\.toml|strake\.toml|\.gitlab-ci\.yml|trust/(?!.*root\.json).*)"
