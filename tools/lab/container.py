@@ -39,7 +39,8 @@ _NAMESPACES = ("--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup")
 _SYSTEMD_RUN = (
     "systemd-run", "--quiet", "--wait", "--pipe", "--collect",
     "--expand-environment=no",
-    # As over SSH: with this variable, podman would leave its containers in the command's unit.
+    # If INVOCATION_ID is set, podman leaves its containers in the cgroup of the command's unit. A
+    # command that runs over SSH does not have that variable either.
     "--property=UnsetEnvironment=INVOCATION_ID",
 )  # fmt: skip
 
@@ -94,8 +95,8 @@ class ContainerBackend:
             stack.callback(process.kill)
             theirs.close()
             _wait_ready(ready, process, console, work)
-            # systemd also sends a notification on every reload, and would block on an unread
-            # socket.
+            # systemd also sends a notification on every reload. Nobody reads the socket from now
+            # on, so close it, or systemd would block once it is full.
             ready.close()
             yield Container(process, work / "tree", console)
 
@@ -118,6 +119,8 @@ class Container:
         """The host PID of the container's init. During a reboot, this waits for the next init."""
         deadline = time.monotonic() + _BOOT_TIMEOUT_S
         while self.process.poll() is None and time.monotonic() < deadline:
+            # The `enter` program has one child, which relays the console and the network during one
+            # boot. The only child of that relay is the container's init.
             relay = _only_child(self.process.pid)
             init = relay and _only_child(relay)
             if init and _runs_systemd(init):
@@ -186,7 +189,7 @@ def check_allowed() -> None:
         config = enter.Config(
             name="probe",
             mappers=mappers,
-            tree="",
+            tree="",  # Without a tree, `enter` exits when it has set up the namespaces.
             state=work,
             work=work,
             cgroup=os.fspath(cgroup),
@@ -225,6 +228,7 @@ def _wait_ready(
                 if b"READY=1" in ready.recv(65536).splitlines():
                     return
                 continue
+            # Either the process has exited, which makes its pidfd readable, or the time is up.
             output = (work / "messages").read_text(errors="replace").strip()
             if readable and process.wait() == FAILED:
                 raise NotAllowed(output, _NOT_ALLOWED_HINT)

@@ -6,13 +6,16 @@ for each system that fits. The rules are:
 
 - A process starts its first system once five slots are free, and takes three of them. Most labs
   then never wait again.
-- A fourth system takes two more slots at once, so that two labs of five never wait for each other.
-- Any further system waits for another slot, but not for ever.
+- For its fourth system, a process takes two more slots at once, or none. Otherwise two labs of five
+  systems could each take four of eight slots, and wait for each other.
+- From the sixth system on, each takes one more slot.
+- A process that has systems running waits at most ten minutes for more slots, and then starts the
+  next system without them.
 - A process frees its slots when its last system ends.
 
-For example, a server has nine slots. Two test processes run their labs, and a third one waits until
-one of them has finished. A desktop that uses 60 instances has four slots, and runs one lab
-at a time.
+For example, a server has nine slots. Two test processes take three each. A third process finds only
+three free, and waits until one of the two has finished. A desktop that uses 60 instances has only
+four slots. A process there waits until all four are free, so one lab runs at a time.
 
 A slot is a Unix socket with an abstract name, so the kernel frees it however its process ends.
 """
@@ -104,7 +107,8 @@ class Slots:
                     f" user's {limit()} inotify instances\nhint: {HINT}",
                     file=sys.stderr,
                 )
-            # Two processes that look for slots at the same moment may each get too few.
+            # Two processes that look for slots at the same moment may each get too few. A random
+            # delay keeps them from colliding again.
             time.sleep(_POLL_S * random.uniform(0.5, 1.5))
 
     def _make_room(self, total: int) -> bool:
@@ -117,6 +121,11 @@ class Slots:
         return has_all_slots or self._grow(total)
 
     def _grow(self, total: int) -> bool:
+        """Get a slot for another system of a running lab, and return whether there is one.
+
+        If the process has no spare slot, it grows to five slots, or beyond five by one. If it
+        cannot get all of those, it gives back the new ones.
+        """
         before = len(self._held)
         if self._running < before:
             return True

@@ -24,8 +24,9 @@ _INHERITED_ENV = (
 def isolated(base: Path, host: Mapping[str, str]) -> Iterator[dict[str, str]]:
     """Yield the variables for a build whose home directory and caches are below `base`.
 
-    The build starts with the packages in the host's store, and downloads the others from the host's
-    mirrors. It checks the hash of each. Afterwards, the host's store gets the downloads.
+    `host` is the host's environment. The build gets a package store of its own, which starts with
+    the packages in the host's store. The build downloads other packages from the host's mirrors,
+    and checks the hash of each. Afterwards, those downloads are added to the host's store.
 
     Raises:
         MirrorError: a mirror setting is malformed.
@@ -56,6 +57,10 @@ def _python_settings(host: Mapping[str, str]) -> dict[str, str]:
 
 
 def _mirror_settings(host: Mapping[str, str]) -> dict[str, str]:
+    """Return the mirrors that the host's user has set, as environment variables.
+
+    The build has another home directory and store, so it cannot read the user's settings files.
+    """
     store, names = store_dir(host), (settings.CONTENT, settings.DEBIAN)
     if not any(values.get(name) for _, values in settings.layers(store, host) for name in names):
         return {}  # The build reads apt's sources itself, if it has something to download.

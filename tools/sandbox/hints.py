@@ -14,6 +14,7 @@ _DENIED = re.compile(r"create a user namespace|/proc/\w+/(setgroups|[ug]id_map)"
 def for_failure(message: str, hint: str) -> str:
     """Return `hint`, or `ALLOW_NAMESPACES` if the message is about a denied user namespace.
 
-    AppArmor lets a process create a user namespace, and denies only the mapping of its IDs.
+    A failure to write /proc/self/setgroups, uid_map or gid_map counts too, because AppArmor lets a
+    process create a user namespace, and denies only the mapping of its IDs.
     """
     return ALLOW_NAMESPACES if _DENIED.search(message) else hint

@@ -13,7 +13,13 @@ The driver downloads the locked packages into the store and unpacks the tools tr
 program in a sandbox that has no network and only the listed inputs. The driver runs on the host's
 CPython 3.11, so it must not import third-party packages.
 
-The optional field `key_sources` lists source files. `tools.sandbox.output_cache` explains it.
+In the spec, `tools` lists the packages of the *tools tree*, which is the sandbox's root file
+system. `debs` lists packages that the program gets as .deb files. `epoch` becomes
+SOURCE_DATE_EPOCH.
+
+A slow step, such as the kernel's, also has `key_sources`: the source files that can affect its
+outputs. While those files and the rest of the step's inputs stay the same, the driver reuses the
+outputs of an earlier build. See `tools.sandbox.output_cache`.
 """
 
 from __future__ import annotations
@@ -170,6 +176,7 @@ def _prepare(
     packages: Sequence[lock.LockedPackage],
     debs: Mapping[str, Path],
 ) -> Path:
+    """Put the .deb files and the program's step.json into `work`. Return the path of step.json."""
     (work / "build").mkdir()
     (work / "debs").mkdir()
     for package in packages:
@@ -216,7 +223,10 @@ def _run_program(sandbox: Sandbox, spec: StepSpec, log: Callable[[str], None]) -
 
 
 def _step_error(spec: StepSpec, failure: ProgramFailed) -> StepError:
-    """Build an error from the program's `error:` and `hint:` lines, or else its exit status."""
+    """Build an error from the program's `error:` and `hint:` lines, or else its exit status.
+
+    The last `error:` line wins. The indented lines between it and its hint are part of the message.
+    """
     message, hint = failure.message, ""
     in_error = False
     for line in failure.tail.splitlines():

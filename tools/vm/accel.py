@@ -25,7 +25,13 @@ _VIRTUALISATION = {"vmx", "svm"}
 
 @dataclass(frozen=True, slots=True)
 class AccelChoice:
-    """The chosen accelerator. After a fallback to TCG, `note` explains why KVM is unusable."""
+    """The chosen accelerator.
+
+    Attributes:
+        note: after a fallback to TCG, why KVM is unusable.
+        hides_arch_capabilities: whether KVM works only if the guest's CPU lacks the MSR
+            ARCH_CAPABILITIES, which some nested hypervisors refuse to set.
+    """
 
     accel: Accel
     note: str = ""
@@ -59,6 +65,7 @@ def choose(
     if not problem and secure_boot and requested != Accel.KVM and _runs_in_hyper_v(host):
         problem = "Secure Boot needs System Management Mode, in which KVM crashes inside Hyper-V"
     if not problem:
+        # Hiding the MSR makes guests slower, so it is only the second attempt.
         for hides in (False, True):
             problem = _try_kvm(programs, hides_arch_capabilities=hides)
             if not problem:
@@ -101,6 +108,7 @@ def _runs_in_hyper_v(host: Host) -> bool:
 
 
 def _try_kvm(programs: Programs, *, hides_arch_capabilities: bool) -> str:
+    """Start a diskless VM with KVM. Return why it did not run, or "" if it ran."""
     accelerator = Accel.KVM.arguments(hides_arch_capabilities=hides_arch_capabilities)
     args = ["-machine", "q35", *accelerator, "-m", "32", "-nodefaults"]
     args += ["-no-user-config", "-display", "none", "-qmp", "stdio"]

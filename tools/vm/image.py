@@ -136,6 +136,7 @@ def _cmdline(path: Path) -> str:
 
 
 def _brand(path: Path) -> str:
+    """Return the brand's ID, which begins the UKI's name in uki.json: `BRAND_VERSION`."""
     name = json.loads(path.read_text(encoding="utf-8")).get("name", "")
     return str(name).rpartition("_")[0]
 
@@ -155,7 +156,11 @@ def _architecture(path: Path) -> Architecture:
 
 
 def _prune(cache: Path) -> None:
-    """Delete all but the most recently used disks, and those that `kept.hold` has linked."""
+    """Delete the cached disks that were used longest ago, so that `_CACHED_DISKS` remain.
+
+    A raw disk that a machine's own disk is based on has a second hard link, from `kept.hold`. It is
+    neither deleted nor counted.
+    """
     unheld = (path for path in cache.glob("*.raw") if path.stat().st_nlink == 1)
     newest = sorted(unheld, key=lambda path: path.stat().st_mtime, reverse=True)
     for old in newest[_CACHED_DISKS:]:

@@ -3,7 +3,11 @@
     disk-IMAGE.qcow2        what the machine has written, over the image's raw disk in the cache
     disk-IMAGE.SYSTEM.raw   a hard link to that raw disk, so that the cache does not drop it
 
-SYSTEM names the brand and the architecture. Data moves only between images of one system.
+IMAGE is the start of the image's hash. SYSTEM names the brand and the architecture. Data moves only
+between images with the same SYSTEM.
+
+A disk has the ESP and the root slots first, up to ROOT-B. The partitions after ROOT-B, such as
+STATE, have the machine's data.
 """
 
 from __future__ import annotations
@@ -31,7 +35,11 @@ def path(directory: Path, raw: Path) -> Path:
 
 
 def hold(disk: Path, raw: Path, system: str) -> None:
-    """Keep the raw disk in the cache for as long as `disk` exists."""
+    """Keep the raw disk in the cache for as long as `disk` exists.
+
+    Nothing is done if `system` is "", because the image's brand is unknown, or if the raw disk is
+    not in the cache.
+    """
     if system and raw.parent.name == IMAGES:
         with suppress(OSError):  # It is held already, or the file system has no hard links.
             disk.with_suffix(f".{system}.raw").hardlink_to(raw)
@@ -52,7 +60,10 @@ def discard(disk: Path) -> None:
 
 
 def carry_over(old: Path, raw: Path, target: Path, programs: Programs) -> None:
-    """Create `target` with the system of `raw`, and all else of the disk `old`, which is unchanged.
+    """Create the disk `target`, which has the new image `raw` and the data of the disk `old`.
+
+    The root slots and the boot files come from `raw`. The data partitions and the other files on
+    the ESP come from `old`, which is not changed.
 
     Raises:
         VmError: a disk cannot be read or written.
@@ -74,7 +85,7 @@ def carry_over(old: Path, raw: Path, target: Path, programs: Programs) -> None:
         overlay(raw, draft, programs, table.sectors * gpt.SECTOR)
         _copy(programs, _window(old, source, size - source), _window(draft, offset, size - source))
         head, tail = gpt.encode(table)
-        # The first sector holds the code for a BIOS, before the protective MBR.
+        # The first 446 bytes of a disk are the boot code for a BIOS. Keep those of the new image.
         for at, data in (
             (0, start[:446] + head[446:]),
             (table.sectors * gpt.SECTOR - len(tail), tail),
@@ -91,10 +102,11 @@ def carry_over(old: Path, raw: Path, target: Path, programs: Programs) -> None:
 
 
 def merged(old: gpt.Table, new: gpt.Table) -> tuple[gpt.Table, int, int]:
-    """Return the table with the slots of `new`, and the partitions that follow those of `old`.
+    """Return a table with the ESP and the slots of `new`, followed by the data partitions of `old`.
 
-    Also return the offsets at which these partitions begin, on the old disk and on the new one.
-    Raises LookupError if a table lacks a partition of the system.
+    Also return the byte offsets at which the data partitions begin, on the old disk and on the new
+    one. They differ if the size of the slots has changed. Raises LookupError if a table lacks the
+    ESP or ROOT-B, or if the two ESPs differ in size.
     """
     if _labelled(old, _ESP).bytes != _labelled(new, _ESP).bytes:
         raise LookupError("the size of the ESP has changed")

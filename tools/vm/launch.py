@@ -58,6 +58,7 @@ class Options:
     server: HostServer | None = None
     """A host server that the guest can reach even without `outbound`."""
     display: bool = False
+    """Attach a graphics card. QEMU opens no window for it."""
     network: bool = True
     outbound: bool = False
     """Allow outbound connections, for example to pull container images."""
@@ -66,8 +67,11 @@ class Options:
     bus: Bus = Bus.VIRTIO
     """How the system disk is attached."""
     nic: str = VIRTIO_NIC
+    """The QEMU device of the first network interface."""
     nics: tuple[Nic, ...] = ()
+    """Further network interfaces."""
     extra: tuple[str, ...] = ()
+    """Further arguments for QEMU."""
 
 
 def vm_dir() -> Path:
@@ -147,7 +151,11 @@ def _disk(
 ) -> Disk:
     """Return the machine's disk, an overlay on the image's raw disk.
 
-    With `keep`, it is the disk of the last run, whose data is first moved if the image has changed.
+    With `keep`, the machine's saved disk for this image is reused. If there is none, but the
+    machine has run another image of the same brand and architecture, the data of that run is moved
+    to a disk for this image. Otherwise the disk is new. Without `keep`, all saved disks of the
+    machine are deleted.
+
     `kept.hold` keeps the raw disk in the cache for as long as the overlay exists.
     """
     raw = raw_disk(image, base_dir / IMAGES, programs)

@@ -57,7 +57,13 @@ echo {END}
 
 @dataclass(frozen=True, slots=True)
 class GuestReport:
-    """The guest's measurements. Times are seconds since kernel start, and memory is in KiB."""
+    """The guest's measurements. Times are seconds since kernel start, and memory is in KiB.
+
+    Attributes:
+        state: the output of `systemctl is-system-running`.
+        userspace, finished: when systemd started, and when the boot had finished.
+        preinit: when the kernel started its first process, or None if its log does not say.
+    """
 
     uptime: float
     memory_total: int

@@ -35,8 +35,9 @@ class Accel(enum.StrEnum):
         Under emulation, a simple CPU model boots fastest.
 
         Args:
-            hides_arch_capabilities: under KVM, hide that MSR, which some nested hypervisors refuse
-                to set. A guest on an Intel CPU then turns on slow mitigations.
+            hides_arch_capabilities: under KVM, hide the CPU's ARCH_CAPABILITIES register (an MSR),
+                which some nested hypervisors refuse to set. Without it, a guest on an Intel CPU
+                turns on slow mitigations.
         """
         if self is Accel.KVM:
             cpu = "host,arch-capabilities=off" if hides_arch_capabilities else "host"
@@ -160,6 +161,7 @@ class VmSpec:
     cpus: int = 2
     accel: Accel = Accel.TCG
     hides_arch_capabilities: bool = False
+    """A workaround for nested KVM; see `Accel.arguments`."""
     credentials: tuple[Credential, ...] = ()
     forwards: tuple[PortForward, ...] = (PortForward(),)
     server: HostServer | None = None
@@ -172,8 +174,10 @@ class VmSpec:
     """The QEMU device of the first network interface."""
     nics: tuple[Nic, ...] = ()
     display: bool = False
+    """Attach a graphics card. QEMU opens no window for it."""
     tpm_socket: Path | None = None
     extra: tuple[str, ...] = ()
+    """Further arguments for QEMU."""
     architecture: Architecture = architectures.DEFAULT
 
     def __post_init__(self) -> None:
@@ -225,9 +229,11 @@ def _board(spec: VmSpec, data_dirs: tuple[Path, ...]) -> Iterator[str]:
 
 
 def _pc(spec: VmSpec) -> Iterator[str]:
+    """Yield the arguments for an x86-64 machine."""
     secure = isinstance(spec.boot, Uefi) and spec.boot.secure
-    # Unused controllers cost boot time, threads and memory under emulation. OVMF needs the keyboard
-    # controller for a warm reset, with which the shim's key manager reboots.
+    # Unused controllers cost boot time, threads and memory under emulation. The keyboard controller
+    # (i8042) stays if there is a display, and with Secure Boot: the shim's key manager reboots with
+    # a warm reset, for which OVMF needs that controller.
     unused = "sata=off,smbus=off" if spec.display or secure else "sata=off,smbus=off,i8042=off"
     yield from ("-machine", f"q35,smm={'on' if secure else 'off'},{unused}")
     yield from spec.accel.arguments(hides_arch_capabilities=spec.hides_arch_capabilities)
@@ -238,9 +244,10 @@ def _pc(spec: VmSpec) -> Iterator[str]:
 
 
 def _virt(spec: VmSpec) -> Iterator[str]:
+    """Yield the arguments for an arm64 machine, which is always emulated."""
     yield from ("-machine", "virt,gic-version=3", "-accel", "tcg,thread=multi")
-    # On older models, Linux isolates its page tables, and every system call flushes QEMU's TLB.
-    # The features that are turned off are slow to emulate.
+    # The CPU model is `max`, because on older models Linux isolates its page tables, and every
+    # system call then flushes QEMU's TLB. The features that are turned off are slow to emulate.
     yield from ("-cpu", "max,pauth=off,sve=off,sme=off,lpa2=off", "-device", "i6300esb")
     # Without this, the firmware waits for a key.
     yield from ("-boot", "menu=on,splash-time=0")

@@ -20,7 +20,11 @@ _POLL_S = 0.25
 _BANNER_S = 5.0
 _MAX_PROBES = 4
 _REPLACE_PROBE_S = 60.0
-"""Even closed connections queue in the guest until sshd starts. Ten make it drop logins."""
+"""How long to wait before the oldest of `_MAX_PROBES` silent connections is replaced.
+
+Until sshd starts, connections queue in the guest, even those that the host has closed. If sshd
+finds ten of them, it drops new logins. So new connections must be rare.
+"""
 _KEEPALIVE_S = 15
 """The keepalive interval. A machine that has rebooted resets the connection on a keepalive."""
 _TIMEOUT_S = 300
@@ -117,8 +121,9 @@ def wait_for_banner(port: int, timeout: float) -> bool:
     """Wait for an SSH banner on a loopback port. Return False after `timeout` seconds.
 
     A successful connection is not enough, because QEMU accepts connections long before the guest
-    does. A silent connection may never reach the guest, so others follow. It stays open meanwhile,
-    because a busy guest takes long to answer.
+    does. A connection that stays silent may never have reached the guest, so a new one is opened
+    every five seconds, up to four. The earlier connections stay open, because the guest may just be
+    slow to answer.
     """
     deadline = time.monotonic() + timeout
     probes: list[socket.socket] = []

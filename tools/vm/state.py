@@ -27,12 +27,22 @@ IMAGES = "images"
 _NAME = re.compile(r"[a-z0-9][a-z0-9.-]{0,62}")
 _POLL_S = 0.3
 _HANDOVER_S = 3.0
-"""`./strake boot` claims a name for the build, releases it, and claims it again for the machine."""
+"""How long `wait_running` goes on waiting after the name of a starting machine was released.
+
+`./strake boot` claims a name for the build, releases it, and claims it again for the machine. In
+between, the machine seems not to exist.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class VmState:
-    """The contents of a running machine's state file. `pid` is the PID of QEMU."""
+    """The contents of a running machine's state file.
+
+    Attributes:
+        pid: the PID of QEMU.
+        ssh_port: the port on the host's loopback interface, or 0 if SSH is not forwarded.
+        key, log: the paths of the private SSH key and of the console's log.
+    """
 
     name: str
     pid: int
@@ -100,7 +110,7 @@ def wait_running(base: Path, name: str) -> VmState:
     Raises:
         NoSuchVm: nothing is starting that machine, or its start has failed.
     """
-    give_up = 0.0
+    give_up = 0.0  # Until the machine has been seen starting, give up at once.
     while True:
         try:
             return running(base, name)
