@@ -48,11 +48,18 @@ class NoProductError(StrakeError):
 
 
 def _start(program: Program, arguments: list[str]) -> None:
+    """Run a program for `strake run`, and exit with its status.
+
+    `program.compiled` means that the program, such as etcd, has modules that mypyc can compile. If
+    the package lacks the compiled modules, a server runs interpreted and prints a note about that.
+    With STRAKE_COMPILED=yes, the command goes to the source tree instead, which compiles them.
+    """
     compile_setting = os.environ.get("STRAKE_COMPILED")
     if program.compiled and compile_setting == "yes":
         _run_from_tree(sys.argv[1:])
     module = importlib.import_module(program.module)
     starts_server = program.compiled and not {"-h", "--help", "--version"} & set(arguments)
+    # `NATIVE` is the directory of the compiled modules.
     interpreted = starts_server and not module.NATIVE.is_dir()
     if interpreted and not compile_setting and sysconfig.get_platform() == "linux-x86_64":
         click.echo(
@@ -150,9 +157,17 @@ for _name in STANDALONE_COMMANDS:
 
 
 def main() -> int:
-    """Run the command line and return the exit status."""
+    """Run the command line and return the exit status.
+
+    `run` and `--version` are handled in this process. Any other command is passed to the source
+    tree if it needs no product, if the caller is in a product, or if it only asks for help. So
+    outside a product, `strake cut --help` works and `strake cut alpha` fails. The group `strake` in
+    this module handles what is left, such as an unknown command, or plain `--help` outside a
+    product.
+    """
 
     def dispatch() -> int:
+        # `name` is "" if the arguments have no known command.
         name, args = command_name(), sys.argv[1:]
         if name != "run" and args != ["--version"]:
             asks_for_help = bool(name) and ("-h" in args or "--help" in args)

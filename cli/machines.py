@@ -1,4 +1,4 @@
-"""Prepare QEMU and wait for a virtual machine, with a progress display; name a remote one."""
+"""Helpers for commands that reach a machine: a local virtual machine, or a remote host by SSH."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ _WITH_PORT = re.compile(r"([^@/]+@)?([^:@\[]+|\[[^\]]+\]):\d+")
 
 def vm_programs(guest: Architecture = architectures.DEFAULT, *, quiet: bool = False) -> Programs:
     """Return QEMU and the other VM programs from the locked tools tree."""
-    if quiet or not sys.stderr.isatty():  # A line would stay in the output of every command.
+    # Without a terminal, the spinner's text would not be erased, and would clutter every command.
+    if quiet or not sys.stderr.isatty():
         return Programs(materialised(guest))
     with spinner("preparing QEMU and its tools"):
         return Programs(materialised(guest))
@@ -40,7 +41,10 @@ def ssh_destination(host: str) -> tuple[str, ...]:
 
 
 def find_machine(name: str) -> VmState:
-    """Return a machine of `./strake boot`, and wait while that is building it. Raises NoSuchVm."""
+    """Return the named machine of `./strake boot`. Raises NoSuchVm.
+
+    If `./strake boot` is still building the machine's image, wait until the machine runs.
+    """
     try:
         return running(vm_dir(), name)
     except VmStarting:

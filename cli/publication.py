@@ -80,7 +80,8 @@ class CommandRepository(Repository):
     def deliver_at_exit(self, options: Mapping[str, object]) -> None:
         """Deliver the changes that are still pending when the command ends.
 
-        If the command has already failed, an error here is only logged, and does not replace that.
+        If the command has already failed, the user must see that first error. An error of the
+        delivery is then only logged.
         """
         failure = sys.exc_info()[1]
         try:
@@ -100,7 +101,12 @@ def send_copy(
     checksum: bool = False,
     dry_run: bool = False,
 ) -> CopyReport:
-    """Bring a copy up to a state, with a progress bar. Raises RepositoryError."""
+    """Update a copy of the repository to `state`, with a progress bar. Raises RepositoryError.
+
+    Args:
+        backup: also copy the package archive and the settings, which machines do not need.
+        checksum: read the copy's large files too, and replace damaged ones. A backup always does.
+    """
     with DelayedProgressBar("copying") as bar:
         return copy_repository(
             source,
@@ -108,6 +114,8 @@ def send_copy(
             destination,
             whole=backup,
             checksum=checksum or backup,
+            # A generated page has this text. If the copy's page lacks it, its owner wrote that page
+            # by hand, and it is not replaced.
             marks={FRONT: GENERATOR, security_txt.PATH: security_txt.MARK},
             dry_run=dry_run,
             on_total=bar.set_total,
@@ -118,13 +126,16 @@ def send_copy(
 def update_served_copies(
     repository: Repository, *, checksum: bool = False
 ) -> dict[str, CopyReport]:
-    """Update every served copy that can be reached, and return what each has got.
+    """Update every served copy that can be reached, and return a report for each address.
 
     Raises:
-        RepositoryError: some copies are behind.
+        RefusedError: nothing was sent, because the repository has moved since its served copies
+            were configured, or is itself an outdated copy.
+        RepositoryError: some copies could not be updated. The others were.
     """
     store = repository.store
     copies = served.load(store)
+    # The keys of `copies.versions` are the addresses of the served copies.
     if copies is None or not copies.versions or (state := repository.state()) is None:
         return {}
     served.require_confirmed(store, copies)
@@ -149,7 +160,8 @@ def update_served_copies(
 def passing_on_statements(repository: Repository) -> Iterator[None]:
     """Update the served copies after a block that adds test results or rebuilders' statements.
 
-    A test host often has no access to them, and the next change catches up, so this only warns.
+    A failure of that update is only a warning. The host that runs the tests often has no access to
+    the served copies, and the next change of the repository brings them up to date anyway.
     """
     try:
         yield
@@ -162,7 +174,10 @@ def passing_on_statements(repository: Repository) -> Iterator[None]:
 
 
 def may_be_served_elsewhere(store: Store) -> bool:
-    """Return whether nobody has said where machines read a repository."""
+    """Return whether machines may read the repository from a copy that this tool does not know.
+
+    That is so for a directory for which neither served copies nor a public URL are configured.
+    """
     with suppress(StrakeError):
         return not (store.is_bucket or served.load(store) or settings.load(store).public_url)
     return False

@@ -93,7 +93,7 @@ def stub_slow_operations(monkeypatch: pytest.MonkeyPatch) -> None:
     """Replace downloads, builds and VM boots with stubs that succeed immediately."""
 
     def rebuild(tree: object, commit: str, manifest: Manifest, *rest: object) -> dict[str, str]:
-        return {each.name: each.sha256 for each in manifest.artifacts}
+        return {artifact.name: artifact.sha256 for artifact in manifest.artifacts}
 
     results: dict[str, object] = {
         "system.boot._run_interactive": None,
@@ -113,7 +113,10 @@ def stub_slow_operations(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def _fake_check(tree: FakeTree, job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
-    """Run `keys` and a brand's own checks. Pass every check that would start a machine."""
+    """Really run the check `keys` and a brand's own checks, and fake all other checks.
+
+    A faked check passes, except that `boot` fails if the test has set `tree.boot_problems`.
+    """
     if job.own or job.name == "keys":
         return execute(job, replace(setting, root=ROOT), directory, tick)
     if job.name == "boot" and tree.boot_problems:

@@ -1,7 +1,8 @@
 """Build images of the work tree for a machine, and record the baselines for `./strake push`.
 
-A *baseline* has the sources and the files of a built image, so that `push` can tell what has
-changed since. The *layer* is the output of the step `tree-layer`, from which it learns the files.
+`./strake push` sends a developer's edits to a running machine. A *baseline* records the digests of
+the sources and the files of a built image, so that `push` can tell what has changed since. The list
+of files comes from the *layer*, which is the output of the build step `tree-layer`.
 """
 
 from __future__ import annotations
@@ -45,27 +46,32 @@ def build_disk(brand: str, variant: Variant) -> Path:
     sources, layer = Sources.of(repo_root(), brand, variant), _sibling(target, "tree-layer")
     before = sources.digests()
     directory = image_dir(run_build(target, unnamed=(layer,)).artifacts)
-    if sources.digests() == before:  # Otherwise, it is unknown which edits the image has.
+    # If a file was saved during the build, the image may or may not have that edit, so no baseline
+    # can describe it.
+    if sources.digests() == before:
         _record(directory, before, _outputs(layer))
     return directory
 
 
 def build_development(sources: Sources, extensions: Collection[str]) -> DevelopmentImage:
-    """Build a development image, and those of the extensions that the brand has.
+    """Build a development image, and each of `extensions` that the brand has.
 
-    If a file is saved meanwhile, the build is repeated. Raises BuildError or BrandError.
+    If a source file is saved during the build, the build is repeated, so that the returned digests
+    describe the image. Raises BuildError or BrandError.
     """
     brand, variant = sources.brand, sources.variant
     disk = image_target(brand.directory.name, variant.flavor, variant.architecture)
     target, layer = _sibling(disk, "development"), _sibling(disk, "tree-layer")
-    own = {*extension_names.STANDARD, *brand.extensions}.difference(brand.removed.parts)
-    parts = {name: _extension(sources, disk, name) for name in sorted(own.intersection(extensions))}
-    built, now = None, sources.digests()
-    while built != now:
-        run_build(target, unnamed=(layer, *parts.values()))
-        built, now = now, sources.digests()
-    images = {name: _outputs(part) / f"{name}.raw" for name, part in parts.items()}
-    return DevelopmentImage(_outputs(target), _outputs(layer), images, now)
+    available = {*extension_names.STANDARD, *brand.extensions}.difference(brand.removed.parts)
+    extension_targets = {
+        name: _extension(sources, disk, name) for name in sorted(available.intersection(extensions))
+    }
+    before_build, digests = None, sources.digests()
+    while before_build != digests:
+        run_build(target, unnamed=(layer, *extension_targets.values()))
+        before_build, digests = digests, sources.digests()
+    images = {name: _outputs(part) / f"{name}.raw" for name, part in extension_targets.items()}
+    return DevelopmentImage(_outputs(target), _outputs(layer), images, digests)
 
 
 def _record(image: Path, sources: Digests, layer: Path) -> None:
@@ -74,7 +80,16 @@ def _record(image: Path, sources: Digests, layer: Path) -> None:
 
 
 def _sibling(disk: str, role: str) -> str:
-    """Return the address of another step for the same variant as the disk image `disk`."""
+    """Return the address of another step for the same variant as the disk image `disk`.
+
+    For the role `development`, there are three forms:
+
+        os/image:strake       gives os/image:development
+        os/brands/acme:image  gives os/brands/acme:development
+        os/image:metal        gives os/image:metal-development
+
+    The one exception is the `tree-layer` of os/image:strake, which is in os/rootfs.
+    """
     directory, _, name = disk.partition(":")
     if disk == IMAGE and role == "tree-layer":
         directory = "os/rootfs"
@@ -82,7 +97,12 @@ def _sibling(disk: str, role: str) -> str:
 
 
 def _extension(sources: Sources, disk: str, name: str) -> str:
-    """Return the address of the target that builds an extension for the disk image `disk`."""
+    """Return the address of the target that builds an extension for the disk image `disk`.
+
+    A brand's own extension `agent` is built by `extension-agent`. The standard extension `docker`
+    is built by `docker-sysext` in the default brand on x86-64, and otherwise by `docker`. Flavors
+    share their extensions, so only another architecture adds a prefix, as in `arm64-docker`.
+    """
     if name in sources.brand.extensions:
         name = f"extension-{name}"
     elif sources.brand.id == DEFAULT_BRAND and sources.variant.is_x86:

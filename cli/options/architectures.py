@@ -10,7 +10,7 @@ from services.lib.release import architectures, flavors
 
 
 class _Architecture(click.Choice[str]):
-    """Accepts every usual name of an architecture, such as amd64 or aarch64, and gives ours."""
+    """Accepts any usual name of an architecture, and converts it: amd64 becomes x86-64."""
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
@@ -24,7 +24,7 @@ _drop_architecture = click.option(
     "--drop-architecture",
     "dropped",
     multiple=True,
-    type=_Architecture(architectures.NAMES[1:]),
+    type=_Architecture(architectures.NAMES[1:]),  # All but x86-64, which cannot be dropped.
     help="The same as --waive architecture:NAME, but needs no reason.",
 )
 
@@ -39,5 +39,9 @@ _drop_flavor = click.option(
 
 
 def drop_option(function: Callable[..., None]) -> Callable[..., None]:
-    """Add the options that end an architecture or a flavor in a channel."""
+    """Add `--drop-architecture` and `--drop-flavor`.
+
+    They let a release into a channel although it lacks an architecture or flavor that the channel
+    has offered so far.
+    """
     return _drop_architecture(_drop_flavor(function))

@@ -20,13 +20,18 @@ _Command = TypeVar("_Command", bound=Callable[..., object])
 
 
 def open_checkout(root: Path, brand: str) -> Checkout:
-    """Return the checkout for the source tree in `root`, which may be a product's merged tree."""
+    """Return the checkout for the source tree in `root`.
+
+    A product is a vendor's brand in a git repository of its own. Its commands run in a *merged
+    tree* in the cache, which combines the product with the Strake sources. If `root` is such a
+    tree, the checkout also knows the product's repository.
+    """
     product = assembled_product()
     return Checkout(WorkTree(root), brand, MergedTree.of(product, cache_dir()) if product else None)
 
 
 def regressions_option(function: _Command) -> _Command:
-    """Add the flag that lets a release take something away from a channel."""
+    """Add `--allow-regressions`, which lets a release lack fixes that its channel already has."""
     return click.option(
         "--allow-regressions",
         is_flag=True,

@@ -61,7 +61,11 @@ def flavor_of(brand: str, option: str) -> str:
 
 
 def require_flavor_of(architecture: Architecture, flavor: str) -> None:
-    """Raise click.UsageError if `--flavor` names a flavor that the architecture lacks."""
+    """Raise click.UsageError if `--flavor` names a flavor that the architecture lacks.
+
+    arm64 has only the metal flavor. `--arch arm64` alone is accepted, although `flavor` then has
+    the option's default value. `--arch arm64 --flavor default` is an error.
+    """
     if architecture != architectures.DEFAULT and is_given("flavor") and flavor != flavors.METAL:
         raise click.UsageError(f"{architecture} has only the metal flavor")
 

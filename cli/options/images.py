@@ -35,5 +35,5 @@ def image_choice(metal_only: bool, formats: Sequence[str]) -> ImageChoice:
     if not formats:
         return ImageChoice(metal_only)
     names = tuple(dict.fromkeys(name.strip() for text in formats for name in text.split(",")))
-    chosen_formats(table.load(repo_root() / FORMATS_FILE), names)
+    chosen_formats(table.load(repo_root() / FORMATS_FILE), names)  # Only to validate the names.
     return ImageChoice(metal_only, names)

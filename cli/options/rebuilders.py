@@ -1,4 +1,8 @@
-"""The public keys of trusted rebuilders, whose statements count as reproductions."""
+"""The public keys of trusted rebuilders, whose statements count as reproductions.
+
+A *rebuilder* builds a published release again from its sources, and signs a statement that says
+which artifacts came out bit-identical. A `Tally` counts those statements for each artifact.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,11 @@ def rebuilders(directory: Path | None, keys: KeyDirectory) -> Verifier:
 
 
 def independent_tally(tally: Tally, keys: KeyDirectory) -> Tally:
-    """Return a tally without the publisher's own rebuilds, as a channel's gate counts it."""
+    """Return a tally without the rebuilds that the release keys themselves have signed.
+
+    A channel that requires rebuilders counts in the same way, because the publisher's own rebuild
+    is no independent confirmation.
+    """
     return tally.without_publisher(keys_by_hint(keys.public_keys(ARTIFACTS)))
 
 

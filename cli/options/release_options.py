@@ -53,6 +53,7 @@ CHANNEL = ChannelName(BRANCHES)
 REPOSITORY_DEFAULT = f"[default: {REPOSITORY}, or {REPOSITORY}-BRAND]"
 
 _GC_THRESHOLD = 2_000_000
+"""The allocations between two garbage collections while a repository is open."""
 _PLACES = "a directory, or an s3://, gs:// or az:// URL"
 _SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+]*://")
 
@@ -72,7 +73,9 @@ class RepositoryPath(CallerPath):
                 return value if isinstance(value, Path) else path_at(text)
             except BucketError as error:
                 self.fail(f"{error.message}; {error.hint}", param, context)
-        # The variable may hold a mirror's URL for other commands, and this one may not need it.
+        # A user may export STRAKE_REPOSITORY=https://… for the commands that only read. That must
+        # not break this command, which may never open the repository. So such a URL is refused here
+        # only if it was given on the command line.
         given_by = context.get_parameter_source(param.name or "") if context and param else None
         is_mirror = given_by is ParameterSource.ENVIRONMENT and trust.is_url(text)
         if (scheme := _SCHEME.match(text)) and not is_mirror:
@@ -131,9 +134,9 @@ def complete_versions(context: click.Context, parameter: click.Parameter, prefix
         directory = repository_dir(chosen, given.get("brand") or DEFAULT_BRAND)
     except BrandError:
         return []
-    found = {path.name for path in directory.glob("targets/*/*.*.*") if path.is_dir()}
+    versions = {path.name for path in directory.glob("targets/*/*.*.*") if path.is_dir()}
     return sorted(
-        (name for name in found if name.startswith(prefix)), key=_version_key, reverse=True
+        (name for name in versions if name.startswith(prefix)), key=_version_key, reverse=True
     )
 
 
@@ -194,7 +197,17 @@ def open_repository(repository: Path | None, keys: Path | None, brand: str) -> C
 
 
 def _with_keys(directory: Path, keys: Path | None, brand: str) -> CommandRepository:
-    """Open a repository. What it publishes is checked and reported when the command ends."""
+    """Open a repository for signing, and connect it to the checkout and to the running command.
+
+    When the command ends, its changes are copied to the servers from which machines read, and
+    checked there. `PublishingCheckout` has the callbacks through which the repository asks the
+    checkout:
+
+        gates        the rules that the checkout's files set for each channel
+        obstacle     why those rules must not be published, such as uncommitted edits, or ""
+        seen_states  the states that the repository is known to have reached, to detect an old copy
+        facts        the test results and regressions of a release to which machines would fall back
+    """
     key_directory, store = open_keys(keys, brand), Store(directory)
     checkout, write_pages = open_checkout(repo_root(), brand), _page_writer(directory, brand)
 
@@ -216,6 +229,7 @@ def _with_keys(directory: Path, keys: Path | None, brand: str) -> CommandReposit
     opened.store.on_wait = log
     if context := click.get_current_context(silent=True):
         # Python's garbage collector would walk the metadata of all releases again and again.
+        # Make it run rarely until the command ends.
         context.call_on_close(partial(_resume_collector, gc.get_threshold()))
         gc.set_threshold(_GC_THRESHOLD)
         opened.dry_run = bool(context.params.get("dry_run"))
@@ -224,13 +238,18 @@ def _with_keys(directory: Path, keys: Path | None, brand: str) -> CommandReposit
 
 
 def _resume_collector(thresholds: tuple[int, int, int]) -> None:
+    """Restore the garbage collector's thresholds, without causing a long collection at once."""
     gc.freeze()
     gc.unfreeze()  # All objects are now in the oldest generation, without having been walked.
     gc.set_threshold(*thresholds)
 
 
 def _uncommitted_rules(checkout: Checkout) -> str:
-    """Name an uncommitted file that may change the channels' rules, or return ""."""
+    """Return "has not committed FILE" if a file that may change channel rules is uncommitted.
+
+    Those files are the brand's directory and tests/checks.toml. Return "" if all are committed, or
+    if the tree has no commit yet. `checkout.built` is the git tree from which releases are built.
+    """
     places = (f"{BRANDS / checkout.brand}/", "tests/checks.toml")
     changed = checkout.built.uncommitted() if checkout.built.resolve("HEAD") else ()
     return next((f"has not committed {name}" for name in changed if name.startswith(places)), "")

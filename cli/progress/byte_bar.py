@@ -50,9 +50,9 @@ class DelayedProgressBar:
             self._total = total
 
     def show_step(self, text: str) -> None:
-        """On a terminal, name a long step that counts no bytes."""
+        """Change the bar's label, for a long step that transfers no bytes. It needs a terminal."""
         if self._console.is_terminal:
-            self.advance(0)
+            self.advance(0)  # This creates the bar if the delay has passed.
         with self._lock:
             if self._bar is not None:
                 self._bar.update(self._bar.task_ids[0], description=text)

@@ -30,7 +30,7 @@ Help = Callable[[Words], str]
 """Returns the help of a subcommand, or an empty string if it has none of its own."""
 
 _UNLISTED = {"etcd": (("grpc-proxy", "start"), ("gateway", "start"))}
-"""Subcommands that are programs of their own."""
+"""Subcommands that `subcommands` does not find in their program's help, by program."""
 _ON_MACHINES = ("coreos-cloudinit", "flanneld", "fleetd", "rpm-ostree", "update_engine_client")
 """The launchers of the image's other Python programs."""
 _WIDTH = 100
@@ -46,9 +46,13 @@ _ENTRY = re.compile(
 _UNTITLED_LIST = re.compile(r"(?<=\.)\n\n(?=  [a-z]+ {2,}[A-Z])")
 """The start of a list of commands without a title, as rkt prints it."""
 _LAUNCH = re.compile(r"exec /usr/lib/strake/[a-z-]+ (?=services\.)")
-"""Where strakectl's script starts a module. With `echo` there, it prints the module's name."""
+"""The part of strakectl's script that starts a Python module.
+
+`_strakectl_help` replaces it with `exec echo`. The script then prints the module's name and its
+arguments, and starts nothing.
+"""
 _DISPATCH = re.compile(r"^([a-z][a-z| -]*)\)$", re.MULTILINE)
-"""A label of that script's `case`, which names commands."""
+"""A label of the `case` in strakectl's script, such as `reset | start-over)`."""
 
 
 def pages(root: Path, strake: click.Command) -> Iterator[tuple[str, str]]:
@@ -86,11 +90,13 @@ def _strake_pages(strake: click.Command) -> Iterator[tuple[str, str]]:
 
 def _etcd_flags(root: Path) -> str:
     """Return a section with the flags of upstream etcd that have a remark, such as "ignored"."""
+    # A row with a remark looks like this: | `--max-wals` | `5` | … *Accepted but ignored.* |
     rows = re.findall(r"(?m)^\| (`--[^`]+`) \|.* \*([^*]+)\* \|$", (root / ETCD_FLAGS).read_text())
     return f"\n## Differences from upstream\n\n{table(('Flag', 'Here'), rows)}\n"
 
 
 def _page(name: str, about: str, helps: Iterator[tuple[Words, str]], title: str = "") -> str:
+    """Return a page with one section for each help text. The first text is the program's own."""
     parts, top = [], ""
     for words, text in helps:
         if words:
@@ -106,8 +112,9 @@ def _without_shared_options(text: str, top: str) -> str:
     """Leave out the global options of a subcommand, if the program's own help lists them."""
 
     def kept(section: re.Match[str]) -> str:
-        flags = re.findall(r"--[a-z-]+", section[2])
-        is_shared = "global" in section[1].lower() and all(flag in top for flag in flags)
+        title, body = section.groups()
+        flags = re.findall(r"--[a-z-]+", body)
+        is_shared = "global" in title.lower() and all(flag in top for flag in flags)
         return "" if is_shared else section[0]
 
     return _SECTION.sub(kept, text)
@@ -119,24 +126,31 @@ def subcommands(text: str) -> list[Words]:
     for title, body in _SECTION.findall(_UNTITLED_LIST.sub("\n\ncommands:\n", text)):
         entries = _ENTRY.findall(body)
         if title.lower().endswith("commands") and entries:
+            # Lines with a deeper indent continue a description, and name no command.
             indent = min((indent for indent, _ in entries), key=len)
         elif title == "positional arguments":
-            indent = "    "
+            indent = "    "  # argparse indents subcommands by four spaces, and arguments by two.
         else:
             continue
-        found += [tuple(name.split()) for each, name in entries if each == indent]
+        found += [tuple(name.split()) for entry_indent, name in entries if entry_indent == indent]
     return [words for words in found if words != ("help",)]
 
 
 def _walk(help_of: Help, words: Words = (), parent: str = "") -> Iterator[tuple[Words, str]]:
-    """Yield the help of a command and of its subcommands, unless it repeats its parent's."""
+    """Yield the words and the help of a command, and then those of its subcommands.
+
+    `parent` is the help of the command one level up. A subcommand that only prints that text again
+    is left out.
+    """
     text = help_of(words)
     if text and text != parent:
         yield words, text
         if len(words) >= _MAX_DEPTH:
             return
-        for more in subcommands(text):
-            yield from _walk(help_of, more if more[:-1] == words else (*words, *more), text)
+        for listed in subcommands(text):
+            # The help of `member` may list a subcommand as "member add", or only as "add".
+            is_full_name = listed[:-1] == words
+            yield from _walk(help_of, listed if is_full_name else (*words, *listed), text)
 
 
 def _click_help(
@@ -148,11 +162,11 @@ def _click_help(
     )
     yield tuple(context.command_path.split()[1:]), command.get_help(context)
     if isinstance(command, click.Group):
-        for each in command.list_commands(context):
-            found = command.get_command(context, each)
+        for child_name in command.list_commands(context):
+            found = command.get_command(context, child_name)
             # The programs below `run` print their own help.
             if found is not None and found.add_help_option and not found.hidden:
-                yield from _click_help(found, each, context)
+                yield from _click_help(found, child_name, context)
 
 
 def program_help(name: str, program: Program, env: dict[str, str], words: Words) -> str:
@@ -171,7 +185,13 @@ def _launcher_help(root: Path, name: str) -> str:
 
 
 def _strakectl_help(root: Path) -> Iterator[tuple[Words, str]]:
-    """Follow the launcher, a shell script, to the module of each command."""
+    """Yield the help of strakectl and of its commands.
+
+    strakectl is a shell script. It prints the help of some commands itself, beginning with
+    "usage:". For the others it starts a Python module at a path that exists only on a machine. So a
+    changed copy of the script prints the module's name, and the module is then run from this source
+    tree.
+    """
     script = (root / LAUNCHERS / "strakectl").read_text("utf-8")
     yield (), run(["/bin/sh", "-c", script, "strakectl", "--help"]).stdout.decode()
 

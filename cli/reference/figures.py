@@ -1,10 +1,12 @@
 """The page of all benchmark results, and the figures that other pages quote from it.
 
-A page quotes a figure as a link to that page or to start/measured.md, with its name as the title:
+A page quotes a figure as a link to reference/benchmarks.md or start/measured.md. The link's title
+is the figure's name, and the link's text is replaced with the figure's current value:
 
     [562 kB](../start/measured.md "Root slot delta, a month of Debian updates")
 
-The title `note of NAME` quotes a figure's note, and `NAME + NAME` the sum of sizes in kB.
+With the title `note of NAME`, the text becomes the figure's note. With a title such as `FIRST NAME
++ SECOND NAME`, it becomes the sum of those figures, which must be sizes in kB.
 """
 
 from __future__ import annotations
@@ -22,6 +24,7 @@ PAGE = "reference/benchmarks.md"
 _HEADINGS = ("Measurement", "Value", "Note")
 _NOTE = "note of "
 _QUOTE = re.compile(r"\[[^]]*\](\([^) ]*(?:measured|benchmarks)\.md[^) ]* \"([^\"]+)\"\))")
+"""A quoted figure. The groups are the link's part in parentheses, and the title within that."""
 
 
 def measurements(runs: Sequence[Run]) -> str:
@@ -35,12 +38,15 @@ def measurements(runs: Sequence[Run]) -> str:
     ]
     for run in runs:
         rows = [(figure.name, figure.value, _without_goal(figure.note)) for figure in run.figures]
-        used = [any(column) for column in zip(*rows, strict=True)]
+        is_column_used = [any(column) for column in zip(*rows, strict=True)]
         host = "" if run.host == usual_host else f" Host: {run.host}."
         parts += [
             f"## {run.title}",
             f"{code(run.command)}.{host} Source: {run.source}. {run.method}",
-            table(tuple(compress(_HEADINGS, used)), (tuple(compress(row, used)) for row in rows)),
+            table(
+                tuple(compress(_HEADINGS, is_column_used)),
+                (tuple(compress(row, is_column_used)) for row in rows),
+            ),
         ]
     return page("Benchmark results", *parts)
 

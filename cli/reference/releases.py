@@ -42,13 +42,15 @@ acme_400.0.0.qcow2
 
 def checks() -> str:
     """Return the reference of the checks that a cut and `./strake qualify` run."""
-    cut = ((code(each.name), sentence(each.description), ", ".join(each.exempt)) for each in CHECKS)
+    cut_rows = (
+        (code(check.name), sentence(check.description), ", ".join(check.exempt)) for check in CHECKS
+    )
     parts = [
         _CHECKS_INTRODUCTION,
         "## When a release is cut",
         "[`./strake cut`](../release/cut.md) signs a release only if it passes these checks."
         " `./strake promote` runs those that the new channel requires and the cut skipped.",
-        table(("Check", "What it verifies", "Not required in"), cut),
+        table(("Check", "What it verifies", "Not required in"), cut_rows),
         "The check `modules` lists the modules in `/usr/lib/strake/python` that no unit, D-Bus"
         " service or launcher imports. `IMAGE_SERVICES` in `build-support/macros.py` decides what"
         " is shipped.",
@@ -59,14 +61,14 @@ def checks() -> str:
     for tier, title in _TIERS.items():
         rows = (
             (
-                code(each.name),
-                each.summary,
-                code(*each.needs),
-                str(each.cpu_minutes),
-                "yes" if each.short else "",
+                code(check.name),
+                check.summary,
+                code(*check.needs),
+                str(check.cpu_minutes),
+                "yes" if check.short else "",
             )
-            for each in qualification.load()
-            if each.tier == tier
+            for check in qualification.load()
+            if check.tier == tier
         )
         parts += [
             f"## {title}",
@@ -78,21 +80,26 @@ def checks() -> str:
 def artifact_list(root: Path) -> str:
     """Return the reference of the files of a release."""
     default = load_brand(root / artifacts.BRANDS / artifacts.DEFAULT_BRAND)
+    # The tables come from three made-up brands: a plain one, one with the metal flavor, and one
+    # with arm64. The tables for metal and arm64 list only the files that the plain brand lacks.
     plain = replace(default, id="ID", flavors=(), architectures=(), manual=True)
     usual = artifacts.artifact_set(root, plain, _VERSION).specs
     metal = artifacts.artifact_set(root, replace(plain, flavors=(flavors.METAL,)), _VERSION).specs
     arm64 = artifacts.artifact_set(root, replace(plain, architectures=("arm64",)), _VERSION).specs
-    about = {each.name: each.about for each in formats.load(root / artifacts.FORMATS_FILE)}
+    about = {
+        image_format.name: image_format.about
+        for image_format in formats.load(root / artifacts.FORMATS_FILE)
+    }
 
     def listed(specs: list[artifacts.ArtifactSpec]) -> str:
         rows = (
             (
-                code(each.name.replace(str(_VERSION), "VERSION")),
-                code(each.kind),
-                "" if each.address == artifacts.PACKAGES else code(each.address),
-                about.get(each.kind, ""),
+                code(spec.name.replace(str(_VERSION), "VERSION")),
+                code(spec.kind),
+                "" if spec.address == artifacts.PACKAGES else code(spec.address),
+                about.get(spec.kind, ""),
             )
-            for each in specs
+            for spec in specs
         )
         return table(("File", "Kind", "Build target", "For"), rows)
 
@@ -104,12 +111,12 @@ def artifact_list(root: Path) -> str:
         " the kind `sysext`. The manual needs `manual = true` in [brand.toml](brand-toml.md).",
         "The targets named `papers` build the SBOMs and the lists of packages and files.",
         "## System, images and SBOMs",
-        listed([each for each in usual if each.address != artifacts.PACKAGES]),
+        listed([spec for spec in usual if spec.address != artifacts.PACKAGES]),
         "## With the metal flavor",
-        listed([each for each in metal if each not in usual]),
+        listed([spec for spec in metal if spec not in usual]),
         "## With arm64",
-        listed([each for each in arm64 if each not in usual]),
+        listed([spec for spec in arm64 if spec not in usual]),
         "## Python packages",
         "They contain the unbranded source tree, so only releases of the default brand have them.",
-        listed([each for each in usual if each.address == artifacts.PACKAGES]),
+        listed([spec for spec in usual if spec.address == artifacts.PACKAGES]),
     )

@@ -64,6 +64,7 @@ def _fleet(root: Path) -> list[tuple[str, str]]:
     found: dict[tuple[str, str], str] = {}
     for file in sorted((root / _FLEET).rglob("*.py")):
         text = file.read_text("utf-8")
+        # Skip tests, and the modules without roles, in which `Route` may be a network route.
         if "Role." not in text or file.name.endswith(("_test.py", "testkit.py", "conftest.py")):
             continue
         nodes = list(ast.walk(ast.parse(text)))
@@ -78,8 +79,12 @@ def _fleet(root: Path) -> list[tuple[str, str]]:
 def _routes_in(module: str, nodes: list[ast.AST]) -> Iterator[tuple[ast.expr, str, ast.expr]]:
     """Yield the method, path and role of each `Route(...)`. Raises GenerateError.
 
-    The path is a literal, a constant such as `module.PATH`, the variable of a comprehension over
-    literals, or an f-string that puts a prefix before the paths in `_rows`.
+    `nodes` are all syntax nodes of `module`. The cases below are these four ways to write a path:
+
+        Route("GET", "machines", …)                   a literal
+        Route("POST", notices.PATH, …)                a constant, read by importing `module`
+        Route("GET", path, …) for path in ("a", "b")  a comprehension over literals
+        Route(method, f"cluster/{path}", role, …)     a prefix before each path that `_rows` finds
     """
     loops = {
         ast.unparse(node.target): node.iter for node in nodes if isinstance(node, ast.comprehension)
@@ -107,6 +112,9 @@ def _routes_in(module: str, nodes: list[ast.AST]) -> Iterator[tuple[ast.expr, st
 
 
 def _rows(nodes: list[ast.AST]) -> list[list[ast.expr]]:
-    """Return the tuples of a method, a path, a role and a handler that a module loops over."""
+    """Return the rows of a module's table of routes: (method, path, role, handler).
+
+    Any tuple of four items whose third begins with `Role.` is taken to be such a row.
+    """
     tuples = (node.elts for node in nodes if isinstance(node, ast.Tuple))
     return [row for row in tuples if len(row) == 4 and ast.unparse(row[2]).startswith("Role.")]

@@ -21,16 +21,23 @@ from tools import brand
 
 DESCRIPTIONS = Path(__file__).with_name("settings.toml")
 _ARRAYS = ("container_image", "kernel_module", "apt_archive", "first_boot")
+"""The arrays of tables in brand.toml, which are written as `[[name]]`."""
 
 
 class _RecordingTable(toml.Table):
-    """A table that records the type of each key that a parser reads, and whether it is optional."""
+    """A table that records the type of each key that a parser reads, and whether it is optional.
+
+    All tables of a file write to one dictionary, `keys`. An entry looks like `"keys.test": ("true
+    or false", False)`: the key's full name, its type in words, and whether it is optional. A key is
+    optional if the parser reads it with a default, or asks `key in table`.
+    """
 
     def __init__(self, data: Any, prefix: str, keys: dict[str, tuple[str, bool]]) -> None:
         super().__init__(data, "brand.toml", GenerateError)
         self._prefix, self._keys = prefix, keys
 
     def _record(self, key: str, kind: str, *, optional: bool) -> None:
+        """Merge one access into `keys`: the first known type stays, and so does `optional=True`."""
         known_kind, was_optional = self._keys.get(self._prefix + key, ("", False))
         self._keys[self._prefix + key] = (known_kind or kind, was_optional or optional)
 
@@ -71,6 +78,7 @@ class _RecordingTable(toml.Table):
         return super().integer(key, minimum, default)
 
     def _child(self, data: Any, label: str) -> toml.Table:
+        # The label of a row of an array has the row's name too, as in "kernel_module a".
         return _RecordingTable(data, f"{label.split()[0]}.", self._keys)
 
 
@@ -84,6 +92,7 @@ def brand_toml(root: Path) -> str:
     keys: dict[str, tuple[str, bool]] = {}
     for name, value in texts["sample"].items():
         sample[name] = {**sample.get(name, {}), **value} if isinstance(value, dict) else value
+    # Each array gets at least one row, so that the parser reads the keys of its rows.
     top = _RecordingTable({**{name: [{"name": "a"}] for name in _ARRAYS}, **sample}, "", keys)
     brand.read_brand(top, directory)
     _require_same("brand.toml", keys, texts["keys"])
@@ -95,14 +104,11 @@ def brand_toml(root: Path) -> str:
             )
     parts = [texts["before"]]
     for name, members in groupby(texts["keys"], lambda key: key.rpartition(".")[0]):
-        rows = (
-            (
-                code(key.rpartition(".")[2]) + (" (optional)" if keys[key][1] else ""),
-                texts["keys"][key],
-                sentence(keys[key][0]),
-            )
-            for key in members
-        )
+        rows = []
+        for key in members:
+            kind, is_optional = keys[key]
+            label = code(key.rpartition(".")[2]) + (" (optional)" if is_optional else "")
+            rows.append((label, texts["keys"][key], sentence(kind)))
         title = f"[[{name}]]" if name in _ARRAYS else f"[{name}]"
         parts += [f"## {title if name else 'Top-level keys'}"]
         parts += [table(("Key", "Meaning", "Value"), rows), texts["notes"].get(name, "")]

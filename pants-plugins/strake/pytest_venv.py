@@ -1,10 +1,11 @@
 """Run pytest in the virtual environment of `./strake`, which already has the default lock.
 
 Pants would install that lock a second time with pex, which takes minutes. So `set_up_pytest`
-replaces the rule that prepares a batch of tests. It still calls that rule for a batch that needs
-other packages, coverage, xdist or a debug adapter. The rest of the `test` goal is Pants' own.
+replaces Pants' rule that prepares a batch of tests. It falls back to Pants' rule for a batch that
+needs other packages, coverage, xdist or a debug adapter. The rest of the `test` goal is unchanged.
 
-Either way, a batch of unit tests is started through build-support/ordinary_user.py.
+With both rules, a batch of unit tests is started through build-support/ordinary_user.py, so that
+the tests have neither root's privileges nor the host's programs.
 """
 
 from __future__ import annotations
@@ -84,7 +85,12 @@ class PytestVenv(Subsystem):
 
 
 async def _for_kind(process: Process, request: TestSetupRequest, venv: PytestVenv) -> Process:
-    """Make a batch of unit tests run like an ordinary user's. Mark any other batch as such."""
+    """Adapt a pytest process to its kind of tests.
+
+    Unit tests are started through ordinary_user.py. A batch with a test that is tagged `e2e` or
+    `slow` is started directly, with STRAKE_TEST_KIND=e2e. The process stays as it is if the option
+    `programs` is empty, or if the batch does not run on this host.
+    """
     if not venv.programs or request.metadata.environment != LOCAL_ENVIRONMENT_MATCHER:
         return process
     targets = await Get(Targets, Addresses(field_set.address for field_set in request.field_sets))
@@ -99,7 +105,11 @@ async def _for_kind(process: Process, request: TestSetupRequest, venv: PytestVen
 
 
 def _with(process: Process, **fields: object) -> Process:
-    """Return a changed copy. `dataclasses.replace` would call a constructor with other names."""
+    """Return a copy of a process with some fields changed.
+
+    `dataclasses.replace` cannot do that, because the constructor of `Process` has other parameters
+    than its fields.
+    """
     changed = copy.copy(process)
     for name, value in fields.items():
         object.__setattr__(changed, name, value)
@@ -177,9 +187,11 @@ async def set_up_pytest(
     pex: PexEnvironment,
     options: GlobalOptions,
 ) -> TestSetup:
-    is_plain = not (test.use_coverage or pytest.xdist_enabled or request.additional_pexes)
-    fits = _uses_defaults(request, python) and await _default_lock_has_plugins(pytest, python)
-    if not (venv.python and is_plain and fits):
+    needs_no_extras = not (test.use_coverage or pytest.xdist_enabled or request.additional_pexes)
+    default_lock_suffices = _uses_defaults(request, python) and await _default_lock_has_plugins(
+        pytest, python
+    )
+    if not (venv.python and needs_no_extras and default_lock_suffices):
         with_pex: TestSetup = await pytest_runner.setup_pytest_for_target(
             request, pytest, test, coverage_config, coverage, shared_variables, options
         )

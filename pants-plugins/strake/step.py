@@ -1,7 +1,11 @@
 """Rules for `strake_step`: assemble a step's sandbox, run the step, and collect its outputs.
 
-The step's program and the driver `tools.sandbox.step` are looked up by module name. The sandbox
-gets only their transitive imports, so a change to any other source does not rerun the step.
+A *step* is a Python program that runs offline in a sandbox, reads its inputs from /in, and writes
+its outputs to /out. Pants starts the *driver*, `tools.sandbox.step`, which makes the sandbox from
+Debian packages and runs the program in it.
+
+The program and the driver are looked up by module name. The sandbox gets only their transitive
+imports, so a change to any other source does not rerun the step.
 """
 
 from __future__ import annotations
@@ -194,6 +198,10 @@ async def collect_python(request: TransitiveSourcesRequest) -> TransitiveSources
 
 @rule
 async def step_input(request: StepInputRequest) -> StepInput:
+    """Turn a dependency of a step into an input that is named after the dependency's target.
+
+    Another step or a container image gives its outputs. A `file` or `files` target gives its files.
+    """
     target = request.target
     name = target.address.target_name
     if StepFieldSet.is_applicable(target):
@@ -222,34 +230,40 @@ async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
     step = request.field_set
     address = step.address
     addresses = await Get(Addresses, DependenciesRequest(step.dependencies))
-    driver, payload_roots, dependencies, own, packages = await MultiGet(
+    driver, payload_roots, dependencies, own_sources, packages = await MultiGet(
         Get(ModuleOwner, ModuleOwnerRequest(layout.DRIVER, address)),
         Get(Addresses, UnparsedAddressInputs, step.payload.to_unparsed_address_inputs()),
         Get(UnexpandedTargets, Addresses, addresses),
         Get(HydratedSources, HydrateSourcesRequest(step.sources)),
         Get(PackageSets, PackageSetsRequest(_package_addresses(step))),
     )
-    code = [target.address for target in dependencies if target.has_field(PythonSourceField)]
-    others = [target for target in dependencies if not target.has_field(PythonSourceField)]
-    tool_sets = len(step.tools.value or ())  # They precede the sets of `debs`.
+    python_addresses = [
+        target.address for target in dependencies if target.has_field(PythonSourceField)
+    ]
+    input_targets = [target for target in dependencies if not target.has_field(PythonSourceField)]
+    # `packages.sets` has the sets of the field `tools` first, and then those of `debs`.
+    tool_sets = len(step.tools.value or ())
     tools, debs = layout.union(packages.sets[:tool_sets]), packages.sets[tool_sets:]
     resolve = step.site_packages.value
     python = layout.python_version(tools) if resolve else ""
     sources, payload, wheels, site, own_digest, *inputs = await MultiGet(
-        Get(TransitiveSources, TransitiveSourcesRequest(Addresses([driver.address, *code]))),
+        Get(
+            TransitiveSources,
+            TransitiveSourcesRequest(Addresses([driver.address, *python_addresses])),
+        ),
         Get(TransitiveSources, TransitiveSourcesRequest(payload_roots, step.generated.value)),
         Get(WheelSources, WheelSourcesRequest(step.wheels.value, step.machine.value)),
         Get(SitePackages, SitePackagesRequest(resolve, python, "x86_64")),
-        Get(Digest, RemovePrefix(own.snapshot.digest, address.spec_path)),
-        *(Get(StepInput, StepInputRequest(target)) for target in others),
+        Get(Digest, RemovePrefix(own_sources.snapshot.digest, address.spec_path)),
+        *(Get(StepInput, StepInputRequest(target)) for target in input_targets),
     )
     if resolve:
         name = layout.SITE_PACKAGES
         inputs.append(StepInput(name, name, await Get(Digest, AddPrefix(site.digest, name))))
-    names = layout.merged_inputs(
+    input_paths = layout.merged_inputs(
         [
-            layout.source_inputs(address.spec_path, own.snapshot.files),
-            *({one.name: one.path} for one in inputs),
+            layout.source_inputs(address.spec_path, own_sources.snapshot.files),
+            *({item.name: item.path} for item in inputs),
             {layout.PAYLOAD: layout.PAYLOAD} if payload_roots else {},
         ],
         address.spec,
@@ -259,7 +273,7 @@ async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
         program=step.program.value,
         tools=tools,
         debs=debs,
-        inputs=names,
+        inputs=input_paths,
         params=step.params.value,
         key_sources=step.key_sources.value,
     )
@@ -278,6 +292,8 @@ async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
     declared = step.outputs.value or ()
     argv: tuple[str, ...] = layout.ARGV
     env = {"PYTHONPATH": layout.SOURCES, "PATH": "/usr/bin:/bin:/usr/sbin:/sbin"}
+    # Normally the driver runs locally. With `on_host`, the step's program runs in its place. With a
+    # remote worker, a client runs, and hands the step to that worker.
     if step.on_host.value:
         argv = tuple(step.program.value if word == layout.DRIVER else word for word in argv)
         env["LC_ALL"] = "C.UTF-8"
@@ -305,8 +321,9 @@ async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
                 result.stderr.decode("utf-8", "replace"),
                 result.exit_code,
                 {
-                    **{f"/in/{one.name}": one.origin for one in inputs if one.origin},
-                    **{one.path: one.lock for one in packages.sets},
+                    # The message names paths of the repository instead of the sandbox's paths.
+                    **{f"/in/{item.name}": item.origin for item in inputs if item.origin},
+                    **{package_set.path: package_set.lock for package_set in packages.sets},
                 },
             )
         )
@@ -325,7 +342,8 @@ def _package_addresses(step: StepFieldSet) -> UnparsedAddressInputs:
 
 
 def _small_files(spec: str, sets: Iterable[layout.PackageSet]) -> list[FileContent | Directory]:
-    lists = {one.path: one.text for one in sets}
+    """Return what the driver needs besides code and inputs: the spec, `out/` and package lists."""
+    lists = {package_set.path: package_set.text for package_set in sets}
     files = [FileContent(path, text.encode()) for path, text in sorted(lists.items())]
     return [FileContent(layout.SPEC, spec.encode()), Directory(layout.OUT), *files]
 

@@ -1,4 +1,10 @@
-"""The target `strake_step` and its fields."""
+"""The target `strake_step` and its fields.
+
+A *step* is a Python program that runs offline in a sandbox, reads its inputs from /in, and writes
+its outputs to /out. The sandbox's root file system is the *tools tree*, which is unpacked from
+Debian packages. The *driver*, `tools.sandbox.step`, sets up the sandbox and starts the program. A
+step's *payload* is Python code that it packages, for example into an image, and does not run.
+"""
 
 from __future__ import annotations
 
