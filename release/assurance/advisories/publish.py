@@ -1,20 +1,22 @@
 """Publish the advisories of some releases, in one transaction.
 
-The files about a release do not depend on its channel, so a promotion copies them. These rules hold
-after every publication:
+An audit compares a release with *feeds* of vulnerabilities, such as Debian's security tracker. It
+gives a `Draft` for each flavor of the release. From a draft come two VEX *documents* (OpenVEX and
+CSAF) for scanners, and a *list* of vulnerabilities for machines. These files do not depend on the
+channel, so a promotion copies them. These rules hold after every publication:
 
 - A VEX document gets a new revision only if its content has changed, and in no channel does its
   revision go back.
-- What is known about a release is replaced by what older or incomplete feeds say only by force.
-- Releases that were not audited keep their files, which show their age.
-
-For each flavor of a release, an audit gives a `Draft`. From it come two VEX *documents* (OpenVEX
-and CSAF) for scanners, and a *list* of vulnerabilities for machines. The *feeds* in these rules are
-the audit's inputs, such as Debian's security tracker. `update_feeds` is about others: the Atom and
-CSAF feeds that each channel publishes.
+- A published list is not replaced by one from older feeds, or from feeds that seem incomplete,
+  unless the caller passes `force`.
+- Releases that were not audited keep their files. Each list has `as_of`, the date of its feeds, so
+  a reader can see how old it is.
 
 Documents and lists are *supplements*: signed files of a channel, in TUF roles of their own. A
-`Change` collects the edits to one such role. `as_of` is the date of an audit's feeds.
+`Change` collects the edits to one such role.
+
+Each channel also publishes an Atom feed and a CSAF feed of its advisories. `update_feeds` and
+`_feeds` are about those two, and not about the audit's inputs.
 """
 
 from __future__ import annotations
@@ -52,7 +54,10 @@ from services.lib.trust.vulnerabilities import Assessment
 from tools.brand import Brand
 
 MAX_RELEASES = 50
-"""The releases of a channel that have lists for machines, which download the names of them all."""
+"""The most releases of a channel that keep their lists.
+
+There is a limit because each machine downloads the TUF role that names all lists of its channel.
+"""
 _MIN_VANISHED = 3
 _FORCE = "pass --force to publish what these feeds say"
 
@@ -106,7 +111,9 @@ def publish(
         decisions_revision = edit.published.decisions.revision if decisions else 0
         outcomes = []
         for draft in drafts:
-            offering = tuple(name for name, each in offered.items() if each.offer(draft.version))
+            offering = tuple(
+                name for name, channel in offered.items() if channel.offer(draft.version)
+            )
             if not offering:
                 continue  # It was withdrawn during the audit.
             listing = _list(draft, first_times, decisions_revision)
@@ -133,7 +140,9 @@ def publish(
 def update_feeds(
     repository: Repository, brand: Brand, channels: Iterable[str], now: datetime.datetime
 ) -> None:
-    """Render the feeds again after a withdrawal or a promotion, where a channel has advisories.
+    """Render the Atom and CSAF feeds again after a withdrawal or a promotion.
+
+    A channel that has never published advisories is skipped.
 
     Raises:
         StrakeError: nothing was published.
@@ -187,24 +196,31 @@ def _refuse_shrunken(draft: Draft, old: Assessment | None) -> None:
 
 
 def shrinkage(draft: Draft, old: Assessment | None, version: Version | None = None) -> str:
-    """Describe how a draft shows its feeds to be incomplete, or return an empty string.
+    """Return a message if a draft's feeds seem to be incomplete, and otherwise "".
 
-    A release never changes, so most of its published vulnerabilities cannot vanish. The kernel is
-    counted apart, because it has its own feed. `version` is that of `old`, if it differs.
-    OSV keeps even withdrawn records, so not one vulnerability of a Python package can vanish.
+    `old` is a published list. A release never changes, so if its known vulnerabilities vanish, a
+    feed was probably cut short. The feeds count as incomplete in two cases:
+
+    - They no longer mention a vulnerability of a Python package. One is enough, because the Python
+      feed (OSV) keeps even withdrawn records.
+    - More than half of the other vulnerabilities have vanished, and at least three. So 6 of 10 are
+      too many, but 5 of 10 and 2 of 2 are not. The kernel and the Debian packages are counted
+      separately, because each has its own feed.
+
+    If `old` belongs to another release than the draft, `version` names that release in the message.
     """
     published = old.vulnerabilities if old else ()
-    of_wheels = {entry.id for entry in published if entry.package.startswith(PYPI)}
-    if lost := of_wheels - draft.python_ids:
+    in_python_packages = {entry.id for entry in published if entry.package.startswith(PYPI)}
+    if lost := in_python_packages - draft.python_ids:
         return (
             f"{version or draft.version} has published vulnerabilities in Python packages, and no "
             f"Python feed mentions {len(lost)} of them, such as {min(lost)}"
         )
     for is_kernel, where in ((True, "its kernel"), (False, "its packages")):
         before = {
-            each.id
-            for each in published
-            if (each.package == LINUX) is is_kernel and not each.package.startswith(PYPI)
+            entry.id
+            for entry in published
+            if (entry.package == LINUX) is is_kernel and not entry.package.startswith(PYPI)
         }
         vanished = sum(not draft.assessment.mentions(name) for name in before)
         if vanished >= _MIN_VANISHED and 2 * vanished > len(before):
@@ -225,8 +241,8 @@ def _first_times(store: Store, state: State) -> dict[str, str]:
     }
     first: dict[str, str] = {}
     for assessment in filter(None, (_assessment(store, file) for file in files.values())):
-        for each in assessment.vulnerabilities:
-            first[each.id] = min(each.since, first.get(each.id, each.since))
+        for entry in assessment.vulnerabilities:
+            first[entry.id] = min(entry.since, first.get(entry.id, entry.since))
     return first
 
 
@@ -246,13 +262,17 @@ def _documents(
 ) -> tuple[list[File], bool]:
     """Return the OpenVEX and the CSAF document, and whether they are a new revision.
 
-    A published pair with the same content is reused, unless its revision is lower than the one that
-    any of `channels` has.
+    If any channel already has the two documents with the same content, they are reused. The
+    exception is that a channel's revision must not go back. For example, beta has revision 1, alpha
+    has revision 2, and a new audit finds the content of revision 1 again. For beta alone, revision
+    1 is reused. If `channels` includes alpha, revision 3 is made.
     """
     identifier = names.document_id(brand.id, draft.version, draft.flavor)
     file_names = names.openvex(identifier), names.csaf(identifier)
+    # The digest covers the documents with a fixed date and revision, so only real changes alter it.
     undated = [openvex.document(brand, draft, 0, _NEVER), csaf.document(brand, draft, [""])]
     content_digest = hashlib.sha256(_encode(undated)).hexdigest()[:32]
+    # For each channel that has both documents, their pair: (OpenVEX, CSAF).
     published = {
         channel: [files[name] for name in file_names]
         for channel in state.channel_names()
@@ -277,7 +297,7 @@ def _documents(
         "revision": len(times),
     }
     fields |= {"published": times[0], "updated": times[-1]}
-    return _files(file_names, [_encode(each) for each in made], draft.version, fields), True
+    return _files(file_names, [_encode(document) for document in made], draft.version, fields), True
 
 
 _NEVER = datetime.datetime.fromtimestamp(0, datetime.UTC)
@@ -294,18 +314,26 @@ def _revision(pair: Sequence[TargetFile]) -> int:
 
 
 def _history(store: Store, pair: Sequence[TargetFile]) -> list[str]:
-    """Return the time of each revision. If the document is lost, two of them are still signed."""
-    if data := supplements.read(store, pair[1]):
+    """Return the time of each revision of a published pair of documents, oldest first.
+
+    The times are in the CSAF document. If that file is missing or damaged, the TUF metadata still
+    has the times of the first and the last revision. The last time then also stands for those in
+    between.
+    """
+    csaf_file = pair[1]
+    if data := supplements.read(store, csaf_file):
         history = json.loads(data)["document"]["tracking"]["revision_history"]
-        return [each["date"] for each in history]
-    fields = _fields(pair[1])
+        return [revision["date"] for revision in history]
+    fields = _fields(csaf_file)
     return [fields["published"], *[fields["updated"]] * (_revision(pair) - 1)]
 
 
 def _drop_old(channel: Channel, documents: Change, lists: Change) -> None:
-    """Keep the newest lists, also of withdrawn releases, which machines may still run.
+    """Remove the lists and documents that a channel no longer needs.
 
-    Documents stay for as long as their release is offered or has a list.
+    The lists of the newest `MAX_RELEASES` releases stay. That includes withdrawn releases, which
+    machines may still run. A release's documents stay while the release is offered or has a list.
+    Files without a version are the Atom and CSAF feeds, which the caller renders again.
     """
     listed = sorted({_version(file) for file in lists.files.values()}, reverse=True)[:MAX_RELEASES]
     lists.files = {name: file for name, file in lists.files.items() if _version(file) in listed}
@@ -327,15 +355,17 @@ def _feeds(
 ) -> Iterator[File]:
     """Yield a channel's Atom feed, CSAF feed and CSAF provider metadata, if it has any entries."""
     entries = {
-        each["id"]: csaf.FeedEntry(
-            each["id"],
-            csaf.title(brand, each["version"], each["flavor"]),
-            each["published"],
-            each["updated"],
+        fields["id"]: csaf.FeedEntry(
+            fields["id"],
+            csaf.title(brand, fields["version"], fields["flavor"]),
+            fields["published"],
+            fields["updated"],
         )
-        for each in map(_fields, documents.files.values())
+        for fields in map(_fields, documents.files.values())
     }
-    newest_first = sorted(entries.values(), key=lambda each: (each.updated, each.id), reverse=True)
+    newest_first = sorted(
+        entries.values(), key=lambda entry: (entry.updated, entry.id), reverse=True
+    )
     releases = []
     for offer in channel.offers[:MAX_RECENT_RELEASES]:
         flavors = {

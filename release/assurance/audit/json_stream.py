@@ -16,15 +16,20 @@ from services.lib.text.controls import excerpt
 from services.lib.text.sizes import mebibytes
 
 MAX_VALUE = 8 << 20
-"""The most characters of one record. It is checked before each further chunk is read."""
+"""The most characters of one record. It is checked only between chunks, so it is approximate."""
 MAX_DEPTH = 32
 
 _CHUNK = 1 << 16
 _START_LENGTH = 1024
 _WIDE_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 _ESCAPE = re.compile(r"(?i)\\(?:\\|ud[89ab]\w\w\\ud[c-f]\w\w|(?P<lone>ud[89a-f][0-9a-f]{2}))")
+"""An escaped backslash, an escaped surrogate pair, or (as `lone`) half of such a pair.
+
+The first two are matched only so that no part of them is mistaken for a lone surrogate.
+"""
 
 _Event = tuple[str, Any]
+"""An event of ijson's parser: its kind, such as "start_map" or "string", and its value."""
 
 
 class MalformedError(ValueError):
@@ -64,7 +69,10 @@ class JsonStream:
             yield key
 
     def records(self) -> Iterator[Any]:
-        """Yield all further values. The items of an array count as values of their own."""
+        """Yield all remaining top-level values. For a top-level array, yield its items instead.
+
+        So `[{"a": 1}, {"a": 2}]` gives the same two records as `{"a": 1} {"a": 2}`.
+        """
         for event in self._events:
             if event[0] == "start_array":
                 while (item := next(self._events))[0] != "end_array":
@@ -102,6 +110,10 @@ class JsonStream:
         return members
 
     def _limited(self, chunks: Iterator[str]) -> Iterator[str]:
+        """Pass chunks on, and fail once more than `MAX_VALUE` characters were read for one record.
+
+        `_record` and `keys` reset the count whenever a record or a key is complete.
+        """
         for chunk in chunks:
             self._record_length += len(chunk)
             yield chunk
@@ -124,7 +136,7 @@ def _decoded(read: Callable[[int], bytes]) -> Iterator[str]:
 
 
 def _parsed(chunks: Iterator[str]) -> Iterator[_Event]:
-    """Yield ijson's events. Those before a syntax error come before the exception."""
+    """Yield ijson's events. At a syntax error, yield the events before it, and then raise."""
     events = ijson.sendable_list()
     # The option `use_float` is not used, because it rejects integers of more than 64 bits.
     parser = ijson.basic_parse_coro(events, multiple_values=True)
@@ -145,11 +157,15 @@ def _parsed(chunks: Iterator[str]) -> Iterator[_Event]:
 
 
 def _without_lone_surrogates(chunks: Iterator[str]) -> Iterator[str]:
-    """Replace escapes of half a character, which JSON allows and ijson rejects or misreads."""
+    """Replace each escape of a lone UTF-16 surrogate, such as that of U+D800, with U+FFFD.
+
+    JSON allows such escapes, but ijson rejects or misreads them.
+    """
     unfinished = ""
     for chunk in chunks:
         text = unfinished + chunk
-        # Escapes at the end may continue in the next chunk.
+        # A chunk may end within an escape, or between the two halves of a pair. So the escapes at
+        # its end are held back, and are put before the next chunk.
         cut = text.find("\\", len(text.rstrip(f"\\u{string.hexdigits}")))
         text, unfinished = (text, "") if cut < 0 else (text[:cut], text[cut:])
         yield _ESCAPE.sub(lambda match: "\ufffd" if match["lone"] else match[0], text)

@@ -1,8 +1,9 @@
 """Present audits as text and as JSON, grouped by source package.
 
 A `Report` is about one flavor of a release. Each `Finding` in it is the status of one vulnerability
-in one source package. Its `basis` says what that status rests on. A status `applies` if the release
-is or may be vulnerable. The `Threshold` decides which findings fail the audit.
+in one source package. The finding's `basis` says who or what decided that status, and its
+`binaries` are the shipped packages that have the code. A status `applies` if the release is or may
+be vulnerable. `Threshold.counts(finding)` says whether a finding fails the audit.
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ ROWS = 5
 
 _WIDTH = 100
 _NAMES = 3
+"""How many binary packages a heading of the short text names before it says "N more"."""
 _REASONS = {
     Basis.BUILD: "the kernel's build does not use their files",
     Basis.DECISION: "the vendor has decided so",
@@ -50,7 +52,12 @@ class Audit:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """All that one run found. `notes` are about the vendor's decisions."""
+    """All that one run found.
+
+    Attributes:
+        notes: remarks about the vendor's decisions on vulnerabilities.
+        holds: the packages that the brand keeps at a version, which updates therefore do not fix.
+    """
 
     audits: Sequence[Audit]
     feeds: Sequence[FeedInfo]
@@ -61,8 +68,8 @@ class Result:
 
     def failing(self) -> list[str]:
         """Return the sorted IDs of the vulnerabilities that fail the audit."""
-        findings = (each for audit in self.audits for each in audit.report.findings)
-        return sorted({each.id for each in findings if self.threshold.counts(each)})
+        findings = (finding for audit in self.audits for finding in audit.report.findings)
+        return sorted({finding.id for finding in findings if self.threshold.counts(finding)})
 
 
 def as_json(result: Result, *, everything: bool) -> dict[str, Any]:
@@ -74,16 +81,16 @@ def as_json(result: Result, *, everything: bool) -> dict[str, Any]:
         "threshold": {"fail_on": result.threshold.fail_on, "severity": result.threshold.severity},
         "feeds": [
             {
-                "name": each.name,
-                "format": each.format,
-                "location": each.location,
-                "date": format_time(each.date),
-                "age_seconds": _age(each, result.now),
-                "records": each.records,
+                "name": feed.name,
+                "format": feed.format,
+                "location": feed.location,
+                "date": format_time(feed.date),
+                "age_seconds": _age(feed, result.now),
+                "records": feed.records,
             }
-            for each in result.feeds
+            for feed in result.feeds
         ],
-        "releases": [_release(each, result.threshold, everything) for each in result.audits],
+        "releases": [_release(audit, result.threshold, everything) for audit in result.audits],
         "notes": list(result.notes),
         "holds": [asdict(hold) for hold in result.holds],
     }
@@ -121,24 +128,33 @@ def as_text(result: Result, *, everything: bool, detailed: bool = False) -> Iter
 
 
 def _short_lines(report: Report, threshold: Threshold) -> Iterator[str]:
-    applying = [each for each in report.findings if each.status.applies]
+    """Yield the short text: the findings that apply, and then counts of what it leaves out.
+
+    A finding that Debian rates as unimportant is listed only if it fails the audit.
+    """
+    applying = [finding for finding in report.findings if finding.status.applies]
     listed = [
-        each
-        for each in applying
-        if each.severity is not Severity.UNIMPORTANT or threshold.counts(each)
+        finding
+        for finding in applying
+        if finding.severity is not Severity.UNIMPORTANT or threshold.counts(finding)
     ]
     for findings in _by_source(listed):
         yield from _source_lines(findings, everything=False, with_fixed=False)
-    if unlisted := {each.id for each in applying} - {each.id for each in listed}:
+    if unlisted := {finding.id for finding in applying} - {finding.id for finding in listed}:
         yield f"  Not listed: {len(unlisted):,} that Debian rates as unimportant."
     yield from _exclusions(report)
 
 
 def _counts(report: Report) -> Counter[Status]:
-    """Count vulnerabilities. One that is in several packages counts once, at its most urgent."""
+    """Count the vulnerabilities by status.
+
+    A vulnerability that is in several packages counts once, with its most urgent status. If it is
+    fixable in one package and fixed in another, it counts as fixable.
+    """
     order = {status: rank for rank, status in enumerate(Status)}
-    least_first = sorted(report.findings, key=lambda each: order[each.status], reverse=True)
-    return Counter({each.id: each.status for each in least_first}.values())
+    least_first = sorted(report.findings, key=lambda finding: order[finding.status], reverse=True)
+    # `Status` lists the most urgent first. In this dictionary, the last finding of an ID wins.
+    return Counter({finding.id: finding.status for finding in least_first}.values())
 
 
 def _summary(report: Report) -> str:
@@ -151,10 +167,14 @@ def _word(status: Status) -> str:
 
 
 def _by_source(findings: Iterable[Finding]) -> Iterator[list[Finding]]:
-    """Group findings by source package, and those about linked code apart from the others."""
+    """Group findings by source package and version.
 
-    def key(each: Finding) -> tuple[bool, str, str]:
-        return _is_static(each), each.source, each.source_version
+    Findings in statically linked copies of a package's code form groups of their own, which come
+    last.
+    """
+
+    def key(finding: Finding) -> tuple[bool, str, str]:
+        return _is_static(finding), finding.source, finding.source_version
 
     return (list(group) for _, group in itertools.groupby(sorted(findings, key=key), key))
 
@@ -164,31 +184,42 @@ def _is_static(finding: Finding) -> bool:
 
 
 def _binaries(findings: Sequence[Finding]) -> list[Binary]:
-    return sorted({binary for own in {each.binaries for each in findings} for binary in own})
+    distinct_lists = {finding.binaries for finding in findings}
+    return sorted({binary for binaries in distinct_lists for binary in binaries})
 
 
 def _source_lines(
     findings: Sequence[Finding], *, everything: bool, with_fixed: bool
 ) -> Iterator[str]:
-    """Yield the heading and the rows of one source package. `everything` is as in `as_text`."""
-    shown = [
-        each
-        for each in findings
-        if each.status.applies or (everything and (with_fixed or each.status is not Status.FIXED))
-    ]
+    """Yield the heading and the rows of one source package.
+
+    By default, there are at most `ROWS` rows of one line each, for findings that apply.
+
+    Args:
+        everything: list all findings that are not fixed, each with its reasons.
+        with_fixed: together with `everything`, list the fixed findings too.
+    """
+    if not everything:
+        shown = [finding for finding in findings if finding.status.applies]
+    else:
+        shown = [
+            finding for finding in findings if with_fixed or finding.status is not Status.FIXED
+        ]
     if not shown:
         return
     shown.sort(key=_urgency)
     binaries, first = _binaries(findings), findings[0]
-    names = list(dict.fromkeys(each.name for each in binaries))
+    names = list(dict.fromkeys(binary.name for binary in binaries))
     if len(names) > _NAMES + 1 and not everything:
         names[_NAMES:] = [f"{len(names) - _NAMES} more"]
-    parts = ", ".join(dict.fromkeys(part for each in binaries for part in each.parts))
+    parts = ", ".join(dict.fromkeys(part for binary in binaries for part in binary.parts))
     how = "linked into" if _is_static(first) else "in"
     heading = f"{first.source} {first.source_version}, {how} {', '.join(names)} ({parts})"
     yield f"  {printable(heading)}"
     listed = shown if everything else shown[:ROWS]
-    rows = table_lines((each.id, _state(each), each.severity, each.summary) for each in listed)
+    rows = table_lines(
+        (finding.id, _state(finding), finding.severity, finding.summary) for finding in listed
+    )
     for finding, row in zip(listed, rows, strict=True):
         if not everything:
             yield f"    {row}" if len(row) <= _WIDTH - 4 else f"    {row[: _WIDTH - 5]}…"
@@ -204,7 +235,10 @@ def _source_lines(
 
 
 def _urgency(finding: Finding) -> tuple[int, bool, float, str]:
-    """Return the sort key of a finding. An unrated one ranks between high and medium."""
+    """Return a key that sorts by status, then unaccepted before accepted, then by severity.
+
+    An unrated finding ranks between high and medium.
+    """
     is_unrated = finding.severity is Severity.UNRATED
     rank = Severity.MEDIUM.rank + 0.5 if is_unrated else finding.severity.rank
     return list(Status).index(finding.status), finding.accepted, -rank, finding.id
@@ -216,6 +250,7 @@ def _state(finding: Finding) -> str:
     elif finding.status is Status.FIXED:
         state = f"fixed since {finding.fixed_version}"
     elif finding.status is Status.OPEN and finding.fixed_version:
+        # The source has a fix, but no package that links it in has been rebuilt with it yet.
         state = "open, needs a rebuild"
     else:
         state = "undetermined" if finding.undetermined else _word(finding.status)
@@ -224,11 +259,11 @@ def _state(finding: Finding) -> str:
 
 def _exclusions(report: Report) -> Iterator[str]:
     """Yield how many vulnerabilities do not affect the release, for each reason."""
-    applying = {each.id for each in report.findings if each.status.applies}
+    applying = {finding.id for finding in report.findings if finding.status.applies}
     excluded = {
-        each.id: each.basis
-        for each in report.findings
-        if each.status is Status.NOT_AFFECTED and each.id not in applying
+        finding.id: finding.basis
+        for finding in report.findings
+        if finding.status is Status.NOT_AFFECTED and finding.id not in applying
     }
     counts = Counter(excluded.values())
     for basis, reason in _REASONS.items():
@@ -253,7 +288,9 @@ def _age(feed: FeedInfo, now: datetime.datetime) -> int:
 
 def _release(audit: Audit, threshold: Threshold, everything: bool) -> dict[str, Any]:
     report, counts = audit.report, _counts(audit.report)
-    listed = (each for each in report.findings if everything or each.status is not Status.FIXED)
+    listed = (
+        finding for finding in report.findings if everything or finding.status is not Status.FIXED
+    )
     return {
         "version": report.version,
         "channels": list(audit.channels),
@@ -269,7 +306,7 @@ def _release(audit: Audit, threshold: Threshold, everything: bool) -> dict[str, 
                     {"name": b.name, "version": b.version, "purl": b.purl, "parts": list(b.parts)}
                     for b in _binaries(findings)
                 ],
-                "findings": [_finding(each, threshold) for each in findings],
+                "findings": [_finding(finding, threshold) for finding in findings],
             }
             for findings in _by_source(listed)
         ],
@@ -284,7 +321,7 @@ def _finding(finding: Finding, threshold: Threshold) -> dict[str, Any]:
         "basis": finding.basis,
         "severity": finding.severity,
         "summary": finding.summary,
-        "binaries": [each.name for each in finding.binaries],
+        "binaries": [binary.name for binary in finding.binaries],
         "fixed_version": finding.fixed_version or None,
         "justification": finding.justification or None,
         "evidence": finding.evidence or None,

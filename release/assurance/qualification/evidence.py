@@ -1,7 +1,8 @@
 """Verify signed test results, and keep them in the repository below `qualifications/`.
 
 A result counts if a *qualifier* has signed it: a key that the repository's metadata lists for test
-results. A stored failure counts even after its key is revoked, so that no revocation hides one.
+results. When a qualifier's key is revoked, its passes no longer count. Its stored failures still
+count until the check is retried, so that revoking a key cannot hide a failed check.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ class Evidence:
         results: the results that count, by the SHA-256 of their files.
         bundles: the content of those files.
         rejected: why each other file does not count.
-        damaged: the names of those among them that have changed since they were stored.
+        damaged: the names of the rejected files whose content has changed since they were stored.
     """
 
     results: Mapping[str, Result]
@@ -52,7 +53,11 @@ def qualifiers(keys: KeyDirectory) -> Verifier:
 
 
 def weigh(release: str, bundles: Iterable[tuple[str, bytes]], signers: Verifier) -> Evidence:
-    """Verify files, given by name and content. `release` is the SHA-256 of the manifest."""
+    """Verify stored results, and separate those that count from those that do not.
+
+    `release` is the SHA-256 of the release's manifest. `bundles` yields each file's name and
+    content.
+    """
     results, contents, damaged = {}, {}, []
     rejected: dict[str, None] = {}
     for name, data in bundles:
@@ -60,6 +65,7 @@ def weigh(release: str, bundles: Iterable[tuple[str, bytes]], signers: Verifier)
             result = _read_stored(release, data, name, signers)
         except StrakeError as error:
             rejected[error.message] = None
+            # A file is named after the hash of its content, so another name shows a change.
             if name != RESULTS.file_name(data):
                 damaged.append(name)
         else:
@@ -85,7 +91,12 @@ def read(release: str, data: bytes, where: str, signers: Verifier) -> Result:
 
 
 def _read_stored(release: str, data: bytes, name: str, signers: Verifier) -> Result:
-    """Like `read`. Revoking a key voids its passes, but its failures stand until a retry."""
+    """Like `read`, but accept a failure of this release even if its signer is unknown.
+
+    The signer's key may have been revoked since the result was stored, so the signature cannot be
+    checked. The file must still have the name that its hash gives it, which shows that it is
+    unchanged.
+    """
     try:
         return read(release, data, name, signers)
     except UnknownSignerError:

@@ -2,8 +2,9 @@
 
 The subject is the release's `manifest.json`, which has the digest of every artifact. The predicate
 lists a check as passed, warned (it passed after a retry) or failed. A check that was skipped or is
-not applicable is in no list. `configuration` describes the check, and its `annotations` hold what
-the predicate has no field for.
+not applicable is in no list. The predicate's `configuration` has one entry, which names the check.
+That entry's `annotations` have the details for which the standard has no field, such as the
+duration and the exact outcome.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ _ENCODING = {
     Outcome.SKIPPED: ("FAILED", None),
     Outcome.FAILED: ("FAILED", "failedTests"),
 }
+"""For each outcome: the predicate's `result`, and the list that names the check, if any."""
 
 
 def statement(result: Result) -> bytes:

@@ -1,4 +1,7 @@
-"""Test helpers: a repository with a gate, and signed results for its releases."""
+"""Test helpers: a repository with a gate, and signed results for its releases.
+
+A *gate* is what a channel requires of a release before it admits it, such as passed checks.
+"""
 
 from __future__ import annotations
 
@@ -55,7 +58,7 @@ class GatedRepository:
         now: datetime.datetime = NOW,
         waiver: Waiver | None = None,
     ) -> None:
-        """Promote a release through the gate."""
+        """Promote a release through the gate. `route` is the source and the target channel."""
         policy = self.repository.keys.keyring.qualification
         assert policy is not None
         rules = policy.rules(route[1])

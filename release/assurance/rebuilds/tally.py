@@ -18,7 +18,9 @@ from services.lib.errors import StrakeError
 
 @dataclass(frozen=True, slots=True)
 class Tally:
-    """The counted rebuilder statements about a release. Keys are given by their sigstore hint.
+    """The counted rebuilder statements about a release.
+
+    A key is given by its Sigstore *hint*, which is the hash of the public key.
 
     Attributes:
         signers: for each artifact, the trusted keys that reproduced it.
@@ -38,30 +40,37 @@ class Tally:
         return len(self.signers.get(name, ()))
 
     def without_publisher(self, keys: Collection[str]) -> Tally:
-        """Return the tally without the rebuilds that the publisher's own `keys` have confirmed.
+        """Return the tally without the successful rebuilds that one of `keys` has signed.
 
-        A dispute that such a key has signed still counts.
+        `keys` are the publisher's own, whose rebuilds are no independent confirmation. A dispute
+        that the publisher has signed still counts.
         """
         others = {name: found.difference(keys) for name, found in self.signers.items()}
         return replace(self, signers={name: found for name, found in others.items() if found})
 
     def min_count(self, manifest: Manifest) -> int:
         """Return the lowest rebuilder count among all artifacts of a release."""
-        return min((self.count(each.name) for each in manifest.artifacts), default=0)
+        return min((self.count(artifact.name) for artifact in manifest.artifacts), default=0)
 
 
 def tally(manifest: Manifest, bundles: Iterable[tuple[str, bytes]], rebuilders: Verifier) -> Tally:
     """Count the statements about this exact release that trusted keys have signed.
 
-    `bundles` yields the file name and content of each statement. Only a key's newest statement
-    counts, as on a machine. Of two with the same time, the one that disputes more counts.
+    `bundles` yields the file name and content of each statement. A rebuilder may sign several, and
+    only its newest counts, as on a machine. So a rebuilder ends its dispute by signing a later,
+    successful rebuild. Of two statements with the same time, the one that disputes more artifacts
+    counts.
+
+    A statement that is dated in the future cannot end a dispute, because it would outrank every
+    honest later one. For example, a key signs a dispute today, and has also signed a success that
+    is dated next year. The dispute counts, and the success is reported as rejected.
     """
     signers: dict[str, set[str]] = {}
     different: dict[str, set[str]] = {}
     reports: dict[str, list[Report]] = {}
     rejected = []
     untrusted = 0
-    published = {each.name: each.sha256 for each in manifest.artifacts}
+    published = {artifact.name: artifact.sha256 for artifact in manifest.artifacts}
     for name, data in bundles:
         try:
             signer, report = read(data, name, rebuilders)
@@ -106,6 +115,7 @@ def read(data: bytes, where: str, rebuilders: Verifier) -> tuple[str, Report]:
     """
     bundle = parse_bundle(data, where)
     verified = rebuilders.check_statement(bundle, where)
+    # A keyless signature has a certificate and no hint. All such signers count as one.
     return bundle.hint or "identity", parse_report(verified, where)
 
 

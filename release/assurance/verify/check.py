@@ -1,8 +1,9 @@
 """Verify the manifest, signatures, statements and file contents of published releases.
 
-A release counts once for each channel that offers it. What is wrong with its files is collected as
-`Problem`s, so that one run reports all of them. *Supplements* are signed files beside the releases,
-such as advisories. An *export* is a copy of a repository that may leave releases or files out.
+A release that is in two channels is verified and reported twice. What is wrong with its files is
+collected as `Problem`s, so that one run reports all of them. *Supplements* are signed files beside
+the releases, such as advisories. An *export* is a copy of a repository that may leave releases or
+files out. A *bundle* is a Sigstore file that signs either an artifact or an in-toto statement.
 """
 
 from __future__ import annotations
@@ -138,7 +139,8 @@ class _Release:
     Attributes:
         targets: its files in the TUF metadata, by name.
         differences: the deltas that lead to it.
-        pruned: the files that retention has removed. `left_out` are those that an export lacks.
+        pruned: the files that retention has removed.
+        left_out: the files that an export has left out.
         signed: the files whose signature has been verified.
         predicate_types: for each file, the types of the verified in-toto statements about it.
         rebuilds: the name and content of each rebuilder statement.
@@ -219,29 +221,36 @@ def verify(
         releases.append(release)
     if selection.version and not releases:
         raise NotFoundError(f"the export has left out {selection.version}", "verify its source")
+    # `directory` is None if files cannot be opened directly, and must be read through the session.
     directory = None if "://" in location or session.source.is_export else Path(location)
-    work = [(each, target) for each in releases for target in each.to_read]
+    work = [(checked, target) for checked in releases for target in checked.to_read]
     supplements = tuple(_supplements(session, channels, releases, selection))
-    total = sum(target.size for target in (*(each for _, each in work), *supplements))
+    total = sum(target.size for _, target in work) + sum(target.size for target in supplements)
     on_total(total)
     damaged = tuple(_check_supplements(session, directory, supplements, on_bytes))
     _read_all(session, location, directory, work, on_bytes)
     if apply is not None:
-        for each in releases:
-            absent = selection.omission(each.channel).versions
+        for checked in releases:
+            absent = selection.omission(checked.channel).versions
             for failure in check_deltas(
                 session,
                 directory,
                 scratch,
                 apply,
-                each.channel,
-                each.version,
+                checked.channel,
+                checked.version,
                 absent,
-                each.differences,
+                checked.differences,
             ):
-                each.fail(*failure)
-    violations = violations_in_session(session, [c.name for c in channels], signers.qualifiers)
-    broken = (Problem(v.channel, f"breaks a rule: {v}") for v in violations if not v.accepted)
+                checked.fail(*failure)
+    violations = violations_in_session(
+        session, [channel.name for channel in channels], signers.qualifiers
+    )
+    broken = (
+        Problem(violation.channel, f"breaks a rule: {violation}")
+        for violation in violations
+        if not violation.accepted
+    )
     signed_at = session.timestamp.unrecognized_fields.get(SIGNED_AT)
     return Report(
         location=location,
@@ -251,7 +260,7 @@ def verify(
         test_keys=any(session.test_keys_sign(channel.name) for channel in channels),
         metadata=(*check_published_metadata(session), *damaged, *broken),
         channels=tuple(channels),
-        releases=tuple(_report(each) for each in releases),
+        releases=tuple(_report(checked) for checked in releases),
         bytes_read=total,
         seconds=time.monotonic() - started,
         supplements=supplements,
@@ -278,17 +287,26 @@ def _supplements(
     releases: Sequence[_Release],
     selection: Selection,
 ) -> Iterator[Target]:
-    """Yield the signed files beside the selected releases, such as their advisories."""
+    """Yield the supplements to verify.
+
+    The supplements of the selected releases are always verified, and so are those without a
+    version, such as a channel's Atom feed. If whole channels are selected, the supplements of all
+    other releases are verified too, such as those of withdrawn releases. An export has the
+    vulnerability lists of those other releases, but not their advisories.
+    """
     everything = selection.version is None and not selection.newest
     for channel in channels:
-        versions = {None, *(str(e.version) for e in releases if e.channel == channel.name)}
+        versions = {
+            None,
+            *(str(release.version) for release in releases if release.channel == channel.name),
+        }
         for kind in SUPPLEMENTS:
             for target in session.supplement(channel.name, kind).values():
                 selected = custom_fields(target.custom).get("version") in versions
-                # An export has only the advisories of the releases that it offers.
-                if selected or (
-                    everything and (kind == VULNERABILITIES or not session.source.is_export)
-                ):
+                also_wanted = everything and (
+                    kind == VULNERABILITIES or not session.source.is_export
+                )
+                if selected or also_wanted:
                     yield target
 
 
@@ -306,7 +324,11 @@ def _check_supplements(
 
 
 def _outdated_copy(directory: Path, target: Target) -> str | None:
-    """Scanners read an advisory at its fixed URL, which is written after the signed file."""
+    """Return the path of an advisory's unsigned copy if that differs from the signed file.
+
+    Scanners do not use TUF, so each advisory also has a copy at a fixed URL. The copy is written
+    after the signed file, so an interrupted publication can leave it outdated.
+    """
     channel, kind, name = target.path.split("/", 2)
     copy = fixed_path(channel, name)
     if kind == ADVISORIES and (directory / copy).is_file():
@@ -339,7 +361,9 @@ def _check_signatures(
 ) -> _Release:
     """Verify the manifest, signatures and statements of a release, but not its artifacts."""
     path = target_path(channel, offer.version, MANIFEST)
-    targets = {each.path.rpartition("/")[2]: each for each in session.files(channel, offer.version)}
+    targets = {
+        target.path.rpartition("/")[2]: target for target in session.files(channel, offer.version)
+    }
     manifest_target = session.find(path)
     if manifest_target is None:
         raise NotFoundError(f"{path} is not listed in the trusted metadata")
@@ -350,16 +374,19 @@ def _check_signatures(
         release.fail(MANIFEST, error.message)
         return release
     differences = tuple(
-        each
-        for each in session.differences(channel, offer.version)
-        if each.variant.architecture.name not in omission.architectures
+        delta
+        for delta in session.differences(channel, offer.version)
+        if delta.variant.architecture.name not in omission.architectures
     )
     pruned = pruned_names(session.role(release_role(channel, offer.version)))
-    left_out = frozenset(each.name for each in manifest.artifacts if omission.omits(each.kind))
+    left_out = frozenset(
+        artifact.name for artifact in manifest.artifacts if omission.omits(artifact.kind)
+    )
     release = _Release(channel, offer.version, manifest, targets, differences, pruned, left_out)
     _compare(release, offer)
     digests = {artifact.name: artifact.sha256 for artifact in manifest.artifacts}
     digests[MANIFEST] = offer.manifest.sha256
+    # Every file that the manifest does not list must be a bundle.
     for name in sorted(targets.keys() - digests.keys()):
         if name.removesuffix(SUFFIX) in left_out:
             continue
@@ -381,10 +408,11 @@ def _compare(release: _Release, offer: Offer) -> None:
     if manifest.version != offer.version:
         release.fail(MANIFEST, f"is the manifest of {manifest.version}")
     offered = [
-        (each.variant.kind(kind), blob)
-        for each in offer.all_files
-        for kind, blob in ((Kind.SLOT, each.slot), (Kind.UKI, each.uki))
+        (variant_files.variant.kind(kind), blob)
+        for variant_files in offer.all_files
+        for kind, blob in ((Kind.SLOT, variant_files.slot), (Kind.UKI, variant_files.uki))
     ]
+    # An older tool does not know further architectures, and drops them when it edits a channel.
     for name in sorted(set(manifest.architectures) - set(offer.architecture_names)):
         release.fail(
             MANIFEST,
@@ -392,8 +420,8 @@ def _compare(release: _Release, offer: Offer) -> None:
             " withdraw it, or cut a new one",
         )
     for kind, blob in offered:
-        same = [each for each in manifest.artifacts if each.kind == kind]
-        if [(each.name, each.sha256, each.size) for each in same] != [
+        same = [artifact for artifact in manifest.artifacts if artifact.kind == kind]
+        if [(artifact.name, artifact.sha256, artifact.size) for artifact in same] != [
             (blob.name, blob.sha256, blob.size)
         ]:
             release.fail(MANIFEST, f"lists a different {kind} than the channel's metadata")
@@ -413,7 +441,9 @@ def _check_bundle(
 ) -> None:
     """Verify one Sigstore bundle, and record in `release` what it signs or states.
 
-    A rebuilder's statement may have an unknown signer. `_count_rebuilds` judges those.
+    A bundle without an `Envelope` is the signature of the file that it is named after. One with an
+    `Envelope` is an in-toto statement. Rebuilders sign with keys of their own, so a statement that
+    claims a rebuild may have a signer that `signers` lacks. `_count_rebuilds` verifies it later.
     """
     target = release.targets[name]
     if target.size > MAX_BUNDLE_BYTES:
@@ -461,7 +491,11 @@ def _count_rebuilds(session: Session, release: _Release, signers: _Signers, thre
     found = tally(release.manifest, release.rebuilds, signers.rebuilders)
     found = found.without_publisher(signers.artifacts.keys)
     release.tally = replace(found, rejected=(*found.rejected, *fetch_errors))
-    short = [each for each in release.manifest.artifacts if found.count(each.name) < threshold]
+    short = [
+        artifact
+        for artifact in release.manifest.artifacts
+        if found.count(artifact.name) < threshold
+    ]
     if short:
         fewest = found.min_count(release.manifest)
         release.fail(
@@ -478,17 +512,22 @@ def _read_all(
     work: Sequence[tuple[_Release, Target]],
     on_bytes: OnBytes,
 ) -> None:
-    """Read and hash all files in parallel. A file that several channels share is read once.
+    """Read and hash all files in parallel.
 
-    A bucket has a copy for each channel, so all are read. A web server may be in front of a bucket,
-    so it must at least have the last byte of each copy.
+    A release that is in beta and in stable has each file at two paths. How often it is read depends
+    on where the repository is:
+
+    - In a directory, two paths that are hard links to one file are read once.
+    - A bucket has a separate object for each path, so each is read.
+    - From a web server, the first path is read in full. The server may be in front of a bucket, so
+      the last byte of each other path is requested too, to show that the file is there.
     """
     jobs: dict[object, list[tuple[_Release, Target]]] = {}
     for release, target in work:
         key = target.path if is_bucket(location) else _dedup_key(directory, target)
         jobs.setdefault(key, []).append((release, target))
         if len(jobs[key]) > 1:
-            on_bytes(target.size)
+            on_bytes(target.size)  # It is not read again, but is part of the progress bar's total.
 
     def read(copies: list[tuple[_Release, Target]]) -> None:
         try:
@@ -570,8 +609,8 @@ def _report(release: _Release) -> ReleaseReport:
         release.manifest.digest,
         files,
         release.tally,
-        tuple((each.version, each.size) for each in release.differences),
-        tuple(sorted(release.problems, key=lambda each: each.path)),
+        tuple((delta.version, delta.size) for delta in release.differences),
+        tuple(sorted(release.problems, key=lambda problem: problem.path)),
         release.audit.record,
         release.audit.notes,
         tuple(sorted(pruned)),

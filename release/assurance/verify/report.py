@@ -44,10 +44,11 @@ class ReleaseReport:
         manifest: the digest of the manifest.
         rebuilds: the counted rebuilder statements.
         deltas: the source version and the size in bytes of each delta to this release.
-        qualification: what the release has passed, if anything is known.
+        qualification: the checks that the release has passed, or None if that is unknown.
         qualification_notes: the test results that are absent or do not count.
         pruned: the names of the files that retention has removed. They are not in `files`.
-        left_out: the same for the files that an export has left out.
+        left_out: the names of the files that an export (a partial copy of a repository) has left
+            out. They are not in `files` either.
         notes: what the release changes for the channel's machines.
     """
 
@@ -72,12 +73,14 @@ class Report:
     Attributes:
         root: the version of the trusted root.
         signed: the time at which the timestamp metadata was signed, if it is recorded.
+        test_keys: whether test keys sign any of the channels.
         metadata: the problems with the published metadata files and with `supplements`.
         bytes_read: the number of bytes that were hashed.
         seconds: the duration of the verification.
         supplements: the advisories and other signed files that were read beside the releases.
         left_out: the channel and version of each release that an export has left out.
-        violations: the broken rules. Those that nobody has accepted are in `metadata` too.
+        violations: the rules of channels that the published state breaks. A violation that is not
+            `accepted` is also a problem in `metadata`, and so fails the verification.
     """
 
     location: str
@@ -117,10 +120,14 @@ class Report:
             "test_keys": self.test_keys,
             "bytes": self.bytes_read,
             "milliseconds": int(self.seconds * 1000),
-            "problems": [{"where": each.path, "what": each.message} for each in self.metadata],
+            "problems": [
+                {"where": problem.path, "what": problem.message} for problem in self.metadata
+            ],
             "violations": [asdict(violation) for violation in self.violations],
-            "releases": [_release(each) for each in self.releases],
-            "left_out": [{"channel": name, "version": str(each)} for name, each in self.left_out],
+            "releases": [_release(release) for release in self.releases],
+            "left_out": [
+                {"channel": name, "version": str(version)} for name, version in self.left_out
+            ],
         }
 
 
@@ -139,18 +146,20 @@ def _release(release: ReleaseReport) -> Json:
             "strangers": release.rebuilds.untrusted,
             "passed_over": list(release.rebuilds.rejected),
         },
-        "problems": [{"where": each.path, "what": each.message} for each in release.problems],
+        "problems": [
+            {"where": problem.path, "what": problem.message} for problem in release.problems
+        ],
         "differences": [{"from": str(old), "size": size} for old, size in release.deltas],
         "files": [
             {
-                "name": each.name,
-                "kind": each.kind,
-                "size": each.size,
-                "sha256": each.sha256,
-                "signed": each.signed,
-                "statements": list(each.predicate_types),
-                "rebuilders": release.rebuilds.count(each.name),
+                "name": file.name,
+                "kind": file.kind,
+                "size": file.size,
+                "sha256": file.sha256,
+                "signed": file.signed,
+                "statements": list(file.predicate_types),
+                "rebuilders": release.rebuilds.count(file.name),
             }
-            for each in release.files
+            for file in release.files
         ],
     }
