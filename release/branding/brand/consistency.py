@@ -1,4 +1,10 @@
-"""Consistency checks between a brand's brand.toml, BUILD file, lock file and overlay."""
+"""Consistency checks between a brand's brand.toml, BUILD file, lock file and overlay.
+
+Pants does not read brand.toml, so a brand's BUILD file repeats some settings as arguments of the
+macro `brand_image()`. For example, `packages = ["htop"]` in brand.toml needs `packages=True` in
+BUILD, or the image would silently lack htop. Below, `built` is what BUILD says, `listed` is what
+brand.toml says, and `present` is what the brand's directory has.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +51,7 @@ def find_inconsistencies(root: Path, brand: Brand) -> list[str]:
         *_check_kernel(brand, built=bool(arguments.get("kernel"))),
         *_check_extensions(brand, arguments),
         *_check_containers(brand, arguments),
-        # The targets of the default brand are not in its directory.
+        # The default brand has no call of `brand_image`: its targets are defined elsewhere.
         *(() if call is None else _check_variants(brand, call)),
         *_check_metal_only(brand, call),
         *modules.inconsistencies(brand, arguments),
@@ -56,10 +62,18 @@ def find_inconsistencies(root: Path, brand: Brand) -> list[str]:
 
 
 def _macro_arguments(build_file: str) -> dict[str, Any] | None:
-    """Return the arguments of `brand_image`, or None without a call. Raises SyntaxError."""
+    """Return the keyword arguments of the call of `brand_image`, or None if there is no call.
+
+    `debs` is left out, because no check compares it and so it need not be a literal. Raises
+    SyntaxError.
+    """
     for node in ast.walk(ast.parse(build_file)):
         if isinstance(node, ast.Call) and ast.unparse(node.func) == "brand_image":
-            return {each.arg or "": _value(each) for each in node.keywords if each.arg != "debs"}
+            return {
+                keyword.arg or "": _value(keyword)
+                for keyword in node.keywords
+                if keyword.arg != "debs"
+            }
     return None
 
 
@@ -148,12 +162,14 @@ def _check_containers(brand: Brand, arguments: Mapping[str, Any]) -> list[str]:
         problems.append(f"BUILD sets containerfile=True, but there is no {CONTAINERFILE}: {remedy}")
     if not exists and (brand.directory / "Dockerfile").exists():
         problems.append(f"Dockerfile is not built: rename it to {CONTAINERFILE}")
-    built, listed = _names(arguments, "images"), {each.name for each in brand.images}
-    if {each.rpartition(":")[2] for each in built} != listed:
+    # BUILD gives an image as a plain name, "agent", which is built from images/agent, or as the
+    # address of a target that the vendor has defined, "path:agent", which needs no such directory.
+    built, listed = _names(arguments, "images"), {image.name for image in brand.images}
+    if {address.rpartition(":")[2] for address in built} != listed:
         problems.append(f"brand.toml and BUILD list different container images: {remedy}")
     files = (brand.directory.glob(f"{_IMAGES}/*/{name}") for name in (CONTAINERFILE, "Dockerfile"))
     present = {path.parent.name for found in files for path in found}
-    own_targets = {each.rpartition(":")[2] for each in built if ":" in each}
+    own_targets = {address.rpartition(":")[2] for address in built if ":" in address}
     for name in sorted(listed - present - own_targets):
         problems.append(f"the image {name} is listed, but has no {_IMAGES}/{name}/{CONTAINERFILE}")
     for name in sorted(present - listed):
@@ -183,7 +199,7 @@ def _check_metal_only(brand: Brand, call: Mapping[str, Any] | None) -> list[str]
 def _check_architectures(brand: Brand) -> list[str]:
     """Report what is built only for x86-64, and would be missing from another architecture."""
     only_x86 = [CONTAINERFILE] if (brand.directory / CONTAINERFILE).exists() else []
-    only_x86 += [f"the container image {each.name}" for each in brand.images]
+    only_x86 += [f"the container image {image.name}" for image in brand.images]
     return [
         f"{what} is built only for x86-64: remove it, or remove {name} from architectures"
         for name in brand.architectures
@@ -197,7 +213,8 @@ def _check_default_config(brand: Brand) -> list[str]:
         return []
 
     def no_download(remote: Remote) -> bytes:
-        return b'{"ignition": {"version": "3.0.0"}}'  # A config that it merges is not known yet.
+        """Stand in for a config at a URL, which only a machine fetches, with an empty one."""
+        return b'{"ignition": {"version": "3.0.0"}}'
 
     context = Context(addresses=addresses.UNSUBSTITUTED)
     findings = read(brand.default_config.read_bytes(), context, no_download).findings
@@ -224,11 +241,16 @@ def symlinks(brand: Brand) -> list[str]:
 
 
 def exposed_files(brand: Brand) -> list[str]:
-    """Report the files that somebody has made private, but that all users of a machine can read.
+    """Report overlay files that are private in the checkout, but world-readable on a machine.
 
-    If the umask or brand.toml is private too, a private file shows no intention.
+    git and the build do not keep a mode such as 0600, so a vendor's `chmod 600` on an overlay file
+    has no effect on the image. A file is not reported if a tmpfiles.d line of the overlay sets its
+    mode or owner, or if the build makes its path private anyway, as it does for a crontab.
+
+    If the umask makes all new files private, or brand.toml itself is private, then a private mode
+    was probably not chosen on purpose. Nothing is reported in that case.
     """
-    umask = os.umask(0o077)
+    umask = os.umask(0o077)  # The umask can be read only by setting it.
     os.umask(umask)
     if umask & stat.S_IROTH or not (brand.directory / "brand.toml").stat().st_mode & stat.S_IROTH:
         return []

@@ -5,13 +5,14 @@ date. Every command that writes or releases a lock checks it here, by these rule
 
 1. A hold that has expired has no effect.
 2. A held package must be locked at exactly the hold's version.
-3. The hold must name a locked package or source package, so that a typo holds nothing by mistake.
-4. A hotfix branch starts from an earlier release, which may be older than the hold. There, the
-   locked version may also be older, and a package that only the main branch has is a warning.
+3. The hold must name a locked package or source package. Otherwise a typo would go unnoticed.
+4. A hotfix branch starts from an earlier release, which may be older than the hold. So on such a
+   branch, the locked version may be older than the hold's. And if only the main branch has the held
+   package, that is a warning and not an error.
 5. A hotfix branch must have every hold of the main branch, unless a commit of its own removed it.
    Otherwise a hotfix could ship the very version that the main branch avoids.
-6. A product must not move to a base that changes or removes a held package, unless that move brings
-   the package back to the held version.
+6. A product (a vendor's own repository) pins a commit of Strake, its *base*. It must not move to a
+   base that changes or removes a held package, unless that brings back the held version.
 
 For example, the main branch holds podman at 5.4.2-2, and the mirror now has 5.4.3-1:
 
@@ -56,7 +57,8 @@ class HoldCheck:
 
     Attributes:
         product: the repository that the tree was merged from, if any.
-        brand: that product's brand, whose holds alone count. Otherwise those of all brands do.
+        brand: that product's brand. Only its holds apply. Without a product, the holds of all
+            brands apply.
     """
 
     root: Path
@@ -75,7 +77,12 @@ class HoldCheck:
                     self._require(hold, versions, "the lock")
 
     def require_allowed_by(self, commit: str) -> None:
-        """Raise HoldError if the locks have a newer version than a later commit's holds allow."""
+        """Raise HoldError if the locks have a newer version than the holds in `commit` allow.
+
+        A colleague may push a new hold while a cut is running. Before the cut pushes, it merges
+        with that change, and passes the merge as `commit`. The release may have an older version
+        than the hold.
+        """
         brands = self._brands(self.root)
         for brand in brands:
             for hold in _holds_at(self._repository, commit, self._file(brand.name)):
@@ -103,7 +110,11 @@ class HoldCheck:
 
     @contextmanager
     def relocking(self) -> Iterator[None]:
-        """Check the locks that a block writes, and restore the old ones if either fails."""
+        """Wrap a block that writes locks, and check the new locks against the holds.
+
+        If the block raises a StrakeError, or the new locks break a hold, the old locks and BUILD
+        files are restored.
+        """
         self.require_current()
         paths = (
             path.with_name(name)
@@ -125,7 +136,12 @@ class HoldCheck:
             raise
 
     def require_base(self, bases: WorkTree, old: str, new: str) -> None:
-        """Raise HoldError if the product's move from one base commit to another breaks a hold."""
+        """Raise HoldError if the product's move from the base commit `old` to `new` breaks a hold.
+
+        Suppose that podman is held at 5.4.2-2. A move is refused if it changes or removes podman,
+        or changes another package from the same source. But if the old base already breaks the
+        hold, with 5.4.3-1, then a move to a base with 5.4.2-2 is a repair, and is allowed.
+        """
         product = self._repository.root
         before, old_packages = _base_at(bases, old, product)
         after, new_packages = _base_at(bases, new, product)
@@ -153,16 +169,22 @@ class HoldCheck:
         return WorkTree(self.product or self.root)
 
     def _require(self, hold: PackageHold, versions: _Versions, where: str) -> None:
+        """Apply rules 2 to 4 to one hold. `where` names the locks in the error message."""
         if self.is_hotfix and hold.package not in versions and self._is_known_on_main(hold):
             self.log(f"warning: the hold on {hold.package} matches no package of this branch")
         else:
             _require_version(hold, versions, where, may_be_older=self.is_hotfix)
 
     def _is_known_on_main(self, hold: PackageHold) -> bool:
+        """Return whether the held package exists on the main branch, so that its name is no typo.
+
+        A product's repository does not have the locks of its base. For a product, it is therefore
+        enough that the main branch has a hold on the same package.
+        """
         tree, path = self._repository, self._file(hold.brand)
         if not (main := _main_branch(tree, path.parent)):
             return False
-        if self.product:  # Its repository does not have the base's locks.
+        if self.product:
             return any(other.package == hold.package for other in _holds_at(tree, main, path))
         brands = [BRANDS / brand.name for brand in self._brands(self.root)]
         with _locks_at(tree, main, brands) as root:
@@ -208,14 +230,22 @@ def _lock_paths(root: Path, brands: Sequence[Path]) -> list[Path]:
 
 
 def _versions(root: Path, brands: Sequence[Path]) -> _Versions:
-    """Read the locks. The first that has a name counts, and a binary goes before a source."""
+    """Return the locked versions for each name of a binary or source package.
+
+    If several locks have a name, the first one decides: x86-64 comes before other architectures,
+    and the base's lock before those of `brands`, in their order. If a name is both a binary and a
+    source package, the binary's version is used. `kernel` is another name for the source package
+    `linux`.
+    """
     binaries: _Versions = {}
     origins: _Versions = {}
     for path in filter(Path.exists, _lock_paths(root, brands)):
         listed: _Versions = {}
         for row in sources.load(path.with_name(sources.FILE)).sources:
             listed.setdefault(row.source.name, set()).add(row.source.version)
-        by_pool: _Versions = {}  # The source lock leaves out the build tools.
+        # sources.lock leaves out the build tools. Their source's name is the last directory of
+        # their path in Debian's pool, as in pool/main/g/glibc/libc6_….deb.
+        by_pool: _Versions = {}
         for package in lock.load(path).packages:
             binaries.setdefault(package.name, {package.version})
             by_pool.setdefault(package.pool.split("/")[-2], set()).add(package.version)
@@ -228,7 +258,7 @@ def _versions(root: Path, brands: Sequence[Path]) -> _Versions:
 def _base_at(
     bases: WorkTree, commit: str, product: Path
 ) -> tuple[_Versions, list[lock.LockedPackage]]:
-    """Return the versions of a product on a base, and the packages that this base ships."""
+    """Return the versions that a product would have on a base commit, and that base's packages."""
     with _locks_at(bases, commit, ()) as root:
         shipped = filter(sources.shipped_sets, lock.load(root / _BASE_LOCK).packages)
         return _versions(root, [product]), list(shipped)
@@ -253,7 +283,11 @@ def _holds_at(tree: WorkTree, commit: str, path: Path) -> tuple[PackageHold, ...
 
 
 def _main_branch(tree: WorkTree, brand: Path) -> str:
-    """Return origin's main branch, or the local one if it is ahead, or "" if there is none."""
+    """Return the name of the main branch, or "" if no main branch has the brand.
+
+    That is origin's branch, unless origin has none, or the local branch contains all of its
+    commits.
+    """
 
     def first_with_brand(*branches: str) -> str:
         return next((name for name in branches if tree.has_path(name, brand / "brand.toml")), "")
@@ -264,10 +298,14 @@ def _main_branch(tree: WorkTree, brand: Path) -> str:
 
 
 def _missed(tree: WorkTree, path: Path) -> list[PackageHold]:
-    """Return the main branch's holds that HEAD lacks, but for those that its own commits lifted."""
+    """Return the main branch's holds that a hotfix branch has never had.
+
+    A hold that one of the branch's own commits has removed or changed is not returned, because that
+    was done on purpose. `path` is that of holds.toml.
+    """
     if not (main := _main_branch(tree, path.parent)):
         return []
-    # A hold counts if HEAD has it, or had it before one of the branch's own edits.
+    # Collect the holds at HEAD, and those just before each of the branch's own edits of the file.
     seen: set[PackageHold] = set()
     for commit in ("HEAD", *(f"{edit.id}^" for edit in tree.log(f"{main}..HEAD", path))):
         with suppress(HoldError):

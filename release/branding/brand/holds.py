@@ -89,11 +89,16 @@ def kept(
     native: Sequence[LockedPackage] = (),
     is_used: bool = True,
 ) -> list[LockedPackage]:
-    """Return those of a lock's packages that some holds keep back. Raises DebianError.
+    """Return the packages of a lock that must keep their versions because of `holds`.
+
+    Those are the held packages, the other packages from the same sources, and the packages that
+    cannot be updated without updating one of these. Raises DebianError.
 
     Args:
-        native: the packages for x86-64. Their names stand for their sources on any architecture.
-        is_used: whether a brand is built from the lock. If not, a package that is gone may move.
+        native: if the lock is for another architecture, the packages of the x86-64 lock. A hold may
+            name a package that only x86-64 has. It then holds that package's source here too.
+        is_used: whether any brand is built from the lock. If none is, a held package that can no
+            longer be downloaded is left out of the result, so that it can be updated.
     """
     names = [hold.package for hold in holds if not hold.expired]
     if not names:
@@ -111,13 +116,18 @@ def kept(
 def refuse_moved(
     holds: Iterable[PackageHold], before: Sequence[LockedPackage], after: Sequence[LockedPackage]
 ) -> None:
-    """Raise HoldError if a new base's lock has another version of a held package."""
+    """Raise HoldError if a new base's lock has another version of a held package.
+
+    `before` and `after` are the packages of the old and the new base. A hold also covers the other
+    packages from the same source, so a hold on libc6 refuses a new version of libc-bin.
+    """
     # The directory of a package in the pool is named after its source.
     fields = {
         old.name: {"package": old.name, "version": old.version, "source": old.pool.split("/")[-2]}
         for old in before
     }
     for hold in (hold for hold in holds if not hold.expired):
+        # There is no mirror to ask here, so the lookup of newer packages always finds nothing.
         names = selected(hold.package, fields, lambda _: None) or ()
         for new in after:
             if new.name in names and new.version != fields[new.name]["version"]:

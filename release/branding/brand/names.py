@@ -57,6 +57,10 @@ _FIXED = (
     # The compiled SELinux policy names the directory /var/lib/strake by its length and last part.
     "\x06\0\0\0strake",
 )
+"""Literal text, not patterns.
+
+An entry such as `|strake-.*` is a piece of a regular expression that a shipped file contains.
+"""
 
 
 def internal_names(root: Path) -> tuple[str, ...]:

@@ -1,9 +1,12 @@
 """Lock a brand's Debian packages: write its lock files, and make its BUILD file match.
 
-Each further architecture has a packages.lock in a subdirectory. install.lock is for all of them.
+packages.lock has the packages for x86-64, and each further architecture has a packages.lock in a
+subdirectory. install.lock has the UIDs and GIDs of the packages' accounts, for all architectures.
 
-A lock of an earlier base has no set `brand-tools`. As with that base, its packages are only
-unpacked, until the brand is locked again.
+The build installs a brand's packages with dpkg, which runs their maintainer scripts. The tools for
+that are the lock's set `brand-tools`. Earlier versions of Strake only unpacked the packages, and
+wrote locks without that set. With such a lock the build still only unpacks, until the brand is
+locked again.
 """
 
 from __future__ import annotations
@@ -59,7 +62,7 @@ def lock_packages(
         BrandPackagesError: the packages cannot be resolved.
         StrakeError: a download or the trial installation failed. Nothing is written then.
     """
-    found: dict[str, Resolved] = {}
+    by_architecture: dict[str, Resolved] = {}
     for name in debian_architectures(brand) if brand.packages else ():
         base, before = locks.load(commands.lock_path(root, name)), load_brand_lock(brand, name)
         catalogue = commands.open_catalogue(root, store, architecture=name)
@@ -69,9 +72,9 @@ def lock_packages(
         fetch.ensure(resolved.lock.packages, store)  # The mirror may drop them before a build.
         # Keep the old lock if only the mirror's date has changed.
         is_same = replace(resolved.lock, suites=before.suites) == before
-        found[name] = replace(resolved, lock=before) if is_same else resolved
-    new = {name: resolved.lock for name, resolved in found.items()}
-    replaced = {package for resolved in found.values() for package in resolved.replaced}
+        by_architecture[name] = replace(resolved, lock=before) if is_same else resolved
+    new = {name: resolved.lock for name, resolved in by_architecture.items()}
+    replaced = {package for resolved in by_architecture.values() for package in resolved.replaced}
     for line in record_installation(root, store, brand, new, replaced):
         note(line)
     for name in locks.ARCHITECTURES:
@@ -88,14 +91,18 @@ def lock_packages(
 def record_installation(
     root: Path, store: Path, brand: Brand, new: Mapping[str, Lock], replaced: Iterable[str]
 ) -> list[str]:
-    """Update install.lock for the `new` lock of each architecture. Raises StrakeError.
+    """Update install.lock for the `new` lock of each architecture. Return notes for the vendor.
 
-    Return notes for the vendor.
+    If the locks have packages to install with dpkg, a trial installation finds their accounts.
+    Otherwise, for example after the last package was removed, install.lock keeps only its UIDs and
+    GIDs. Machines may still have files with those owners, so the IDs are never given out again.
+
+    `replaced` are the packages of the base that the brand's packages replace. Raises StrakeError.
     """
     if any(TOOLS in lock.sets for lock in new.values()):
         return trial.record(root, store, brand, new, replaced)
     path = brand.directory / install_lock.FILE
-    if path.exists():  # The IDs stay reserved.
+    if path.exists():
         ids = replace(install_lock.load(path), privileged=(), replaced=())
         files.write(path, install_lock.dump(ids).encode())
     return []
@@ -127,12 +134,13 @@ def uses_dpkg(brand: Brand) -> bool:
 def update_build_file(brand: Brand) -> None:
     """Make the `brand_image()` call in BUILD match brand.toml, unless the vendor customised it."""
     path = brand.directory / "BUILD"
-    added = {"packages": brand.packages, "dpkg": uses_dpkg(brand), "kernel": brand.kernel_fragments}
-    own_file = (brand.directory / CONTAINERFILE).exists()
-    arguments = [f"{name}=True" for name in added if added[name]]
+    flags = {"packages": brand.packages, "dpkg": uses_dpkg(brand), "kernel": brand.kernel_fragments}
+    image_names = [image.name for image in brand.images]
+    has_containerfile = (brand.directory / CONTAINERFILE).exists()
+    arguments = [f"{name}=True" for name in flags if flags[name]]
     arguments += [f"extensions={json.dumps(brand.extensions)}"] if brand.extensions else []
-    arguments += ["containerfile=True"] if own_file else []
-    arguments += [f"images={json.dumps([e.name for e in brand.images])}"] if brand.images else []
+    arguments += ["containerfile=True"] if has_containerfile else []
+    arguments += [f"images={json.dumps(image_names)}"] if brand.images else []
     arguments += [f"flavors={json.dumps(brand.flavors)}"] if brand.flavors else []
     arguments += [f"architectures={json.dumps(brand.architectures)}"] if brand.architectures else []
     arguments += ["metal_only=True"] if brand.metal_only else []
@@ -148,6 +156,8 @@ def update_build_file(brand: Brand) -> None:
 def lock_is_stale(root: Path, brand: Brand) -> bool:
     """Return whether the brand's lock is missing or was generated for a different package list.
 
+    It also returns True for a brand that lists no packages, since no lock fits that brand.
+
     Raises:
         LockError: the lock or packages.toml cannot be read.
     """
@@ -156,11 +166,13 @@ def lock_is_stale(root: Path, brand: Brand) -> bool:
         return True
     # A lock's `wanted` has digests of the settings that it was made for.
     wanted = resolution.digests(root, brand)
-    current = [wanted]
+    accepted = [wanted]
     has_own_packages = brand.archives or any(map(package_settings.is_file, brand.packages))
     if not has_own_packages and not brand.removed.packages:
-        current.append({BRAND: wanted[BRAND]})  # The lock of an earlier base.
-    return any(locks.load(path).wanted not in current for path in paths)
+        # Earlier versions of Strake stored only the digest of the package names. Such a lock is
+        # still current if the brand only adds packages from Debian by name.
+        accepted.append({BRAND: wanted[BRAND]})
+    return any(locks.load(path).wanted not in accepted for path in paths)
 
 
 def unlocked(root: Path, brand: Brand) -> list[str]:

@@ -1,8 +1,8 @@
 """Resolve a brand's packages on top of the base image, whose packages keep their locked versions.
 
-The base leaves out some dependencies of its own packages, such as adduser. That does not apply
-here: a brand's package gets all that it depends on, and also Debian's essential packages, which it
-may use without depending on them. The lock has these sets:
+The base image leaves out some dependencies of its own packages, such as adduser. A brand's package
+is treated differently: it gets all of its dependencies. It also gets Debian's essential packages,
+which any package may use without declaring a dependency. The brand's lock has these sets:
 
     brand            the packages that the image gets
     brand-tools      the packages with which the build installs them, such as fakeroot
@@ -65,7 +65,8 @@ def resolve_packages(
     kept = {package.name: package for package in held if _can_be_kept(package, brand)} | own
     solver = _Solver(root, brand, base, catalogue)
     resolved = solver.solve(own, kept)
-    # A flavor must not get two versions of a package that both it and the brand have.
+    # The metal flavor adds packages of its own, and the brand may need some of the same. An image
+    # cannot have two versions of one package, so if they differ, resolve again with metal's.
     metal = {package.name: package for package in base.packages if "metal" in package.sets}
     shared = [package for package in resolved.lock.packages if package.name in metal]
     if any(package.sha256 != metal[package.name].sha256 for package in shared):
@@ -82,9 +83,11 @@ def _can_be_kept(package: LockedPackage, brand: Brand) -> bool:
 
 
 def digests(root: Path, brand: Brand) -> dict[str, str]:
-    """Return digests of what brand.toml asks for, by set. Raises LockError.
+    """Return two digests of what brand.toml asks for. Raises LockError.
 
-    A lock stores them as `wanted`, and is stale once they differ.
+    The digest under `brand` covers the names of the packages. The digest under `brand-tools` covers
+    all other settings that affect the lock, such as .deb files and apt archives. A lock stores both
+    as `wanted`, and is stale once they differ from the current ones.
     """
     listed = package_list.load(commands.package_list_path(root))
     (image,) = (package_set for package_set in listed.sets if package_set.name == IMAGE)
@@ -92,7 +95,7 @@ def digests(root: Path, brand: Brand) -> dict[str, str]:
     omitted = {*image.omit} - {*names} | {*_script_omissions(root)}
     paths = [name for name in brand.packages if package_settings.is_file(name)]
     paths += [archive.key for archive in brand.archives]
-    rest = [
+    other_settings = [
         {path: _digest(brand.directory / path) for path in sorted(paths)},
         [[apt.name, apt.url, apt.suite, apt.components] for apt in brand.archives],
         brand.removed.packages,
@@ -101,14 +104,15 @@ def digests(root: Path, brand: Brand) -> dict[str, str]:
     ]
     return {
         BRAND: PackageSet(BRAND, names, tuple(sorted(omitted)), IMAGE).digest,
-        TOOLS: hashlib.sha256(json.dumps(rest).encode()).hexdigest()[:16],
+        TOOLS: hashlib.sha256(json.dumps(other_settings).encode()).hexdigest()[:16],
     }
 
 
 def _script_omissions(root: Path) -> Iterable[str]:
     """Return the packages that the base omits because only maintainer scripts need them.
 
-    They are in the digest of a lock that an earlier base has written, which must stay valid.
+    They no longer affect how a brand is resolved. But earlier versions of Strake included them in
+    the digest `brand`, and without them every lock from that time would look stale.
     """
     text = textfile.read(commands.package_list_path(root))
     return dict(tomllib.loads(text).get("groups", {}).get("scripts", {}).get("omit", {}))
@@ -119,7 +123,11 @@ def _digest(path: Path) -> str:
 
 
 def _local_packages(brand: Brand, catalogue: Catalogue) -> dict[str, LockedPackage]:
-    """Return the brand's .deb files for the catalogue's architecture, and put them in the store."""
+    """Return the brand's .deb files for the catalogue's architecture, and put them in the store.
+
+    A brand with two architectures may list agent_1.0_amd64.deb and agent_1.0_arm64.deb. Each
+    package must have exactly one file that fits this architecture, or BrandPackagesError is raised.
+    """
     paths = filter(package_settings.is_file, brand.packages)
     everything = [local_files.locked(brand.directory, path) for path in paths]
     found: dict[str, LockedPackage] = {}
@@ -176,6 +184,7 @@ class _Solver:
         sets = {BRAND: shipped.added, TOOLS: self._extend(self._rules.tools, candidates).added}
         if self._brand.architectures and catalogue.architecture == NATIVE:
             sets[EMULATOR] = self._extend(self._rules.emulator, candidates).added
+        # A package that is in several sets gets one entry, which names all of them.
         packages: dict[str, LockedPackage] = {}
         for name, chosen in sets.items():
             for candidate in chosen:
@@ -239,7 +248,11 @@ class _Solver:
                 )
 
     def _check_replaced(self, removed: Iterable[str]) -> None:
-        """Raise BrandPackagesError unless the brand can do without these packages of the base."""
+        """Raise BrandPackagesError unless the brand can do without these packages of the base.
+
+        A package can be replaced if it is optional, and the brand has removed every part that needs
+        it.
+        """
         for name in removed:
             entry = optional_parts.PACKAGES.get(name)
             if entry is None or set(entry.needed_by) - set(self._brand.removed.parts):

@@ -88,6 +88,7 @@ def replace_test_key(brand: Brand, now: datetime.datetime) -> Path:
         SecureBootKeyError: the brand already has such a pair, or brand.toml cannot be edited
             automatically.
     """
+    # `secure_boot_key` is the file of a committed key. Without one, the brand has a key URI.
     if brand.keys.secure_boot_key is None:
         raise SecureBootKeyError(
             f"{brand.name} already signs with {brand.keys.key_uri}",
@@ -116,7 +117,11 @@ def replace_test_key(brand: Brand, now: datetime.datetime) -> Path:
 
 
 def with_own_key(path: Path, uri: str, certificate: Path) -> str:
-    """Return the text of brand.toml, edited to use the new key pair. Raises SecureBootKeyError."""
+    """Return the text of brand.toml, edited to use the new key pair. Raises SecureBootKeyError.
+
+    Only three values in `[keys]` are replaced, so that the vendor's comments and layout stay. The
+    result is parsed again, in case the file is written in a way that the patterns do not match.
+    """
     expected = {
         "secure_boot_key": uri,
         "secure_boot_certificate": str(certificate),
@@ -129,7 +134,9 @@ def with_own_key(path: Path, uri: str, certificate: Path) -> str:
         if found := entry.search(text, table.end() if table else 0):
             text = text[: found.end(1)] + json.dumps(value) + text[found.end() :]
     keys = toml.parse(text, str(path), SecureBootKeyError).table("keys")
-    written = {k: keys.boolean(k) if k == "test" else keys.string(k) for k in expected}
+    written = {
+        name: keys.boolean(name) if name == "test" else keys.string(name) for name in expected
+    }
     if written != expected:
         values = ", ".join(f"{name} = {json.dumps(value)}" for name, value in expected.items())
         raise SecureBootKeyError(f"{path}: cannot edit [keys] automatically", f"set {values}")

@@ -32,7 +32,11 @@ _SEQUENCE, _BIT_STRING = 0x30, 0x03
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """The outcome. `replaced` is the certificate that machines may still have enrolled."""
+    """The outcome of `use_service_key`.
+
+    `replaced` is the previous certificate, which machines may still have enrolled. It is None if
+    the certificate has stayed, or belonged to a test key.
+    """
 
     uri: str
     is_new_key: bool
@@ -43,10 +47,12 @@ class Move:
 def use_service_key(
     brand: Brand, uri: ServiceUri, now: datetime.datetime, *, create: bool, replace: bool
 ) -> Move:
-    """Make a brand sign with the key at `uri`. The switch is the rewrite of brand.toml.
+    """Make a brand sign with the key at `uri`. This takes effect when brand.toml is rewritten.
 
-    If that is the key of the brand's certificate, the certificate stays. Otherwise the key gets a
-    new one, which needs `replace` unless the brand has only a test key.
+    If the vendor has imported the brand's current key into the service, the certificate stays. Any
+    other key gets a new certificate, which machines in the field have not enrolled. That needs
+    `replace`, unless the brand has only a test key so far. With `create`, a missing key is created,
+    but only if the certificate may change.
 
     Raises:
         SecureBootKeyError: the certificate would change without `replace`, or the key is too large.
@@ -60,6 +66,7 @@ def use_service_key(
     except NoSuchKeyError as error:
         if not create:
             raise
+        # The key was not created because it would have needed a new certificate.
         raise _changes_certificate(brand) from error
     if key.public == certified_key(old.read_bytes(), old):
         if brand.keys.test:
@@ -72,16 +79,16 @@ def use_service_key(
     # The new certificate gets the first free file name, so that none is overwritten.
     names = (CERTIFICATE.with_stem(f"{CERTIFICATE.stem}-{n}") for n in itertools.count(2))
     new = next(
-        each
-        for each in itertools.chain([CERTIFICATE], names)
-        if not (brand.directory / each).exists()
+        name
+        for name in itertools.chain([CERTIFICATE], names)
+        if not (brand.directory / name).exists()
     )
     (brand.directory / new).parent.mkdir(exist_ok=True)
     files.write(brand.directory / new, certificate)
     settings.rewrite(path, with_own_key(path, str(key.uri), new))
     if brand.keys.test:
-        for each in filter(None, (brand.keys.secure_boot_key, old)):
-            each.unlink()
+        for test_file in filter(None, (brand.keys.secure_boot_key, old)):
+            test_file.unlink()
     replaced = None if brand.keys.test else old
     return Move(str(key.uri), is_new_key=is_new, is_new_certificate=True, replaced=replaced)
 
@@ -108,7 +115,7 @@ def _certificate(brand: Brand, key: ServiceKey, now: datetime.datetime) -> bytes
     """Return a self-signed certificate in PEM.
 
     pyca/cryptography signs only with keys in memory. So a throwaway key signs the certificate
-    first, and the service's signature then takes the place of that one.
+    first, and the service's signature then replaces the throwaway signature.
     """
     assert isinstance(key.public, rsa.RSAPublicKey)
     if key.public.key_size != _BITS:
@@ -118,6 +125,7 @@ def _certificate(brand: Brand, key: ServiceKey, now: datetime.datetime) -> bytes
         )
     draft = issue_certificate(brand.name, now, key.public, rsa.generate_private_key(65537, _BITS))
     content = draft.tbs_certificate_bytes
+    # A certificate is a DER sequence of three elements: content, algorithm and signature.
     _, algorithm, _ = der.elements(der.split(draft.public_bytes(Encoding.DER))[0])
     signature = der.encode(_BIT_STRING, b"\0", key.sign_sha256(hashlib.sha256(content).digest()))
     signed = der.encode(_SEQUENCE, content, der.encode(*algorithm), signature)

@@ -54,8 +54,8 @@ class ScanResult:
 
     def notes(self) -> Iterator[str]:
         """Yield messages for the user about the files that were skipped or only partly scanned."""
-        for each in self.skipped:
-            yield f"not scanned: {each}"
+        for file in self.skipped:
+            yield f"not scanned: {file}"
         if self.partly_scanned:
             names = ", ".join(self.partly_scanned)
             yield f"scanned only the first {mebibytes(_PREFIX_BYTES)}: {names}"
@@ -66,9 +66,13 @@ def find_traces(
 ) -> ScanResult:
     """Scan the root file system, given as the tar archive `tree`, and the artifacts.
 
-    Do not pass the root slot as an artifact. It stores path components separately, so allowed
-    phrases such as `usr/lib/strake` would not match. The tar archive has the full paths. For the
-    same reason, `extensions` are the tar archives of system extensions, which contain their /usr.
+    `clean` has the forbidden words and the allowed phrases, from `[clean]` in brand.toml.
+
+    Do not pass the root slot as an artifact. A file system image stores `usr`, `lib` and `strake`
+    as separate names, so the allowed phrase `usr/lib/strake` would not match, and `strake` would be
+    reported. The tar archive has the full paths. For the same reason, `extensions` are the tar
+    archives of the system extensions, and not their images. Paths in those archives are relative to
+    /usr.
     """
     if not clean.words:
         return ScanResult()
@@ -127,6 +131,7 @@ class _Scanner:
     def _scan_extracted(
         self, unpacker: Unpacker, location: str, data: bytes, *, complete: bool
     ) -> Iterator[tuple[Trace, ...]]:
+        """Yield the match, or (), for the name and then the content of each extracted file."""
         for part in unpacker.parts(location, data, complete=complete):
             inner = f"{part.location}!{part.name}" if part.name else f"{part.location} (unpacked)"
             yield tuple(self.first_match(f"{inner} (file name)", part.name.encode()))
@@ -143,7 +148,11 @@ class _Scanner:
 
 
 class _Word:
-    """A forbidden word in lower case, and the allowed phrases that contain it."""
+    """A forbidden word in lower case, and the allowed phrases that contain it.
+
+    The phrases are indexed by the word's offset in them. In `usr/lib/strake`, the word `strake` is
+    at offset 8. So an occurrence at byte 100 is allowed if that phrase starts at byte 92.
+    """
 
     def __init__(self, word: bytes, phrases: Iterable[bytes]) -> None:
         self._word = word

@@ -1,4 +1,4 @@
-"""Install a brand's locked packages on trial, and record in install.lock what their scripts do.
+"""Install a brand's locked packages as a trial, and record in install.lock what their scripts do.
 
 A build runs the packages' maintainer scripts only once, so it cannot tell whether their result is
 reproducible. The `lock` command therefore runs them twice, the second time with another date and
@@ -9,7 +9,8 @@ until a `[[first_boot]]` table of brand.toml lists it.
 
 The second installation also has another host name, and `lock` names the files that contain it.
 
-The results are kept in the store, so locking the same packages again takes no time.
+The result of an installation is a *layer*: the files that it adds to the base image. Layers are
+cached in the store, so locking the same packages again takes no time.
 """
 
 from __future__ import annotations
@@ -52,7 +53,10 @@ _HELPERS = {
     "etc/cron.d": ("cron", "the periodic jobs of {} do not run"),
     "etc/unbound": ("dns-root-data", "{} has no trust anchor, and does not start"),
 }
-"""The directories whose files need a package that Debian installs by default."""
+"""Directories whose files need a helper package, each with that package and a warning.
+
+Debian installs these helpers by default, so packages use them without depending on them.
+"""
 _HOST = step.OTHER_HOST.encode()
 _SYSTEMD_TEST = b"/run/systemd/system"
 """A cron job that mentions this directory leaves its work to a timer."""
@@ -102,6 +106,12 @@ class Trial:
         """Install twice, and compare. Raises StrakeError.
 
         Return the files that the installation adds, and `ids` extended by its new accounts.
+
+        The first installation reveals which accounts the packages create. Each new account then
+        gets a permanent ID, or the ID that it has in the metal flavor, and the second installation
+        uses those IDs. So a file that contains a new UID differs between the two, although it is
+        reproducible. If there is such a file, the first installation is repeated with the permanent
+        IDs before the comparison.
         """
         first = self._install(ids, vary=False)
         users, groups = [user.name for user, _ in first.report.users], first.report.groups
@@ -112,11 +122,8 @@ class Trial:
         ).with_new(users, groups)
         second = self._install(with_new, vary=True)
         different = self._differences(first, second)
-        if (
-            with_new != ids
-            and different
-            and any(_holds_new_id(second, path, ids, with_new) for path in different)
-        ):
+        has_new_ids = with_new != ids
+        if has_new_ids and any(_contains_new_id(second, path, ids, with_new) for path in different):
             first = self._install(with_new, vary=False)
         if different := self._differences(first, second):
             raise _unrepeatable(different)
@@ -124,7 +131,7 @@ class Trial:
 
     @property
     def replaced(self) -> set[str]:
-        """The files that the overlay has, whatever the scripts put there."""
+        """The paths of the overlay's files. They overwrite whatever the scripts have put there."""
         return {node.path for node in self._overlay() if node.blob}
 
     def _overlay(self) -> list[Node]:
@@ -138,6 +145,10 @@ class Trial:
         )
 
     def _install(self, ids: InstallLock, *, vary: bool) -> Installed:
+        """Install the packages, or reuse a cached result. Leave out the `[[first_boot]]` files.
+
+        `vary` gives the scripts the conditions of the second installation, such as another date.
+        """
         cache = self.store / _CACHE
         cache.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=cache, prefix=".") as name:
@@ -153,9 +164,8 @@ class Trial:
                 step.build(spec, self.store, lambda _: None)
                 spec.out.replace(result)
         result.touch()
-        for old in sorted(cache.glob("[!.]*"), key=lambda path: -path.stat().st_mtime)[
-            _KEPT_TRIALS:
-        ]:
+        newest_first = sorted(cache.glob("[!.]*"), key=lambda path: -path.stat().st_mtime)
+        for old in newest_first[_KEPT_TRIALS:]:
             shutil.rmtree(old, ignore_errors=True)
         return installed.load(result).without(self.brand.first_boot)
 
@@ -210,8 +220,8 @@ def _key(spec: StepSpec, work: Path) -> str:
     return digest.hexdigest()[:32]
 
 
-def _holds_new_id(layer: Installed, path: str, old: InstallLock, new: InstallLock) -> bool:
-    """Return whether a file may differ only because the first installation had no ID for it."""
+def _contains_new_id(layer: Installed, path: str, old: InstallLock, new: InstallLock) -> bool:
+    """Return whether a file contains, in decimal, a UID or GID that is in `new` but not `old`."""
     numbers = {*new.users.values(), *new.groups.values()} - {
         *old.users.values(),
         *old.groups.values(),
@@ -222,7 +232,12 @@ def _holds_new_id(layer: Installed, path: str, old: InstallLock, new: InstallLoc
 
 
 def differs(first: Node | None, second: Node | None) -> bool:
-    """Return whether the two installations made a file differently, apart from the host name."""
+    """Return whether the two installations made a file differently, apart from the host name.
+
+    `first` and `second` are the file in each installation, or None where it is missing. If the
+    second file contains the host name, the lines with that name are ignored. Each of its other
+    lines must then occur in the first file.
+    """
     if first and first.blob and second and second.blob and _has_hostname(second):
         lines = {line for line in second.blob.read().splitlines() if _HOST not in line}
         return not lines <= set(first.blob.read().splitlines())
@@ -264,7 +279,11 @@ def _unrepeatable(paths: list[str]) -> BrandPackagesError:
 
 
 def _defined_by_hand(brand: Brand) -> tuple[dict[str, int], dict[str, int]]:
-    """Return the UIDs and GIDs in the brand's own sysusers.d files and in its Containerfile."""
+    """Return the UIDs and GIDs in the brand's own sysusers.d files and in its Containerfile.
+
+    The directories dist, extensions and images are skipped, since their files are not part of the
+    root file system.
+    """
     paths = [
         path
         for path in sorted(brand.directory.rglob("*.conf"))
@@ -306,14 +325,19 @@ def missing_helpers(layer: Installed) -> Iterator[str]:
         found = [node for path, node in layer.nodes.items() if path.startswith(f"{folder}/")]
         if helper == "cron":
             found = [node for node in found if node.blob and _SYSTEMD_TEST not in node.blob.read()]
-        users = {node.origin for node in found}
-        users &= set(layer.report.packages)
-        if users and helper not in layer.report.packages:
-            yield f"without the package {helper}, {effect.format(', '.join(sorted(users)))}"
+        dependents = {node.origin for node in found}
+        dependents &= set(layer.report.packages)
+        if dependents and helper not in layer.report.packages:
+            yield f"without the package {helper}, {effect.format(', '.join(sorted(dependents)))}"
 
 
 def _not_enabled(root: Path, brand: Brand, units: Iterable[str]) -> list[str]:
-    """Return those of the units for which neither the brand nor the base has made a choice."""
+    """Return those of the units for which neither the brand nor the base has made a choice.
+
+    A preset that matches a unit is a choice, whether it enables or disables the unit. The catch-all
+    `disable *` is not. A `systemctl` command for the unit in the brand's Containerfile is a choice
+    too.
+    """
     folders = [root / "os/rootfs/overlay", *filter(None, [brand.overlay])]
     paths = [path for folder in folders for path in (folder / SYSTEM.presets).glob("*.preset")]
     rules_of_presets = presets.parse_presets({path.name: textfile.read(path) for path in paths})

@@ -21,8 +21,10 @@ from backports import zstd
 
 _MAX_DEPTH = 4
 _ZIP = b"PK\x03\x04"
+_ZIP_ENCRYPTED = 0x1
 _TAR = slice(257, 262), b"ustar"
 _EROFS = slice(1024, 1028), b"\xe2\xe1\xf5\xe0"
+"""`_TAR` and `_EROFS` each have the position of the format's magic number, and that number."""
 _CPIO = b"070701"
 _CPIO_HEADER = 110
 _UNSUPPORTED: Mapping[bytes, str] = {
@@ -86,9 +88,12 @@ class Unpacker:
     ) -> Iterator[ExtractedFile]:
         """Yield every file in `data`, recursing into nested archives and compressed streams.
 
-        tar, cpio and EROFS containers are not themselves yielded, because their directory entries
-        may hold partial paths. Set `complete` to False if `data` is only the start of a file:
-        truncation and reaching the limit are then expected, and are not recorded in `skipped`.
+        A tar, cpio or EROFS container is not itself yielded. Its raw bytes may have only a part of
+        a path, such as `strake` without `usr/lib/`, which the caller's scan would report by
+        mistake. The members of tar and cpio archives are yielded with their full paths.
+
+        Set `complete` to False if `data` is only the start of a file. Truncation and reaching the
+        limit are then expected, and are not recorded in `skipped`.
         """
         if depth == _MAX_DEPTH:
             if _is_container(data):
@@ -160,7 +165,7 @@ class Unpacker:
         self, location: str, archive: zipfile.ZipFile, info: zipfile.ZipInfo
     ) -> Iterator[ExtractedFile]:
         content = b""
-        if info.flag_bits & 1:
+        if info.flag_bits & _ZIP_ENCRYPTED:
             self._skip(f"{location}!{info.filename}", "encrypted")
             return
         try:
@@ -192,9 +197,11 @@ class Unpacker:
         offset = 0
         try:
             while data.startswith(_CPIO, offset):
-                size, length = (int(data[offset + n : offset + n + 8], 16) for n in (54, 94))
-                name = data[offset + _CPIO_HEADER : offset + _CPIO_HEADER + length - 1]
-                start = _align4(offset + _CPIO_HEADER + length)
+                # The header has the file's size at byte 54, and the length of its name at byte 94,
+                # each as eight hex digits. That length includes the name's final NUL.
+                size, name_length = (int(data[offset + n : offset + n + 8], 16) for n in (54, 94))
+                name = data[offset + _CPIO_HEADER : offset + _CPIO_HEADER + name_length - 1]
+                start = _align4(offset + _CPIO_HEADER + name_length)
                 yield ExtractedFile(
                     location, name.decode("utf-8", "replace"), data[start : start + size]
                 )

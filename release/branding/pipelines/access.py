@@ -22,8 +22,10 @@ from release.signing.keys.service.uri import AWS, VAULT
 ISSUERS = {"github": "https://token.actions.githubusercontent.com", "gitlab": "https://gitlab.com"}
 _PROJECT = re.compile(r"[\w.-]+(/[\w.-]+)+", re.ASCII)
 _WITH_IDS = re.compile(r"[\w.-]+@[0-9]+/[\w.-]+@([0-9]+)", re.ASCII)
+"""GitHub's path with the IDs of the owner and the repository, such as acme@12/os@34."""
 _ISSUER = re.compile(r"https://[\w.-]+(:[0-9]+)?(/[\w.-]+)*", re.ASCII)
 _ACCOUNT = "@ACCOUNT@"
+"""A placeholder, which `_word` turns into the shell variable AWS_ACCOUNT_ID."""
 _POLICY_VERSION = "2012-10-17"
 
 
@@ -52,7 +54,7 @@ class Project:
 
     @property
     def repository_id(self) -> str:
-        """GitHub's ID of the repository, if the path has it."""
+        """GitHub's ID of the repository: "34" for acme@12/os@34, and "" for a path without IDs."""
         match = _WITH_IDS.fullmatch(self.path)
         return match[1] if match and self.platform == "github" else ""
 
@@ -71,10 +73,10 @@ def script(jobs: Sequence[Job], settings: Settings, project: Project) -> str:
     """
     lines = []
     for login, commands in (("vault", _vault), ("aws", _aws)):
-        users = {
+        identities = {
             job.identity.name: job.identity for job in jobs if job.identity and login in job.logins
         }
-        for identity in users.values():
+        for identity in identities.values():
             lines += ["", *commands(identity, settings, project)]
     if not lines:
         raise PipelineError(
@@ -82,13 +84,18 @@ def script(jobs: Sequence[Job], settings: Settings, project: Project) -> str:
             "the manual's page on CI says what other services need",
         )
     variables = {"vault": "VAULT_ADDR", "aws": "AWS_ACCOUNT_ID"}
-    used = (name for login, name in variables.items() if any(login in j.logins for j in jobs))
-    head = [f"# Roles for the jobs of {project.path}. Run this with sh, as an administrator."]
-    head += ["set -eu", *(f': "${{{name}:?must be set}}"' for name in used)]
-    return "\n".join([*head, *lines, ""])
+    used = (name for login, name in variables.items() if any(login in job.logins for job in jobs))
+    header = [f"# Roles for the jobs of {project.path}. Run this with sh, as an administrator."]
+    header += ["set -eu", *(f': "${{{name}:?must be set}}"' for name in used)]
+    return "\n".join([*header, *lines, ""])
 
 
 def _vault(identity: Identity, settings: Settings, project: Project) -> Iterator[str]:
+    """Yield the commands that create an identity's policy and role in Vault.
+
+    The policy may read and sign with the identity's keys. The role accepts only a token of this
+    project's jobs that run in the environment with the identity's name.
+    """
     yield f"\"${{VAULT:-vault}}\" policy write {identity.name} - <<'END'"
     for uri in identity.keys_in(VAULT):
         mount, _, name = uri.path.rpartition("/")
@@ -113,10 +120,18 @@ def _vault(identity: Identity, settings: Settings, project: Project) -> Iterator
 
 
 def _aws(identity: Identity, settings: Settings, project: Project) -> Iterator[str]:
+    """Yield the commands that create or update an identity's IAM role.
+
+    AWS accepts a job's token by its subject and its audience. On GitHub, the subject names the
+    environment, and so the identity. On GitLab, the subject names only the project and the branch,
+    so each identity uses its own name as the audience.
+    """
     host = project.issuer.removeprefix("https://")
     provider = f"arn:aws:iam::{_ACCOUNT}:oidc-provider/{host}"
     if project.platform == "github":
-        # An older repository's subject has no IDs. A new owner of its name gets one with IDs.
+        # GitHub writes acme/os in the subject of an older repository, and acme@12/os@34 in that of
+        # a newer one, so both are accepted. If a stranger later takes over the name acme/os, that
+        # repository is new, and its subject has other IDs.
         paths = dict.fromkeys((project.path, project.name))
         subjects = [f"repo:{path}:environment:{identity.name}" for path in paths]
         condition: Mapping[str, object] = {
@@ -124,7 +139,9 @@ def _aws(identity: Identity, settings: Settings, project: Project) -> Iterator[s
         }
     else:
         branches = ("@BRANCH@", "hotfix/*")
-        subjects = [f"project_path:{project.path}:ref_type:branch:ref:{each}" for each in branches]
+        subjects = [
+            f"project_path:{project.path}:ref_type:branch:ref:{branch}" for branch in branches
+        ]
         condition = {
             "StringEquals": {f"{host}:aud": identity.name},
             "StringLike": {f"{host}:sub": subjects},
@@ -152,6 +169,11 @@ def _aws(identity: Identity, settings: Settings, project: Project) -> Iterator[s
 
 
 def _kms(uri: ServiceUri) -> dict[str, object]:
+    """Return the policy statement that allows signing with one key of AWS KMS.
+
+    A policy cannot name a key by its alias. For an alias, the statement therefore covers all keys,
+    with the condition that the key has this alias.
+    """
     statement: dict[str, object] = {"Effect": "Allow", "Action": ["kms:GetPublicKey", "kms:Sign"]}
     _, is_alias, alias = uri.path.partition("alias/")
     if is_alias:

@@ -1,4 +1,8 @@
-"""Save generated files. A header has their settings, and a checksum that reveals any edit."""
+"""Save generated pipeline files, without overwriting a file that the vendor has edited.
+
+Each file begins with a header. It has the settings from which the file was generated, and a
+checksum of those settings and of the file's body. Any edit makes the checksum wrong.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +47,7 @@ def to_yaml(document: Mapping[str, object]) -> str:
 def saved_settings(root: Path, pattern: str, brand: str) -> Settings | None:
     """Return the settings with which a brand's files were last generated, if there are any."""
     found = (_settings(_read(path)) for path in sorted(root.glob(pattern)))
-    return next((each for each in found if each and each.brand == brand), None)
+    return next((settings for settings in found if settings and settings.brand == brand), None)
 
 
 def save(
@@ -54,8 +58,10 @@ def save(
     Return what happened to each path: written, unchanged or removed.
 
     Raises:
-        PipelineError: without `force`, a file was edited or is another's. Nothing was changed.
+        PipelineError: a file was edited, or was not generated for this brand, and `force` is not
+            set. Nothing was changed.
     """
+    # The content that each path should have, or None if the file is to be removed.
     wanted: dict[str, str | None] = {name: _stamped(text, settings) for name, text in texts.items()}
     existing = {name: _read(root / name) for name in texts if (root / name).exists()}
     for path in sorted(root.glob(pattern)):
@@ -105,7 +111,7 @@ def _settings(text: str) -> Settings | None:
 
 
 def _read(path: Path) -> str:
-    """Return a file's text, whatever line endings git or an editor gave it."""
+    """Return a file's text with normalized line endings, or "" if it cannot be read."""
     try:
         return textfile.read(path, PipelineError).rstrip("\n") + "\n"
     except PipelineError:

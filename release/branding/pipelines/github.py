@@ -1,7 +1,8 @@
 """Write pipelines as workflows of GitHub Actions, one file for each.
 
-A job with an `identity` runs in the deployment environment of that name, and gets its secrets. Only
-the test job has none. `job.logins` are the services to which it shows its OpenID Connect token.
+A job with an `identity`, such as `acme-cut-alpha`, runs in the deployment environment of that name,
+and gets that environment's secrets. Only the test job has no identity. `job.logins` are the
+services, such as Vault, to which the job logs in with its OpenID Connect token.
 """
 
 from __future__ import annotations
@@ -15,7 +16,10 @@ from release.branding.pipelines.plan import HOTFIX, TEST, Job, Pipeline, Setting
 
 DIRECTORY = ".github/workflows"
 HOTFIX_BRANCHES = "hotfix/**/*"
-"""The pattern for rulesets and environments. Their `**` crosses a slash only as `**/`."""
+"""The pattern of hotfix branches, for GitHub's rulesets and environments.
+
+There, `hotfix/**` would not match a name with a further slash, such as hotfix/acme/stable-401.0.0.
+"""
 DEPLOY_KEY = "DEPLOY_KEY"
 """The secret with which jobs push. A ruleset can exempt a deploy key, but not a job's own token."""
 ACTIONS = {
@@ -80,25 +84,30 @@ def _triggers(pipeline: Pipeline) -> dict[str, object]:
     if channels := pipeline.channels:
         choice = {"type": "choice", "options": channels, "default": channels[0]}
         inputs["channel"] = {"description": "The channel that the release is for.", **choice}
-    for each in pipeline.inputs:
-        kind = "boolean" if each.is_flag else "string"
-        required = {"required": True} if each.is_required else {}
-        inputs[each.name] = {"description": each.description, "type": kind, **required}
+    for field in pipeline.inputs:
+        kind = "boolean" if field.is_flag else "string"
+        required = {"required": True} if field.is_required else {}
+        inputs[field.name] = {"description": field.description, "type": kind, **required}
     schedule = {"schedule": [{"cron": pipeline.cron}]} if pipeline.cron else {}
     return {**schedule, "workflow_dispatch": {"inputs": inputs} if inputs else {}}
 
 
 def _job(job: Job, pipeline: Pipeline, settings: Settings) -> dict[str, object]:
-    # actionlint rejects a plain label that it does not know, unless it is configured.
+    # actionlint rejects a runner's label that it does not know, but accepts it as an expression.
     label = f"${{{{ '{job.runner}' }}}}"
-    # A group keeps only one waiting job, so a schedule must not share one with people.
+    # Jobs that push to one branch run one at a time, in a concurrency group. GitHub keeps only one
+    # waiting job in a group, and cancels the older one. The event is part of the group's name, so
+    # that a scheduled bump cannot cancel a cut that a person has started.
     group = f"{settings.brand}-${{{{ github.event_name }}}}-${{{{ github.ref }}}}"
+    # A hotfix job pushes to a branch of its own, so it need not wait for the others.
+    must_queue = job.pushes and pipeline.name != HOTFIX
+    # A field with an empty or false value is left out below.
     fields = {
         "if": _condition(job, pipeline),
         "runs-on": job.runner if job.is_hosted else ["self-hosted", label],
         "timeout-minutes": job.minutes,
         "environment": job.identity and job.identity.name,
-        "concurrency": job.pushes and pipeline.name != HOTFIX and group,
+        "concurrency": must_queue and group,
         "permissions": {"contents": "read"} | ({"id-token": "write"} if job.logins else {}),
         "steps": list(_steps(job, pipeline, settings)),
     }
@@ -106,7 +115,8 @@ def _job(job: Job, pipeline: Pipeline, settings: Settings) -> dict[str, object]:
 
 
 def _steps(job: Job, pipeline: Pipeline, settings: Settings) -> Iterator[Mapping[str, object]]:
-    # Release commands ask origin whether their checkout is current.
+    # Release commands fetch from origin to see whether their checkout is current, so a job with
+    # an identity keeps git's credentials.
     checkout: dict[str, object] = {"fetch-depth": 0, "persist-credentials": bool(job.identity)}
     lines = [_APPLY_OPTIONAL, job.script]
     if job.pushes:
@@ -126,11 +136,14 @@ def _steps(job: Job, pipeline: Pipeline, settings: Settings) -> Iterator[Mapping
         yield step
         return
     prefix = f"{settings.brand}-{'release' if job.identity else TEST}-kernels-"
+    # GitHub never overwrites a cache, so each run saves under a new key and restores by prefix.
     attempt = f"{job.name}-${{{{ github.run_id }}}}-${{{{ github.run_attempt }}}}"
     cache = {"path": scripts.KERNELS, "key": prefix + attempt}
     always: dict[str, object] = {"if": "always()", "continue-on-error": True}
     if job.is_hosted:
         yield _action("cache/restore", cache | {"restore-keys": prefix})
+    # The command must end before the job does, so that the report and the cache are still saved. If
+    # GitHub's limit for a step is too short for that, the script enforces the timeout itself.
     minutes = job.minutes - scripts.REPORT_MINUTES
     if minutes <= _MAX_STEP_MINUTES:
         yield {"timeout-minutes": minutes, **step}
@@ -149,7 +162,14 @@ def _action(name: str, arguments: Mapping[str, object]) -> dict[str, object]:
 
 
 def _condition(job: Job, pipeline: Pipeline) -> str:
-    if pipeline.name == TEST:  # Any other branch is tested by its pull request.
+    """Return the `if` expression of a job, or "" if the job always runs.
+
+    A channel's job runs when the user chooses that channel. A schedule chooses no channel, and runs
+    all jobs that have `is_scheduled`.
+    """
+    if pipeline.name == TEST:
+        # A push is tested only on the default branch and on hotfix branches. Any other branch is
+        # tested by its pull request.
         return (
             "github.event_name != 'push' || startsWith(github.ref_name, 'hotfix/')"
             " || github.ref_name == github.event.repository.default_branch"
@@ -172,7 +192,7 @@ def _environment(job: Job, pipeline: Pipeline, settings: Settings) -> dict[str, 
         "BRANCH": "${{ github.ref_name }}",
         "DEFAULT_BRANCH": "${{ github.event.repository.default_branch }}",
     }
-    env |= {each.variable: f"${{{{ inputs.{each.name} }}}}" for each in pipeline.inputs}
+    env |= {field.variable: f"${{{{ inputs.{field.name} }}}}" for field in pipeline.inputs}
     if pipeline.name == HOTFIX:
         env["PIPELINE_FILES"] = pattern(settings.brand)
     if job.pushes:

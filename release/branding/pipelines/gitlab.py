@@ -1,7 +1,10 @@
 """Write pipelines as one `.gitlab-ci.yml`, whose input `pipeline` selects among them.
 
-Inputs are used, and not pipeline variables, because GitLab expands `$NAME` in those, and lets them
-override any other variable.
+A user's choices are inputs, and not pipeline variables. GitLab would expand `$NAME` in the value of
+a pipeline variable, and would let it override any other variable of a job.
+
+A job's `identity`, such as `acme-cut-alpha`, is the name of its environment, which gives the job
+its secrets. `job.logins` are the services, such as Vault, to which it logs in with an ID token.
 """
 
 from __future__ import annotations
@@ -59,18 +62,19 @@ def render(pipelines: Sequence[Pipeline], settings: Settings) -> dict[str, str]:
         for job in pipeline.jobs
     }
     header = to_yaml({"spec": {"inputs": inputs}})
-    # By default, a new commit cancels every pipeline that is still waiting, even a pause.
+    # By default, a new commit cancels every pipeline that is still waiting, even one that pauses a
+    # rollout. With this setting, it cancels only the `interruptible` jobs, which are the tests.
     workflow = {"auto_cancel": {"on_new_commit": "interruptible"}}
     body = to_yaml({"workflow": workflow, "variables": variables, **jobs})
     return {FILE: f"{header}---\n{body}"}
 
 
 def _inputs(pipelines: Sequence[Pipeline]) -> dict[str, object]:
-    channels = dict.fromkeys(name for each in pipelines for name in each.channels)
+    channels = dict.fromkeys(name for pipeline in pipelines for name in pipeline.channels)
     inputs: dict[str, object] = {
         "pipeline": {
             "description": "What to do.",
-            "options": [each.name for each in pipelines],
+            "options": [pipeline.name for pipeline in pipelines],
             "default": TEST,
         },
         "channel": {
@@ -79,31 +83,33 @@ def _inputs(pipelines: Sequence[Pipeline]) -> dict[str, object]:
             "default": ALL_CHANNELS,
         },
     }
-    for each in (each for pipeline in pipelines for each in pipeline.inputs):
+    for field in (field for pipeline in pipelines for field in pipeline.inputs):
         # A flag is a string too, because the value of a variable must be one.
-        values = {"options": ["false", "true"], "default": "false"} if each.is_flag else {}
-        inputs.setdefault(each.name, {"description": each.description, "default": "", **values})
+        values = {"options": ["false", "true"], "default": "false"} if field.is_flag else {}
+        inputs.setdefault(field.name, {"description": field.description, "default": "", **values})
     return inputs
 
 
 def _job(
     job: Job, pipeline: Pipeline, settings: Settings, pipelines: Sequence[Pipeline]
 ) -> dict[str, object]:
-    # A variable without an environment scope is given to every job.
+    # If the user forgets to limit a secret to its environment, GitLab gives it to every job. So
+    # each job first unsets the secrets that belong to other jobs.
     secrets = dict.fromkeys(name for other in jobs_of(pipelines) for name in other.secrets)
     foreign = [name for name in secrets if name not in job.secrets]
     lines = [_USE_PUSH_TOKEN] if job.pushes else []
     lines += [f"unset {' '.join([PUSH_TOKEN, *foreign])}", *_input_checks(pipeline, pipelines)]
+    # Jobs that push to one branch run one at a time. A hotfix job pushes to a branch of its own.
+    must_queue = job.pushes and pipeline.name != HOTFIX
+    # A field with an empty or false value is left out below.
     fields: dict[str, object] = {
-        "rules": [{"if": each} for each in _conditions(job, pipeline)],
+        "rules": [{"if": condition} for condition in _conditions(job, pipeline)],
         "tags": [job.runner],
         "image": job.is_hosted and _HOSTED_IMAGE,
         "interruptible": pipeline.name == TEST,
         "timeout": f"{job.minutes} minutes",
         "environment": job.identity and job.identity.name,
-        "resource_group": job.pushes
-        and pipeline.name != HOTFIX
-        and f"{settings.brand}-push-$CI_COMMIT_REF_SLUG",
+        "resource_group": must_queue and f"{settings.brand}-push-$CI_COMMIT_REF_SLUG",
         "id_tokens": _tokens(job),
         "variables": _variables(job, pipeline, settings),
         "script": ["\n".join([*lines, job.script])],
@@ -114,7 +120,11 @@ def _job(
 
 
 def _input_checks(pipeline: Pipeline, pipelines: Sequence[Pipeline]) -> Iterator[str]:
-    """The form has the inputs of all pipelines, so a job refuses those that it would ignore."""
+    """Yield shell lines that fail the job if an input is missing, or does not belong to it.
+
+    GitLab shows one form with the inputs of all pipelines. A user could set `rollout` for
+    `withdraw`, for example, and that must not be ignored silently.
+    """
     own = {field.name for field in pipeline.inputs}
     others = sorted({field.name for other in pipelines for field in other.inputs} - own)
     yield f"for name in {' '.join(others)}; do"
@@ -148,6 +158,11 @@ def _report_and_cache(job: Job, settings: Settings) -> dict[str, object]:
 
 
 def _conditions(job: Job, pipeline: Pipeline) -> list[str]:
+    """Return the conditions under which a job runs. One of them must be true.
+
+    A schedule leaves the input `channel` at its default, `all`. That runs each job that has
+    `is_scheduled`.
+    """
     chosen = f'$INPUT_PIPELINE == "{pipeline.name}"'
     if pipeline.name == TEST:
         return [

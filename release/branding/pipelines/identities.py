@@ -31,7 +31,8 @@ class JobKey:
     Attributes:
         service: its place in a key service, if it is in one.
         secrets: the CI secrets that hold the key or give access to it.
-        file: where the job must write the only secret, relative to the checkout.
+        file: for a key that is read from a file, its path in the checkout. Such a key has exactly
+            one secret, which the job writes to that file. For any other key, it is empty.
     """
 
     name: str
@@ -61,7 +62,10 @@ class Identity:
 
 @dataclass(frozen=True, slots=True)
 class BrandKeys:
-    """A brand's keys. The directories are relative to the checkout."""
+    """A brand's keys. The directories are relative to the checkout.
+
+    `secure_boot` is the URI of the Secure Boot key, or "" if a job needs none.
+    """
 
     brand: str
     keyring: Keyring
@@ -69,7 +73,10 @@ class BrandKeys:
     brand_directory: str
     secure_boot: str = ""
     _by_secret: dict[str, JobKey] = field(default_factory=dict)
-    """The key files so far, to notice two whose secrets would have the same name."""
+    """The file keys seen so far, by the name of their secret.
+
+    The keys `a-b` and `a_b` would get the same name, and `_key` refuses that.
+    """
 
     def identity(self, name: str, roles: Iterable[str], *, writes: bool = True) -> Identity:
         """Return an identity with the keys of some roles. Raises PipelineError."""
@@ -92,7 +99,9 @@ class BrandKeys:
                 "set the uri of each key that signs in CI",
             )
         for entry in entries:
-            if offline := [each for each in _OFFLINE if each in entry.roles]:
+            if offline := [
+                offline_role for offline_role in _OFFLINE if offline_role in entry.roles
+            ]:
                 raise PipelineError(
                     f"{entry.name} signs {role}, but is also a {offline[0]} key, which no job gets",
                     f"give {role} a key of its own",
@@ -112,6 +121,16 @@ class BrandKeys:
         return key
 
     def _located(self, name: str, uri: str, base: str) -> JobKey:
+        """Return how a job gets to the key at `uri`. Raises PipelineError if no job can use it.
+
+            a key service                the service, and any secrets that its client needs
+            test:…                       nothing, because a test key is public
+            env:NAME                     the secret NAME
+            pkcs11:…pin-source=env:NAME  the secret NAME, which has the PIN
+            file:PATH                    a secret such as KEY_ACME_ALPHA, written to PATH
+
+        PATH is relative to the directory `base`, and must be inside the checkout.
+        """
         scheme, _, rest = uri.partition(":")
         if is_service_uri(uri):
             service = ServiceUri.parse(uri)
@@ -134,4 +153,5 @@ class BrandKeys:
 
 
 def _is_inside(path: str) -> bool:
+    """Return whether a normalized path is inside the checkout, and needs no shell quoting."""
     return bool(re.fullmatch(r"[\w.][\w./-]*", path, re.ASCII)) and not path.startswith("../")

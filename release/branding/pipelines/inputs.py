@@ -1,6 +1,7 @@
 """What a user can enter when starting a pipeline. Most inputs are options of the command.
 
-GitLab has one form for all pipelines, with at most 20 inputs. So a name has one description.
+GitLab has one form for all pipelines, with at most 20 inputs. Pipelines therefore share inputs, and
+the description of an input such as `version` must fit every pipeline that uses it.
 """
 
 from __future__ import annotations

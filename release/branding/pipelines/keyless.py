@@ -1,6 +1,10 @@
-"""The identities that Sigstore's CA gives to the generated cuts.
+"""Check that a keyring trusts the keyless signatures of the generated `cut` pipeline.
 
-On both platforms, an identity is the URL of the pipeline's file, then `@` and the branch.
+With keyless signing, Sigstore's CA certifies the job's *identity*. On both platforms, that is the
+URL of the pipeline's file, then `@` and the branch:
+
+    https://github.com/acme/os/.github/workflows/acme-cut.yml@refs/heads/main
+    https://gitlab.com/acme/os//.gitlab-ci.yml@refs/heads/main
 """
 
 from __future__ import annotations
@@ -13,7 +17,13 @@ _HOTFIXES = "hotfix/*"
 
 
 def missing_identities(keyless: Keyless, platform: str, brand: str) -> list[str]:
-    """Return what a keyring must add, so that it accepts cuts of all release branches."""
+    """Return the identities that a keyring lacks, to accept cuts of all release branches.
+
+    The keyring needs two: one for the default branch, and one for `hotfix/*`. The default branch's
+    name is not known here, so any trusted branch outside `hotfix/` is taken for it, and otherwise
+    `main` is suggested. If no identity names the pipeline's file yet, the URLs have the placeholder
+    PROJECT.
+    """
     file = f"/{github.DIRECTORY}/{brand}-cut.yml" if platform == "github" else f"//{gitlab.FILE}"
     # Split each trusted identity of that file into the project's URL and the branch.
     end = f"{file}@refs/heads/"

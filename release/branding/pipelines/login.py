@@ -1,7 +1,8 @@
 """Give a CI job's OpenID Connect token to the clients of AWS, Azure and Google Cloud.
 
-Each of them reads the token from a file, and exchanges it for credentials that last an hour. A cut
-can take longer, and GitHub's tokens last only minutes, so the file is renewed in the background.
+Each client reads the token from a file, and exchanges it for credentials that last an hour. A cut
+can take longer, and the client then reads the file again. GitHub's tokens last only minutes, so a
+background thread keeps a fresh one in the file.
 GitLab puts a token that lasts as long as the job into the variable STRAKE_<CLOUD>_ID_TOKEN.
 """
 
@@ -57,7 +58,8 @@ def logged_in(renew_after_s: float = _RENEW_AFTER_S) -> Iterator[None]:
 
         def renew() -> None:
             while not stop.wait(renew_after_s):
-                with suppress(StrakeError, OSError):  # The last token outlasts several attempts.
+                # A failure does no harm: the previous token is valid for several more attempts.
+                with suppress(StrakeError, OSError):
                     _write_tokens(given, directory)
 
         _write_tokens(given, directory)
@@ -80,6 +82,8 @@ def _check(clouds: Sequence[str]) -> None:
         if cloud not in AUDIENCES:
             raise PipelineError(f"{LOGIN} names {cloud!r}", f"known: {', '.join(AUDIENCES)}")
         missing = [name for name in _REQUIRED[cloud] if not os.environ.get(name)]
+        # The pipeline builds the ARN from AWS_ACCOUNT_ID. If that is unset, the ARN has an empty
+        # field.
         if cloud == "aws" and ":iam:::" in os.environ.get("AWS_ROLE_ARN", ""):
             missing.append("AWS_ACCOUNT_ID")
         if missing:
@@ -90,9 +94,13 @@ def _check(clouds: Sequence[str]) -> None:
 
 
 def _write_tokens(given: Mapping[str, str], directory: Path) -> None:
-    for cloud, fixed in given.items():
+    """Write each cloud's token to a file that is named after the cloud.
+
+    `given` has the token that GitLab has passed for each cloud. Where that is "", GitHub is asked.
+    """
+    for cloud, given_token in given.items():
         audience = AUDIENCES[cloud].format(provider=os.environ.get(GOOGLE_PROVIDER))
-        if not (token := fixed or github_token(audience)):
+        if not (token := given_token or github_token(audience)):
             raise PipelineError(
                 f"the job has no identity token for {cloud}",
                 f"on GitHub it needs id-token: write, and on GitLab {token_variable(cloud)} in "
@@ -102,6 +110,7 @@ def _write_tokens(given: Mapping[str, str], directory: Path) -> None:
 
 
 def _variables(cloud: str, directory: Path) -> dict[str, str]:
+    """Return the variables that point a cloud's client to its token file. "" unsets a variable."""
     token = str(directory / cloud)
     if cloud == "aws":
         # Access keys in a runner's environment would take precedence over the job's own role.

@@ -21,6 +21,7 @@ from release.signing.keys.service.uri import AWS, VAULT
 from services.lib.trust.layout import CHANNELS, previous_channel, recommended_first
 
 _ONLINE = ("snapshot", "timestamp")
+"""The TUF roles that must be signed again with every change of the repository."""
 _CLOUDS = {"s3": "aws", "gs": "google", "az": "azure"}
 _VARIABLES = {
     "vault": ("VAULT_ADDR",),
@@ -59,11 +60,14 @@ _CHECKS_MINUTES = 24 * 60
 """The time for a channel's checks. GitHub's token for a job lasts no longer."""
 _RUNNER = re.compile(r"\w[\w.-]{0,63}", re.ASCII)
 _EXPRESSION = re.compile(r"\$\{\{|\$\[\[")
+"""The start of an expression that GitHub or GitLab would evaluate in a pipeline's file."""
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What the user chose. With `s3_secrets`, the bucket's server accepts only access keys.
+    """What the user chose.
+
+    `s3_secrets` is for an S3 server that accepts no ID tokens. Jobs then use access keys.
 
     Raises:
         PipelineError: a value is invalid.
@@ -103,8 +107,9 @@ class Job:
 
     Attributes:
         channel: the value of the input `channel` that selects it, or empty if it always runs.
-        is_scheduled: whether it runs when its pipeline's schedule fires.
-        logins: where it shows its identity token: vault, aws, google, azure or sigstore.
+        is_scheduled: whether it runs when its pipeline's schedule fires. The job for a brand's own
+            channel, such as lts2027, does not, if the input `channel` selects it.
+        logins: where it logs in with its ID token: vault, aws, google, azure or sigstore.
         variables: the settings, none of them secret, that the user defines on the platform.
         optional: the variables or secrets that it uses if the user defines them.
         builds: whether it builds or tests, and so has a cache and a report.
@@ -132,7 +137,7 @@ class Job:
     @property
     def clouds(self) -> tuple[str, ...]:
         """The logins that `release.branding.pipelines.login` prepares."""
-        return tuple(each for each in self.logins if each in _CLOUDS.values())
+        return tuple(login for login in self.logins if login in _CLOUDS.values())
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,7 +245,11 @@ class _Jobs:
         return self._job("bump", identity, lines, pushes=True, builds=True, on_hotfixes=True)
 
     def hotfix(self, channel: str) -> Job:
-        """Like `bump`, it reads the repository and pushes, so it shares that identity."""
+        """Return the job that creates a hotfix branch.
+
+        It shares the identity of `bump`, because both only read the release repository and push to
+        git.
+        """
         identity = self.keys.identity("bump", (), writes=False)
         start = f'./strake hotfix --for {channel} -- "${{INPUT_VERSION:-{channel}}}"'
         lines = (start, scripts.FINISH_HOTFIX)
@@ -285,7 +294,11 @@ class _Jobs:
         return self._approved("rollout", channel, _ROLLOUT_OPTIONS, command)
 
     def pause(self, channel: str) -> Job:
-        """It must not wait for an approval, so it has the identity of the scheduled jobs."""
+        """Return the job that sets a rollout to 0 %.
+
+        A pause is urgent, and must not wait for a reviewer's approval. So it uses the identity of
+        the scheduled job `renew`, whose environment has no reviewers.
+        """
         identity = self.keys.identity(f"renew-{channel}", (channel, *_ONLINE))
         command = f'./strake rollout -- "$INPUT_VERSION" {channel} 0'
         return self._job(f"pause-{channel}", identity, [command], channel, minutes=30)
@@ -299,19 +312,24 @@ class _Jobs:
         return self._job("withdraw", identity, lines, channel)
 
     def rules(self, channel: str) -> Job:
+        """Return the job that changes a channel's rules. With no input, it passes `--publish`."""
         return self._approved(
             "rules", channel, _RULES, f'./strake rules {channel} "${{@:---publish}}"'
         )
 
     def refresh(self, channel: str = "") -> Job:
-        """With a channel's key, `refresh` also renews that channel before it expires."""
+        """Return the job of `refresh`, or with a channel, that channel's job of `renew`.
+
+        Both sign a new timestamp. `renew` also has the channel's key, and signs the channel's
+        metadata again before that expires.
+        """
         name = f"renew-{channel}" if channel else "refresh"
         identity = self.keys.identity(name, (channel, *_ONLINE) if channel else _ONLINE)
         command = f"./strake refresh --channel {channel}" if channel else "./strake refresh"
         return self._job(name, identity, [command], minutes=30)
 
     def advise(self, channel: str) -> Job:
-        """It signs with the same keys as `renew`, so it shares that identity."""
+        """Return the job that publishes advisories. It has the keys and identity of `renew`."""
         identity = self.keys.identity(f"renew-{channel}", (channel, *_ONLINE))
         lines = (
             *scripts.options(_ADVISE),
@@ -338,6 +356,13 @@ class _Jobs:
         on_hotfixes: bool = False,
         minutes: int = 360,
     ) -> Job:
+        """Return a job that runs the shell `lines` as `identity`. Raises PipelineError.
+
+        Args:
+            channel: the value of the input `channel` that selects the job, or "" if it always runs.
+            pushes: whether it pushes to git.
+            on_hotfixes: whether it may run on a hotfix branch, and not only on the default branch.
+        """
         settings = self.settings
         if settings.s3_secrets and identity.keys_in(AWS):
             raise PipelineError(
@@ -350,8 +375,9 @@ class _Jobs:
             "sigstore": identity.is_keyless,
         }
         cloud = "" if settings.s3_secrets else settings.cloud
-        logins = tuple(dict.fromkeys(filter(None, (*(k for k, v in used.items() if v), cloud))))
-        variables = [each for login in logins for each in _VARIABLES.get(login, ())]
+        key_logins = [login for login, is_used in used.items() if is_used]
+        logins = tuple(dict.fromkeys(filter(None, (*key_logins, cloud))))
+        variables = [variable for login in logins for variable in _VARIABLES.get(login, ())]
         optional = [*_NETWORK_SETTINGS, *_MIRROR_SETTINGS, *_FEED_SETTINGS]
         optional += (setting for login in logins for setting in _LOGIN_SETTINGS.get(login, ()))
         if builds:

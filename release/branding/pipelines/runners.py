@@ -18,14 +18,23 @@ _MINUTES_PER_VARIANT = 5
 
 @dataclass(frozen=True, slots=True)
 class HostedRunner:
-    """What a platform promises. `disk_gb` is None for a larger runner, whose owner chooses it."""
+    """The limits of a hosted runner: the minutes that a job may take, and its disk.
+
+    `disk_gb` is None if the label does not tell, as for GitHub's larger runners, whose size the
+    customer chooses.
+    """
 
     label: str
     minutes: int
     disk_gb: int | None
 
     def shortfalls(self, variants: int, checks: Mapping[str, int]) -> Iterator[str]:
-        """Estimate what does not fit. `checks` has the CPU minutes of each channel's checks."""
+        """Yield a warning for each limit that a brand's jobs are estimated to exceed.
+
+        `variants` is the number of systems that the brand builds: one for each flavor on x86-64,
+        and one for each further architecture. `checks` has the CPU minutes of each channel's
+        checks. The longest job is the cut of a hotfix, which both builds and runs those checks.
+        """
         disk = _DISK_GB + (variants - 1) * _DISK_GB_PER_FURTHER_VARIANT
         if self.disk_gb is not None and disk > self.disk_gb:
             yield (
@@ -43,7 +52,11 @@ class HostedRunner:
 
 
 def hosted(label: str) -> HostedRunner | None:
-    """Return the hosted runner that a label selects, if any. Raises PipelineError."""
+    """Return the hosted runner that a label selects, or None for the user's own runner.
+
+    GitHub's labels look like `ubuntu-24.04`, and GitLab's like `saas-linux-medium-amd64`. Raises
+    PipelineError for a hosted runner that cannot build.
+    """
     if not label.startswith(("ubuntu-", "saas-")):
         return None
     if re.search(r"-(arm|arm64|slim|macos|windows)\b", label):
@@ -51,6 +64,7 @@ def hosted(label: str) -> HostedRunner | None:
             f"the runner {label} cannot build", "choose a virtual machine with Linux on x86-64"
         )
     if label.startswith("ubuntu-"):
-        return HostedRunner(label, 360, 14 if _GITHUB_STANDARD.fullmatch(label) else None)
+        disk_gb = 14 if _GITHUB_STANDARD.fullmatch(label) else None
+        return HostedRunner(label, minutes=360, disk_gb=disk_gb)
     size = label.removeprefix("saas-linux-").partition("-")[0]
-    return HostedRunner(label, 180, _GITLAB_DISK_GB.get(size))
+    return HostedRunner(label, minutes=180, disk_gb=_GITLAB_DISK_GB.get(size))

@@ -17,7 +17,10 @@ REPORT = "dist/ci-report"
 REPORT_MINUTES = 10
 """A command ends this long before its job, which leaves time to save the report and the cache."""
 KERNELS = "~/.cache/strake/named/strake/kept"
-"""The compiled kernels on a hosted runner. The rest of the cache is large, and quick to fill."""
+"""The directory of compiled kernels, which is all that a hosted runner saves between jobs.
+
+The rest of the build cache is large, and quick to fill again.
+"""
 
 ON_DEFAULT_BRANCH = """\
 if [ "$BRANCH" != "$DEFAULT_BRANCH" ]; then
@@ -36,6 +39,7 @@ git remote set-head origin "$DEFAULT_BRANCH"
 git checkout --quiet -B "$BRANCH" "refs/remotes/origin/$BRANCH"\
 """
 TRY_PUSH = 'git push --quiet --dry-run origin "HEAD:refs/heads/$BRANCH"'
+"""Fails before the long work if the job has no right to push."""
 PUSH = """\
 updated=$(git rev-parse HEAD)
 git pull --no-rebase --no-edit origin "refs/heads/$BRANCH"
@@ -44,6 +48,11 @@ if ! git diff --quiet "$updated" HEAD -- ':(glob)**/holds.toml'; then
   exit 1
 fi
 git push origin "HEAD:refs/heads/$BRANCH"\
+"""
+"""Merges what others have pushed during a package update, and pushes.
+
+If they have changed holds.toml, the update may have moved a package that is now held at its old
+version, so the job fails instead.
 """
 FINISH_HOTFIX = """\
 default="refs/remotes/origin/$DEFAULT_BRANCH"
@@ -83,6 +92,11 @@ git diff --cached --quiet || git commit --quiet --message "Take the current pipe
 git push origin HEAD
 echo "next, start bump or cut on the branch $(git branch --show-current)"\
 """
+"""Cherry-picks the commits of the input `commits` onto a new hotfix branch, and pushes it.
+
+A commit that the branch already has is skipped, unless the branch has reverted it. The branch
+starts from an old release, so it also gets the default branch's current pipeline files.
+"""
 COLLECT_REPORT = f"""\
 report="$PWD/{REPORT}"
 keep() {{
@@ -97,6 +111,7 @@ if [ -e "$report/.start" ]; then
   keep "${{XDG_CACHE_HOME:-$HOME/.cache}}/strake/named/strake/log" build
 fi
 """
+"""Copies the logs and test results that are newer than `START_REPORT` into the report."""
 START_REPORT = f"mkdir -p {REPORT} && touch {REPORT}/.start"
 _REMOTE_TOKEN = """\
 if [ -n "${STRAKE_REMOTE_TOKEN:-}" ]; then
@@ -119,7 +134,7 @@ def options(inputs: Sequence[Input]) -> Iterator[str]:
 
 
 def refuse(condition: str, message: str) -> str:
-    """Return a line that ends the job if a condition of `test` holds."""
+    """Return a line that fails the job if `condition`, an expression for test(1), is true."""
     return f'if [ {condition} ]; then echo "error: {message}" >&2; exit 1; fi'
 
 

@@ -9,7 +9,11 @@ from release.signing.keys.service.testkit import MockVault
 
 
 def grant_roles(script: str, vault: MockVault) -> None:
-    """Give a mock the policies and the roles that a script of `access` writes."""
+    """Give a mock the policies and the roles that a script of `access` writes.
+
+    The mock verifies no real JWT. For each role, it gets the one token that it accepts, which is
+    the text "ENVIRONMENT for AUDIENCE", and the paths that the role may use.
+    """
     policies = dict(re.findall(r"(?s)policy write (\S+) - <<'END'\n(.*?)END\n", script))
     for name, text in re.findall(r'role/(\S+)" - <<END\n(.*)\n', script):
         role = json.loads(text.replace("${VAULT_ADDR%/}", vault.url))

@@ -1,4 +1,4 @@
-"""What a CI platform has besides its runners: a git server, settings and identity tokens.
+"""A mock of a CI platform without its runners: a git server, settings and identity tokens.
 
 The repository is private, and `main` and the hotfix branches are protected as the manual advises.
 git reaches it through programs in `PATH` that stand for SSH and HTTPS, so it needs no network.
@@ -29,15 +29,22 @@ while read -r _ _ name; do
   esac
 done
 """
+"""The pre-receive hook. A push without LOGIN comes straight from the test, as administrator."""
 _SERVE = """\
 [ -n "$LOGIN" ] || { echo "authentication failed" >&2; exit 1; }
 exec env -i PATH="$PATH" LOGIN="$LOGIN" git "${service#git-}" "$(dirname "$0")/../origin.git"
 """
 _SSH = f'LOGIN=$(cat "$1") service=${{3%% *}}\n{_SERVE}'
+"""A mock of ssh. Its arguments are a key file, whose text is the login, a host and a command."""
 _HTTPS = f"""\
 read -r _ && printf 'connect\\n\\n' && read -r _ service && echo
 case $2 in *@*) LOGIN=${{2%@*}} LOGIN=${{LOGIN##*:}} ;; *) LOGIN= ;; esac
 {_SERVE}"""
+"""A git remote helper for URLs like forge://user:password@host, as a mock of HTTPS.
+
+It offers git the capability `connect`, reads which service git wants, and takes the URL's password
+as the login.
+"""
 
 IssueToken = Callable[[str, str, str], str]
 """Returns the identity token for an audience, an environment, and a pipeline's URL with its ref."""

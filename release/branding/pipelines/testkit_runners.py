@@ -1,10 +1,13 @@
 """Run generated pipelines with act and gitlab-ci-local, on this host and without Docker.
 
-act calls out by default, so both run in a namespace that has only a loopback. They evaluate the
-files, and this module adds what only the platforms have: environments, identity tokens and GitHub's
-actions. Each job gets an empty home directory and a new clone.
+act contacts servers on the internet by default, so both programs run in a network namespace that
+has only a loopback interface. They evaluate the pipeline files. This module adds what only the real
+platforms have: environments, identity tokens and GitHub's actions. Each job gets an empty home
+directory and a new clone.
 
-The clone's `./strake` hands its arguments and its environment to the test, whose builds are fake.
+In the clone, `./strake` is the script `LAUNCHER`. It writes its arguments and its environment to
+files, and signals the test through the FIFO `requests`. The test runs the command with fake builds,
+and sends the exit status back through the FIFO `replies`.
 """
 
 from __future__ import annotations
@@ -66,7 +69,10 @@ git checkout -q -B "$GITHUB_REF_NAME" "origin/$GITHUB_REF_NAME"
 [ "$PERSIST_CREDENTIALS" = true ] || git remote set-url origin forge://{PROJECT}
 """
 _KEEP_CHECKOUT = 'if [ "$2" = --delete-excluded ] && [ -e "${!#}/.git" ]; then exit 0; fi'
-"""Unlike GitLab, gitlab-ci-local would reset a job's checkout before its `after_script`."""
+"""The first line of a wrapper for rsync, which skips the copy into an existing checkout.
+
+gitlab-ci-local uses that copy to reset a job's checkout before `after_script`. GitLab does not.
+"""
 _RESTORE = """\
 for saved in "$FORGE/cache/$RESTORE_KEYS"*; do
   [ ! -d "$saved" ] || { mkdir -p "$FILES" && cp -a "$saved/." "$FILES"; }
@@ -139,7 +145,7 @@ class PipelineRunner:
             return passed, clone.with_name("log").read_text()
 
     def _github(self, clone: Path, trigger: Trigger) -> bool:
-        """act has no environments, so each job is started alone, with its own secrets."""
+        """Run a workflow. act has no environments, so each job runs alone, with its secrets."""
         file = f"{github.DIRECTORY}/{self._brand}-{trigger.pipeline}.yml"
         workflow = yaml.safe_load((clone / file).read_text())
         event = "schedule" if trigger.inputs is None else "workflow_dispatch"
@@ -181,6 +187,8 @@ class PipelineRunner:
 
     def _gitlab(self, clone: Path, trigger: Trigger) -> bool:
         _, jobs = yaml.load_all((clone / ".gitlab-ci.yml").read_text(), yaml.CSafeLoader)
+        # Make the clone look like GitLab's: a detached HEAD, and origin with the job's token.
+        # gitlab-ci-local reads the project's name from the remote gcl-origin.
         for arguments in (
             ("checkout", "-q", "--detach"),
             ("branch", "-q", "-D", trigger.branch),
@@ -213,7 +221,11 @@ class PipelineRunner:
         return passed
 
     def _gitlab_variables(self, jobs: Any, branch: str, home: Path) -> dict[str, Any]:
-        """Return the variables by environment. gitlab-ci-local ignores `id_tokens`."""
+        """Return the content of gitlab-ci-local's variables file, with values by environment.
+
+        gitlab-ci-local ignores `id_tokens`, so each token becomes a variable of its job's
+        environment.
+        """
         forge = self._forge
         scopes = {name: dict(secrets) for name, secrets in forge.secrets.items()}
         scopes["*"] = forge.variables | {

@@ -1,5 +1,8 @@
 """Fetch a base from a git repository, or import it from a Python package.
 
+A *product* is a vendor's brand in its own git repository. Its *base* is the commit of the Strake
+sources on which it builds.
+
 A package has no history, so its source tree is imported as a root commit whose ID depends only on
 the files. No remote has that commit, so the product's repository stores it under a tag.
 """
@@ -48,11 +51,12 @@ class BaseCache:
         """
         if revision and not VERSION.fullmatch(revision):
             return self._base(self._fetch(sources, revision), sources)
+        # Each commit that changes the version file is a release. The log has the newest first.
         for commit in self.git.log(self._fetch(sources, "HEAD"), versions.FILE):
             base = self._base(commit.id, sources)
             if revision in ("", base.version):
                 return base
-        if revision:  # A hotfix is not on the main branch.
+        if revision:  # The version may be a hotfix, which has a tag but is not on the main branch.
             with suppress(GitError):
                 return self._base(self.git.fetch(sources, f"refs/tags/v{revision}"), sources)
         raise ProductError(

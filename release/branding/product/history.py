@@ -1,5 +1,8 @@
 """Translate commits between a product's repository and the merged tree.
 
+A *product* is a vendor's brand in its own git repository, and its *base* is the commit of Strake
+that its strake.toml pins. Builds run in the *merged tree*, which combines the two.
+
 A merged commit has the base's files, plus the product's files in `os/brands/NAME`. It has the
 author, dates and message of the product commit, so its ID depends only on that commit. A release
 therefore refers to the same commit wherever it is cut, and its release notes can list the changes
@@ -47,13 +50,15 @@ class Commit:
         """Parse a raw commit object."""
         header, _, message = content.partition(b"\n\n")
         lines = header.split(b"\n")
-        named = [line.decode().split(" ", 1) for line in lines if line[:5] in (b"tree ", b"paren")]
+        # git writes the line of the tree first, and then one line for each parent.
+        links = (line for line in lines if line.startswith((b"tree ", b"parent ")))
+        tree, *parents = (line.decode().partition(" ")[2] for line in links)
         headers = b"".join(line + b"\n" for line in lines if line.startswith(_COPIED_HEADERS))
-        return cls(named[0][1], tuple(name for _, name in named[1:]), headers, message)
+        return cls(tree, tuple(parents), headers, message)
 
     def encode(self) -> bytes:
         """Return the raw commit object."""
-        parents = "".join(f"parent {each}\n" for each in self.parents)
+        parents = "".join(f"parent {parent}\n" for parent in self.parents)
         return f"tree {self.tree}\n{parents}".encode() + self.headers + b"\n" + self.message
 
 
@@ -75,9 +80,9 @@ class History:
             ProductError: the commit's strake.toml is missing or invalid.
             GitError: the base of a commit has not been fetched into `git`.
         """
-        for each in self.git.ancestry(commit):
-            if each not in self.known and (translated := self._merge(each)):
-                self.known[each] = translated
+        for ancestor in self.git.ancestry(commit):
+            if ancestor not in self.known and (translated := self._merge(ancestor)):
+                self.known[ancestor] = translated
         if commit not in self.known:
             raise ProductError(f"commit {commit[:12]} has no {settings.FILE}", "commit it")
         return self.known[commit]
@@ -90,12 +95,14 @@ class History:
         """
         product_commits = {merged: own for own, merged in self.known.items()}
         found = Commit.parse(self.git.read_object("commit", commit))
-        parents = tuple(product_commits[each] for each in found.parents)
+        parents = tuple(product_commits[parent] for parent in found.parents)
         content = self._read_tree(self._lookup(found.tree, BRANDS / self.name).id)
         content[VERSION] = self._lookup(found.tree, versions.FILE)
         translated = self._store(
             Commit(self._write_tree(content), parents, found.headers, found.message)
         )
+        # Only the product's files were kept. If translating them back gives another commit, the
+        # original had other changes too.
         if self._merge(translated) != commit:
             raise ProductError(
                 f"commit {commit[:12]} of {self.git.root} changes files of the base",
@@ -110,21 +117,24 @@ class History:
 
     def bases(self, commit: str) -> frozenset[str]:
         """Return the base commits pinned by the untranslated ancestors of `commit`, inclusive."""
-        new = (each for each in self.git.ancestry(commit) if each not in self.known)
-        return frozenset(base for each in new if (base := self.base(each)))
+        new = (ancestor for ancestor in self.git.ancestry(commit) if ancestor not in self.known)
+        return frozenset(base for ancestor in new if (base := self.base(ancestor)))
 
     def _merge(self, commit: str) -> str | None:
-        """Write the merged commit for a product commit. Return None if that has no strake.toml.
+        """Write the merged commit for a product commit. Return None if it has no strake.toml.
 
-        Where the product begins or changes its base, that base becomes a further parent.
+        The merged commit's parents are the translations of the product commit's parents. The
+        product's first commit, and each commit that pins another base than its first parent, also
+        gets the base commit as a parent. So in the merged history, an update of the base looks like
+        a merge of it.
         """
         found = Commit.parse(self.git.read_object("commit", commit))
         base = self._base(found.tree)
         if base is None:
             return None
-        before = [each for each in found.parents if each in self.known]
-        parents = [self.known[each] for each in before]
-        if not before or self.base(before[0]) != base:
+        product_parents = [parent for parent in found.parents if parent in self.known]
+        parents = [self.known[parent] for parent in product_parents]
+        if not product_parents or self.base(product_parents[0]) != base:
             parents.append(base)
         content = self._read_tree(found.tree)
         version = content.pop(VERSION, None)
@@ -168,13 +178,17 @@ class History:
         return self._write_tree({**content, first: entry})
 
     def _read_tree(self, tree: str) -> dict[str, Entry]:
-        content, size = self.git.read_object("tree", tree), len(tree) // 2
+        """Return the entries of a git tree object by name.
+
+        Each entry is stored as the mode, a space, the name, a NUL, and the object ID in binary.
+        """
+        content, id_bytes = self.git.read_object("tree", tree), len(tree) // 2
         found: dict[str, Entry] = {}
         at = 0
         while at < len(content):
             end = content.index(b"\0", at)
             mode, _, name = content[at:end].partition(b" ")
-            at = end + 1 + size
+            at = end + 1 + id_bytes
             found[name.decode("utf-8", "surrogateescape")] = Entry(
                 mode, content[end + 1 : at].hex()
             )

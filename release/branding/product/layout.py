@@ -121,6 +121,10 @@ class MergedTree:
     def product_commit(self, merged: str) -> str:
         """Return the product's commit for a merged one, or "" if no branch or tag has it.
 
+        The record has only the commits that were translated before. If `merged` is not among them,
+        for example because it was cut from another branch, the product's branches and tags are
+        translated one by one, until one of them leads to `merged`.
+
         Raises:
             ProductError, GitError: see `sync_back`.
         """
@@ -128,7 +132,9 @@ class MergedTree:
             self._sync_back(record)
 
             def known() -> str:
-                found = (own for own, each in record.commits.items() if each == merged)
+                found = (
+                    own for own, translation in record.commits.items() if translation == merged
+                )
                 return next(filter(self.product.has_commit, found), "")
 
             if self.merged.has_commit(merged) and (own := known()):
@@ -142,7 +148,7 @@ class MergedTree:
             return known()
 
     def merged_commit(self, own: str) -> str:
-        """Return the merged commit for one of the product. Raises ProductError, GitError."""
+        """Return the merged commit for the product commit `own`. Raises ProductError, GitError."""
         with self._locked_record() as record:
             return self._translate(record, own)
 
@@ -154,6 +160,10 @@ class MergedTree:
         return history.to_merged(commit)
 
     def _sync_back(self, record: SyncRecord) -> None:
+        """Bring a command's commits and changed files to the product, and link its build outputs.
+
+        There is nothing to bring before the first sync, or after the cache was cleared.
+        """
         if not record.whole or not self._is_populated():
             return
         self._sync_commits_back(record)
@@ -165,10 +175,20 @@ class MergedTree:
             self._sync_file_back(record, name, merged_files.get(name))
 
     def _sync_commits_back(self, record: SyncRecord) -> None:
+        """Translate the commits that a command has made in the merged tree, and add them to HEAD.
+
+        If the user has committed in the product meanwhile, HEAD cannot be fast-forwarded.
+        ProductError then asks for a merge, and is raised again at each sync until HEAD contains the
+        command's commits.
+        """
         end, history = self.merged.head(), self._history(record)
         known = set(record.commits.values())
-        new = [each for each in self.merged.ancestry(f"{record.whole}..{end}") if each not in known]
-        translated = [history.to_product(each) for each in new]
+        new = [
+            commit
+            for commit in self.merged.ancestry(f"{record.whole}..{end}")
+            if commit not in known
+        ]
+        translated = [history.to_product(commit) for commit in new]
         if not translated:
             return
         if self.product.head() == record.head:
@@ -197,37 +217,48 @@ class MergedTree:
             in_product.unlink(missing_ok=True)
             record.files.pop(name)
         else:
-            record.files[name] = _copy(in_merged, in_product)[::-1]
+            new_merged_stat, new_product_stat = _copy(in_merged, in_product)
+            record.files[name] = new_product_stat, new_merged_stat
 
     def _copy_product_files(self) -> Iterator[tuple[str, tuple[FileStat, FileStat]]]:
-        """Copy the product's files into the merged tree, and remove files that were deleted."""
+        """Copy the product's files into the merged tree, and remove files that were deleted.
+
+        Yield each file's name with its stats, for `SyncRecord.files`. A copy keeps the mtime, so a
+        file with the same stat on both sides is not copied again.
+        """
         private = self._merged_path(str(_PRIVATE))
         (self.product.root / _PRIVATE).mkdir(mode=0o700, parents=True, exist_ok=True)
         _link(private, (self.product.root / _PRIVATE).resolve())
-        names = [each for each in self.product.files() if not (self.product.root / each).is_dir()]
-        for each, path in self._merged_files():
-            if each not in names and each != VERSION:
+        names = [name for name in self.product.files() if not (self.product.root / name).is_dir()]
+        for name, path in self._merged_files():
+            # The base has a version file too, so that file stays even if the product has none.
+            if name not in names and name != VERSION:
                 path.unlink()
                 with suppress(OSError):  # The first directory that is not empty ends this.
                     os.removedirs(path.parent)
-        for each in names:
-            in_product, in_merged = self.product.root / each, self._merged_path(each)
+        for name in names:
+            in_product, in_merged = self.product.root / name, self._merged_path(name)
             before, after = _stat(in_product), _stat(in_merged)
             stats = (before, after) if before and before == after else _copy(in_product, in_merged)
-            yield each, stats
+            yield name, stats
 
     def _merged_files(self) -> Iterator[tuple[str, Path]]:
         """Yield the product-relative name and the path of each product file in the merged tree."""
         top = self._merged_path("")
         for folder, folders, names in os.walk(top):
-            links = [each for each in folders if (Path(folder) / each).is_symlink()]
-            for each in (*names, *links):
-                path = Path(folder) / each
+            links = [name for name in folders if (Path(folder) / name).is_symlink()]
+            for name in (*names, *links):
+                path = Path(folder) / name
                 if path != top / _PRIVATE:
                     yield str(path.relative_to(top)), path
         yield VERSION, self._merged_path(VERSION)
 
     def _merged_path(self, file: str) -> Path:
+        """Return the path in the merged tree of a product's file, or of its directory for "".
+
+        All files are below os/brands/NAME, except version.toml, which replaces
+        release/version.toml.
+        """
         own = BRANDS / self.settings.name / file
         return self.merged.root / (versions.FILE if file == VERSION else own)
 
@@ -246,6 +277,12 @@ class MergedTree:
                 path.chmod(path.stat().st_mode & ~0o222)
 
     def _ensure_base(self, base: str, local_source: Path) -> None:
+        """Fetch a base commit into the merged tree, from the nearest place that has it.
+
+        The product's repository and `local_source` are tried first, and then the URL `sources` of
+        strake.toml. Without that URL, the base came from a Python package, and importing
+        `local_source` must give the same commit.
+        """
         if self.merged.has_commit(base):
             return
         for clone in (self.product, WorkTree(local_source)):

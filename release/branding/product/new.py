@@ -1,4 +1,8 @@
-"""Create the git repository of a new product."""
+"""Create the git repository of a new product.
+
+A *product* is a vendor's brand in its own git repository. Its *base* is the commit of the Strake
+sources on which it builds.
+"""
 
 from __future__ import annotations
 
@@ -53,6 +57,8 @@ def create_product(
     for file, text in {
         settings.FILE: str(Settings(name, sources, base)),
         VERSION: bases.git.read(base.commit, versions.FILE),
+        # git must not convert any file, so that every clone builds from the same bytes. Cuts on two
+        # branches both add signatures to secure-boot.json, and a merge keeps all of them.
         ".gitattributes": "* -text -ident !filter !working-tree-encoding\n"
         "secure-boot.json merge=union\n",
         ".gitignore": "/dist\n/trust/private\n__pycache__/\n*~\n*.orig\n*.rej\n"

@@ -1,4 +1,7 @@
-"""The upgrade notes between two bases, which are pages of the newer one's manual."""
+"""Collect the upgrade notes that a product must read when it moves to a newer base.
+
+A *base* is the commit of Strake on which a product builds. The notes are pages of its manual.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,10 @@ _PAGES = "docs/migrate/upgrade-*.md"
 
 
 def between(bases: WorkTree, old: str, new: str) -> Iterator[str]:
-    """Yield each page that the new commit adds, and what it adds to the others, oldest first.
+    """Yield the notes that the commit `new` has and the commit `old` lacks, oldest page first.
+
+    A new page is yielded whole. Of a page that both commits have, only the added or changed lines
+    are yielded, below the page's title.
 
     Raises:
         GitError: a commit is not in the repository.
