@@ -4,12 +4,12 @@ The artifacts are declared in `release/artifacts.toml`, and the disk image forma
 `os/image/formats/formats.toml`. A brand adds its own system extensions and container images in
 brand.toml, and each has SBOMs. The release notes are not listed; `release.workflows.cut` adds them.
 
-In a brand with `metal_only`, the metal flavor takes the default flavor's place. Its targets have
-the plain names, and it is published in every format.
-
 A *variant* is a flavor on one architecture. A *role* is the name that artifacts.toml gives to a
 Pants target, such as `uki` or `metal-tree`, and each brand has its own target for it. The role
 `papers` builds the SBOMs.
+
+A brand with `metal_only` has no default flavor, and the metal flavor takes its place. The role
+`metal-tree` then means the brand's target `tree`, and metal is published in every image format.
 """
 
 from __future__ import annotations
@@ -47,7 +47,13 @@ _SBOM_FORMATS = {"spdx": "spdx", "cdx": "cyclonedx"}
 
 @dataclass(frozen=True, slots=True)
 class _Row:
-    """An entry of artifacts.toml."""
+    """An entry of artifacts.toml.
+
+    Attributes:
+        target: the role of the target that builds it.
+        every_architecture: whether each further architecture of a brand has such a file too.
+        needs_own_kernel: whether it needs the kernel that the default flavor compiles.
+    """
 
     target: str
     file: str
@@ -83,13 +89,13 @@ class ArtifactSet:
     @property
     def targets(self) -> tuple[str, ...]:
         """The addresses of the targets to build, without duplicates."""
-        addresses = (each.address for each in self.specs if each.address != PACKAGES)
+        addresses = (spec.address for spec in self.specs if spec.address != PACKAGES)
         return tuple(dict.fromkeys(addresses))
 
     @property
     def packages(self) -> tuple[ArtifactSpec, ...]:
         """The Python packages among the artifacts."""
-        return tuple(each for each in self.specs if each.address == PACKAGES)
+        return tuple(spec for spec in self.specs if spec.address == PACKAGES)
 
     def output(self, role: str, file: str, root: Path) -> Path:
         """Return the path of an output file of a role's target. It need not be an artifact."""
@@ -98,15 +104,15 @@ class ArtifactSet:
     def extension_archives(self, root: Path) -> dict[str, Path]:
         """Return the tar archives that the build made of system extensions, by artifact name."""
         found = {
-            each.name: each.path(root).with_suffix(".tar")
-            for each in self.specs
-            if variants.plain_kind(each.kind) == Kind.SYSEXT
+            spec.name: spec.path(root).with_suffix(".tar")
+            for spec in self.specs
+            if variants.plain_kind(spec.kind) == Kind.SYSEXT
         }
         return {name: path for name, path in found.items() if path.is_file()}
 
     def by_kind(self, kind: str) -> ArtifactSpec:
         """Return the only artifact of the given kind."""
-        (found,) = (each for each in self.specs if each.kind == kind)
+        (found,) = (spec for spec in self.specs if spec.kind == kind)
         return found
 
 
@@ -122,7 +128,9 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
     names = TemplateValues({"id": brand.id, "version": str(version)})
     formats = table.load(root / FORMATS_FILE)
     chosen = chosen_formats(formats, brand.formats)
-    # The rows of these kinds are replaced by the table of formats, or left out with their format.
+    # artifacts.toml has rows for some image formats of metal and arm64, such as `metal-iso`. Such a
+    # row is left out if the brand has not chosen its format. It is also left out if its variant is
+    # the brand's first, because `_format_artifacts` lists all formats of that variant.
     omitted = {
         variant.kind(known.name)
         for known in formats
@@ -134,6 +142,7 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
             addresses[row.target], row.file, names.render(row.name, str(ARTIFACTS_FILE)), row.kind
         )
         for row in _rows_of(brand, rows)
+        # An extension's file is named after its part, so removing `docker` drops docker.raw.
         if row.kind not in omitted and row.file.partition(".")[0] not in brand.removed.parts
     ]
     specs += _format_artifacts(brand, version, addresses["formats"], chosen)
@@ -143,7 +152,7 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
         for kind, pattern in packages.items():
             name = names.render(pattern, str(ARTIFACTS_FILE))
             specs.append(ArtifactSpec(PACKAGES, name, name, kind))
-    published_names = [each.name for each in specs]
+    published_names = [spec.name for spec in specs]
     for name in published_names:
         if published_names.count(name) > 1:
             raise ReleaseError(f"two artifacts would be named {name}")
@@ -175,7 +184,11 @@ def _format_artifacts(
 
 
 def role_of(variant: Variant, role: str) -> str:
-    """Return the role of the target that is to a variant what `role` is to the default one."""
+    """Return a variant's counterpart of a role of the default variant.
+
+    Usually the variant's name is a prefix: `uki` becomes `metal-uki` or `arm64-uki`. But `image`
+    becomes plain `metal` or `arm64`, and on arm64 `papers` becomes `arm64-sbom`.
+    """
     if role == "image":
         return variant.image_role
     return variant.role("sbom" if role == "papers" and not variant.is_x86 else role)
@@ -184,8 +197,10 @@ def role_of(variant: Variant, role: str) -> str:
 def _rows_of(brand: Brand, rows: Sequence[_Row]) -> Iterator[_Row]:
     """Yield the entries that a brand publishes, with those of its further architectures.
 
-    An entry of the default variant that has no counterpart for metal, such as an extension, is
-    published even by a brand with `metal_only`, unless it needs the default flavor's kernel.
+    A brand publishes the entries of its variants. A brand with `metal_only` lacks the default
+    variant, but still publishes some of its entries: those that all flavors share, such as
+    docker.raw. An entry is shared if metal has no entry of the same kind, and it does not need the
+    default flavor's kernel.
     """
     kinds = {row.kind for row in rows}
     for row in rows:
@@ -195,8 +210,8 @@ def _rows_of(brand: Brand, rows: Sequence[_Row]) -> Iterator[_Row]:
         is_shared = row.variant == variants.DEFAULT and not (has_metal_twin or row.needs_own_kernel)
         if is_shared or row.variant in brand.variants:
             yield row
-    for variant in (each for each in brand.variants if not each.is_x86):
-        for row in (each for each in rows if each.every_architecture):
+    for variant in (variant for variant in brand.variants if not variant.is_x86):
+        for row in (row for row in rows if row.every_architecture):
             name, kind = variant.file_name(row.name, "@version@"), variant.kind(row.kind)
             yield _Row(
                 role_of(variant, row.target),
@@ -211,14 +226,15 @@ def _rows_of(brand: Brand, rows: Sequence[_Row]) -> Iterator[_Row]:
 def _own_artifacts(
     brand: Brand, version: Version, addresses: Mapping[str, str], variant: Variant
 ) -> Iterator[ArtifactSpec]:
-    """Yield a brand's own extensions for one architecture, and the SBOMs of all that it adds."""
+    """Yield a brand's own extensions for one architecture, and SBOMs of those and its images."""
     prefix = f"{brand.id}_{version}-"
     for name in brand.extensions:
         address = f"{BRANDS / brand.directory.name}:{variant.role(f'extension-{name}')}"
         published = f"{prefix}{variant.suffixed(name)}.raw"
         yield ArtifactSpec(address, f"{name}.raw", published, variant.kind(Kind.SYSEXT))
+    # For each SBOM: the role that builds it, the stem of its file name, and its kind's prefix.
     own = [("parts-sbom", f"extension-{name}", Kind.SYSEXT.value) for name in brand.extensions]
-    own += [("papers", f"container-{each.name}", "container") for each in brand.images]
+    own += [("papers", f"container-{image.name}", "container") for image in brand.images]
     for role, stem, kind in own:
         for suffix, sbom_format in _SBOM_FORMATS.items():
             yield ArtifactSpec(
@@ -240,11 +256,21 @@ def brand_target(root: Path, brand: Brand, address: str) -> str:
     default = _load(root / ARTIFACTS_FILE)[0]
     own = dict(zip(default.values(), _addresses(default, brand).values(), strict=True))
     folder, _, name = address.partition(":")
+    # The role `formats` has a directory as its address. Each target in it keeps its name.
     return f"{own[folder]}:{name}" if folder in own else own.get(address, address)
 
 
 def _addresses(default: Mapping[str, str], brand: Brand) -> dict[str, str]:
-    """Return the target addresses of a brand, keyed by role."""
+    """Return the target addresses of a brand, keyed by role.
+
+    `default` has the default brand's addresses. Another brand has its own target for each role,
+    such as os/brands/acme:uki, with three exceptions. The role `formats` is the brand's directory,
+    which has a target for each format. All brands share the BIOS loader. And a brand shares the
+    default kernel, unless it has kernel fragments or `metal_only`.
+
+    With `metal_only`, the roles of metal point to the targets without a prefix: `metal-uki` to
+    os/brands/acme:uki, and `metal-iso` to the format's target, os/brands/acme:iso.
+    """
     addresses = dict(default)
     if brand.directory.name != DEFAULT_BRAND:
         folder = BRANDS / brand.directory.name

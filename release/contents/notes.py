@@ -3,9 +3,9 @@
 The engineers' own text comes first, and then the fixes. A fix is a commit whose subject starts with
 "Fix", or a package update from a Debian security suite.
 
-`notes` writes the file that is part of a release. It covers the previous cut, and depends only on
-the git history, so that every clone generates the same text. Each channel also gets notes of its
-own, from `release.workflows.comparison.changes`.
+`notes` writes the file that is part of a release. It covers the changes since the previous cut, and
+depends only on the git history, so that every clone generates the same text. Each channel also gets
+notes of its own, from `release.workflows.comparison.changes`.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class SourceChanges:
 
     Attributes:
         text: what engineers have written for the notes, in Markdown.
-        subjects: those of the commits, newest first.
+        subjects: the subjects of the commits, newest first.
         packages: the changed packages, except for the `security_updates`.
         is_known: False if the history could not be read.
     """
@@ -62,7 +62,7 @@ class SourceChanges:
     is_known: bool = True
 
     def with_packages(self, more: Iterable[lock.Change]) -> SourceChanges:
-        """Return the changes with those of `more` that they do not have yet."""
+        """Return a copy whose `packages` also has each change in `more` that is not yet listed."""
         known = {_versions(change) for change in (*self.packages, *self.security_updates)}
         new = {_versions(change): change for change in more if _versions(change) not in known}
         packages = sorted((*self.packages, *new.values()), key=_versions)
@@ -97,15 +97,20 @@ def notes(tree: WorkTree, brand: Brand, version: Version) -> str:
 
 
 def source_changes(tree: WorkTree, brand: Brand, start: str, end: str) -> SourceChanges:
-    """Compare two commits. Without `start`, only read the text. Raises GitError, LockError."""
+    """Return the changes from the commit `start` to the commit `end`. Raises GitError, LockError.
+
+    For a first release, `start` is "", and the result has only the engineers' text.
+    """
     if not start:
         return SourceChanges(written_notes.new_text("", [_written(tree, brand, end)]))
     commits = tree.changes(f"{start}..{end}")
-    # A hotfix has brought these already, as cherry-picks.
+    # If `start` is a hotfix, it has cherry-picks of some of these commits, which are then not new.
+    # A cherry-pick has the same author date and subject as its original.
     cherry_picked = {
         (commit.authored, commit.subject) for commit in tree.changes(f"{end}..{start}")
     }
-    # The revert itself stays, for the machines that have run a release in between.
+    # A commit that was reverted within the range is left out. The revert is still listed, because
+    # some machines may have run a release that had the commit.
     reverted = set[str]().union(*reverts(commits).values())
     subjects = tuple(
         _without_base_brand(commit.subject, brand)
@@ -123,7 +128,12 @@ def source_changes(tree: WorkTree, brand: Brand, start: str, end: str) -> Source
 
 
 def _concerns_users(commit: Change, brand: Brand) -> bool:
-    """Return False for the tools' own commits, and those for other brands or the notes alone."""
+    """Return whether a commit's subject belongs in a brand's release notes.
+
+    Left out are the commits that the release tools make, such as cuts and package updates, and the
+    commits that change only other brands or the brand's `release-notes.md`. An empty commit is
+    listed.
+    """
     if _TOOL_SUBJECT.fullmatch(commit.subject):
         return False
     if not commit.paths:
@@ -196,7 +206,11 @@ def _locked_set(tree: WorkTree, commit: str, path: Path, set_name: str) -> lock.
 
 
 def _without_base_brand(subject: str, brand: Brand) -> str:
-    """Put the brand's name in place of the base's, and hide longer words that contain that."""
+    """Remove from a commit's subject the words that a brand's releases must not contain.
+
+    For the brand Acme, which bans "strake", "Fix strake's boot" becomes "Fix Acme's boot". A longer
+    word that contains a banned one cannot be translated, so "Fix strakectl" becomes "Fix …".
+    """
     banned = [word.lower() for word in brand.clean.words]
 
     def shown(match: re.Match[str]) -> str:
@@ -206,21 +220,26 @@ def _without_base_brand(subject: str, brand: Brand) -> str:
         return "…" if any(part in word for part in banned) else match[0]
 
     text = re.sub(r"\w+", shown, replace_unprintable(subject))
-    for phrase in banned:  # It may be several words.
+    for phrase in banned:  # A banned phrase of several words was not matched above.
         text = re.sub(re.escape(phrase), "…", text, flags=re.IGNORECASE)
     return text
 
 
 def previous_cut(tree: WorkTree, brand: Brand, version: Version) -> tuple[str, Version | None]:
-    """Return the commit and the version of the brand's previous cut, if any. Raises GitError."""
+    """Return the commit and the version of the brand's newest cut other than `version`.
+
+    Return ("", None) if there is none. Raises GitError.
+    """
     return next((cut for cut in cuts(tree, brand) if cut[1] != version), ("", None))
 
 
 def cuts(tree: WorkTree, brand: Brand) -> Iterator[tuple[str, Version]]:
     """Yield the commit ID and version of each release of a brand, newest first.
 
-    The version that the tree had when the brand was added does not count as a release, unless a
-    commit with the subject from `first_cut_subject` marks it as released. Raises GitError.
+    A cut is a commit that changes the version file. The commit that adds the brand and all earlier
+    commits are not cuts of that brand. But a brand's first release may keep the version that the
+    tree already has. An empty commit with the subject from `first_cut_subject` then marks the cut.
+    Raises GitError.
     """
     changed = set(tree.log("HEAD", FILE))
     for commit in tree.log("HEAD"):

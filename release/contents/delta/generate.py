@@ -1,8 +1,11 @@
 """Generate the delta between two releases, and verify it before it is published.
 
-A delta has four parts: `uki` patches the UKI, `sources` is for the files that a machine generates
-itself, such as bytecode, `files` patches the changed files, and `rest` is all else in the slot.
-Each part has patches, and a *plan* that says where their results go.
+A delta has four parts. Each has patches, and a *plan* that says where their results go:
+
+    uki      patches the UKI, the signed file with the kernel
+    sources  patches the Python sources from which a machine compiles the new bytecode itself
+    files    patches the changed files of the root slot
+    rest     covers all else in the root slot, such as inodes and unchanged blocks
 """
 
 from __future__ import annotations
@@ -53,6 +56,8 @@ def generate_delta(
     uki = new.uki.read_bytes()
     slots = _without_tree(old.slot, before), _without_tree(new.slot, after)
     all_files = list(changes.pair_files(changes.contents(old.root), changes.contents(new.root)))
+    # `prepared` has the files that the part `sources` gives a machine. The part `files` uses each
+    # of them as its own patch base, so that its patch is nearly empty.
     prepared, sources = changes.prepare(all_files, old.root, target.parent)
     changed = (prepared.get(file.path, file) for file in all_files if file.old != file.new)
     files, rest = slot_parts.parts(*slots, changed, lz4, clusters)
@@ -115,6 +120,7 @@ def _verity(uki: Path) -> VerityParams:
 
 
 def _without_tree(slot: Path, verity: VerityParams) -> bytes:
+    """Return the bytes of a root slot before its verity hash tree, which a machine computes."""
     with slot.open("rb") as file:
         data = file.read(verity.start * BLOCK)
     if len(data) != verity.start * BLOCK:
@@ -124,9 +130,12 @@ def _without_tree(slot: Path, verity: VerityParams) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class _Kernel:
-    """The LZ4 stream in a UKI: each block's (offset, size) and decompressed data.
+    """The LZ4 stream in a UKI: the default flavor's kernel, or the metal flavor's initrd.
 
-    It is the kernel of the default flavor, and the initrd of the metal flavor.
+    Attributes:
+        start, end: the stream's position in the UKI, without its magic number.
+        table: the offset and the compressed size of each LZ4 block.
+        pieces: the decompressed data of each block.
     """
 
     start: int
@@ -138,29 +147,36 @@ class _Kernel:
 def _uki_part(old: bytes, new: bytes, lz4: Lz4) -> Part:
     """Return the patches for the UKI.
 
-    If the machine can compress the LZ4 stream to the same bytes, the stream is patched in its
-    decompressed form, where changes stay small. Otherwise, the file is patched as it is.
+    If the LZ4 stream has changed, and the machine can compress it to the same bytes again, the
+    stream is patched in its decompressed form, where changes stay small. Otherwise, the file is
+    patched as it is.
+
+    In the plan, `before` and `after` are the numbers of bytes before and after the new stream.
+    `old` locates the blocks of the old stream, and `pieces` has the decompressed size of each new
+    block.
     """
     part = Part()
-    before, after = _kernel(old, lz4), _kernel(new, lz4)
+    old_kernel, new_kernel = _kernel(old, lz4), _kernel(new, lz4)
     if (
-        before
-        and after
-        and before.pieces != after.pieces
-        and _recompresses_identically(new, after, lz4)
+        old_kernel
+        and new_kernel
+        and old_kernel.pieces != new_kernel.pieces
+        and _recompresses_identically(new, new_kernel, lz4)
     ):
         part.plan = {
-            "before": after.start,
-            "after": len(new) - after.end,
-            "old": [list(one) for one in before.table],
-            "pieces": [len(one) for one in after.pieces],
+            "before": new_kernel.start,
+            "after": len(new) - new_kernel.end,
+            "old": [list(block) for block in old_kernel.table],
+            "pieces": [len(piece) for piece in new_kernel.pieces],
         }
-        part.patch(old[: before.start], new[: after.start])
-        plain = b"".join(before.pieces)
-        growth = sum(map(len, after.pieces)) - len(plain)  # kernel sections move in steps of 2 MiB
-        for index, piece in enumerate(after.pieces):
-            part.patch(plain, piece, index * KERNEL_BLOCK_SIZE, growth)
-        part.patch(old[before.end :], new[after.end :])
+        part.patch(old[: old_kernel.start], new[: new_kernel.start])
+        old_plain = b"".join(old_kernel.pieces)
+        # When a kernel grows, its later sections move by multiples of 2 MiB, so the search for
+        # matches must be told how far to look.
+        growth = sum(map(len, new_kernel.pieces)) - len(old_plain)
+        for index, piece in enumerate(new_kernel.pieces):
+            part.patch(old_plain, piece, index * KERNEL_BLOCK_SIZE, growth)
+        part.patch(old[old_kernel.end :], new[new_kernel.end :])
     else:
         part.plan = {"before": len(new), "after": 0, "old": [], "pieces": []}
         part.patch(old, new)

@@ -18,22 +18,31 @@ REACH = 1 << 20
 """Number of bytes of the old file that are searched on either side of the window."""
 
 _KEY = 8
+"""Number of bytes by which the index finds a position in the old data."""
 _STEP = 2
+"""The index has only every second position, which halves its size."""
 _LONG = 512
+"""Number of bytes that are compared at once, to pass quickly over identical data."""
 _SHORT = 32
+"""Number of bytes that are compared at once where the data is not identical."""
 _MIN_EQUAL = 30
 """Number of equal bytes, out of `_SHORT`, that continue a match without a search for a better one.
 
-The relocation records of a kernel module resemble one another, so a lower number follows a table
-that is off by one record."""
+It is high because the relocation records of a kernel module resemble one another. With a lower
+number, a match that is off by one record would look good enough, and would never be corrected.
+"""
 _SCORE_LENGTH = 128
+"""Number of bytes over which a candidate is compared with the current match."""
 _MIN_GAIN = 12
 """Number of additional equal bytes that another offset needs to replace the current match."""
 
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    """A range of the new data that approximately equals the old data `shift` bytes further on."""
+    """A range of the new data that approximately equals a range of the old data.
+
+    `new[start:end]` resembles `old[start + shift : end + shift]`.
+    """
 
     start: int
     end: int
@@ -44,16 +53,22 @@ def find_matches(old: bytes, new: bytes, offset: int = 0, growth: int = 0) -> It
     """Yield the matches in the order of the new data. Bytes between them have no match.
 
     `offset` is the approximate position of `new` within `old`. `growth` is the change in total
-    size. Content may have moved by that much, so the search is extended in that direction.
+    size. If the data has grown by 1 MiB, a byte's old position may be 1 MiB earlier, so the search
+    reaches that much further back. If the data has shrunk, it reaches further ahead. The extension
+    is at most `WINDOW`.
     """
     back, ahead = (REACH + max(0, min(moved, WINDOW)) for moved in (growth, -growth))
     last: Match | None = None
     for at in range(0, len(new), WINDOW):
+        # Each window of `new` is searched in `near`, the part of `old` that starts at `begin`. The
+        # search starts with the previous match's shift, and its positions are relative to both
+        # parts.
         begin = max(0, min(offset + at, len(old) - WINDOW) - back)
         near = old[begin : max(0, offset + at) + WINDOW + ahead]
         shift = (last.shift if last else offset) + at - begin
         for match in _Search(near, new[at : at + WINDOW], shift).run():
             found = Match(match.start + at, match.end + at, match.shift + begin - at)
+            # Join a match that continues across the border between two windows.
             if last and (last.end, last.shift) == (found.start, found.shift):
                 last = Match(last.start, found.end, found.shift)
             else:
@@ -92,7 +107,7 @@ class _Search:
                     at = self._matched_to = min(at + _SHORT, len(new), len(old) - self._shift)
                     continue
             at = self._find_better_match(at)
-        self._close(len(new), None)
+        self._end_match(len(new), None)
         return self._found
 
     def _find_better_match(self, at: int) -> int:
@@ -107,7 +122,7 @@ class _Search:
             if score < 2 * _MIN_GAIN:
                 continue
             if score > self._count_equal(here, here + self._shift, _SCORE_LENGTH) + _MIN_GAIN:
-                self._close(here, old_at - here)
+                self._end_match(here, old_at - here)
                 self._matched_to = here + _KEY
                 return self._matched_to
         return end
@@ -125,11 +140,15 @@ class _Search:
         both = int.from_bytes(one, "little") ^ int.from_bytes(other, "little")
         return both.to_bytes(size, "little")
 
-    def _close(self, stop: int, next_shift: int | None) -> None:
-        """End the current match, dividing the bytes before `stop` between it and the next match.
+    def _end_match(self, stop: int, next_shift: int | None) -> None:
+        """End the current match, and begin the next one, which has `next_shift`.
 
-        The current match grows forwards and the next one backwards, each as far as it pays. If
-        they then overlap, they meet where the most bytes are equal.
+        The current match is known to be good up to `_matched_to`, and the next one from `stop` on.
+        The bytes in between are divided: the current match grows forwards and the next one
+        backwards, each to the length at which its equal bytes most outnumber its unequal ones. If
+        the two then overlap, they meet at the point that gives the most equal bytes in total.
+
+        At the end of the window there is no next match, and `next_shift` is None.
         """
         matched_to, shift = self._matched_to, self._shift
         end = matched_to
@@ -142,7 +161,11 @@ class _Search:
             if start < end:
                 current_xor = self._xor(start, start + shift, end - start)
                 next_xor = self._xor(start, start + next_shift, end - start)
-                gains = (bool(b) - bool(a) for a, b in zip(current_xor, next_xor, strict=True))
+                # +1 for a byte that only the current match has right, -1 if only the next has.
+                gains = (
+                    bool(next_byte) - bool(current_byte)
+                    for current_byte, next_byte in zip(current_xor, next_xor, strict=True)
+                )
                 score = list(accumulate(gains, initial=0))
                 start = end = start + score.index(max(score))
             self._shift = next_shift

@@ -1,12 +1,18 @@
 """Encode the root slot as the `files` and `rest` parts of a delta.
 
-Each changed file is compressed with the old release's liblz4, and its clusters are looked up in the
-new slot. The machine recompresses only the clusters that are found. Blocks that exist in the old
-slot are copied. The rest is encoded as a patch against the old slot's remaining blocks.
+The slot is an EROFS image. EROFS compresses a file in independent pieces, the *clusters*. A short
+last cluster, the *tail*, is stored beside the inode. A machine makes the new slot in three ways:
 
-EROFS compresses a file in independent pieces, the *clusters*. A short last one, the *tail*, is
-stored beside the inode. A *run* is consecutive clusters of one file. The *rebuilt* bytes are all
-blocks that are not copied, joined together: the runs, with the *rest* between them.
+1. It copies the blocks that the old slot has too. All other blocks, joined together, are called the
+   *rebuilt* bytes.
+2. It patches each changed file, and compresses its clusters again. A *run* is consecutive clusters
+   of one file. The part `files` has a patch for each run.
+3. The *rest* is what is left of the rebuilt bytes between the runs, such as inodes. The part `rest`
+   has it as a patch against blocks of the old slot that are not needed otherwise, the *patch base*.
+
+The second way works only if the machine's compressor gives exactly the bytes of the new slot. So
+each changed file is compressed here with the old release's liblz4, and its clusters are looked up
+in the new slot. A cluster that is not found there stays in the rest.
 """
 
 from __future__ import annotations
@@ -26,11 +32,18 @@ from services.update.delta.runs import Cluster, Run
 from services.update.delta.slot_plan import MAX_PATCH_BASE_SIZE
 
 _PATCH_BASE_EXCESS = 4 << 20
-"""How much larger than the rest its patch base may be. It also has the tails of replaced files."""
+"""The patch base of the rest may be this much larger than the rest itself.
+
+It needs the margin because old blocks also have the tails of changed files, which the rest lacks.
+"""
 _RUN_SIZE = 256 << 10
 """Number of file bytes after which a run is ended, because a machine holds a run in memory."""
 _LOOKAHEADS = (64, 4096)
-"""Shorter lookaheads to try. The first that reproduces a cluster is used."""
+"""Shorter lookaheads to try. The first that reproduces a cluster is used.
+
+The *lookahead* is the number of bytes after a cluster that the compressor must see, to end the
+cluster where mkfs.erofs did. The patch must supply those bytes, so fewer are better.
+"""
 _MIN_TAIL_SIZE = 24
 """A shorter tail is cheaper to encode as part of the rest."""
 _MAX_OCCURRENCES = 8
@@ -50,18 +63,22 @@ def parts(
     old: bytes, new: bytes, changed: Iterable[File], lz4: Lz4, options: ClusterOptions
 ) -> tuple[Part, Part]:
     """Return the `files` and `rest` parts. `old` and `new` are the slots without hash trees."""
-    files = {one: list(split_clusters(one.new, lz4, options)) for one in changed}
+    files = {file: list(split_clusters(file.new, lz4, options)) for file in changed}
     old_blocks, new_blocks = _blocks(old), _blocks(new)
     # Find the clusters in the new slot. Other blocks are copied if the old slot has them.
     bodies = list(_locate_clusters(files, new_blocks, set(old_blocks)))
-    recompressed = {at for one in bodies for at in _blocks_of(one)}
+    recompressed = {at for located in bodies for at in _blocks_of(located)}
+    # For each new block, the number of the old block to copy, or None if it is rebuilt.
     sources = _sources(old_blocks, new_blocks, recompressed)
     rebuilt = b"".join(block for block, at in zip(new_blocks, sources, strict=True) if at is None)
-    # Convert offsets in the slot to offsets in the rebuilt bytes, where the tails are too.
-    copied = [0, *accumulate(BLOCK if at is not None else 0 for at in sources)]
-    found = [replace(one, at=one.at - copied[one.at // BLOCK]) for one in bodies]
+    # Convert each cluster's offset in the slot to its offset in the rebuilt bytes, by subtracting
+    # the bytes that are copied before it. Then search those bytes for the tails.
+    copied_before = [0, *accumulate(BLOCK if at is not None else 0 for at in sources)]
+    found = [
+        replace(located, at=located.at - copied_before[located.at // BLOCK]) for located in bodies
+    ]
     found += _locate_tails(files, rebuilt, found)
-    found.sort(key=lambda one: one.at)
+    found.sort(key=lambda located: located.at)
 
     files_part, rest = _files_part(found, rebuilt, lz4, options.level)
     # The old contents of changed files do not help to patch the rest.
@@ -96,7 +113,11 @@ def _files_part(
 def _rest_part(
     rest: bytes, sources: Sequence[int | None], old_blocks: Sequence[bytes], replaced: set[bytes]
 ) -> Part:
-    """Return the part that patches the rest from old blocks that are not copied or `replaced`."""
+    """Return the part that patches the rest from old blocks that are not copied or `replaced`.
+
+    In the plan, `steps` says which blocks are copied (see `_steps`). `kept` lists the patch base as
+    pairs of old blocks to skip and to take: blocks 3, 4 and 9 give [3, 2, 4, 1].
+    """
     copied = set(sources)
     unused = (
         at for at, block in enumerate(old_blocks) if at not in copied and block not in replaced
@@ -116,41 +137,61 @@ def _rest_part(
 def _locate_clusters(
     files: Mapping[File, Sequence[FileCluster]], blocks: Sequence[bytes], old_blocks: set[bytes]
 ) -> Iterator[_LocatedCluster]:
-    """Locate the non-tail clusters in the new slot, skipping those found in `old_blocks`."""
+    """Locate the clusters of the changed files in the new slot, except for their tails.
+
+    A file's blocks are consecutive in the slot, so it is enough to find where the file starts. Each
+    of its blocks that occurs in the slot votes for a start: if its block 2 is the slot's block 50,
+    that is a vote for 48. The start with the most votes is used.
+
+    A cluster is yielded if the slot has its bytes at the expected place, and no other cluster has
+    that place yet. It is skipped if the old slot has all of its blocks, because copying them is
+    cheaper.
+    """
     places: dict[bytes, list[int]] = {}
     for at, block in enumerate(blocks):
         places.setdefault(block, []).append(at)
     taken: set[int] = set()
     for file, clusters in files.items():
         body = [(cluster, _blocks(cluster.stored)) for cluster in clusters if not cluster.tail]
-        # A file's blocks are consecutive, so each block that is found votes for the file's start.
         votes = Counter(
             at - index
-            for index, block in enumerate(block for _, own in body for block in own)
+            for index, block in enumerate(
+                block for _, cluster_blocks in body for block in cluster_blocks
+            )
             if len(places.get(block, ())) <= _MAX_OCCURRENCES
             for at in places.get(block, ())
             if at >= index and at not in taken
         )
+        # Without a vote, start past the slot's end, where no cluster can match.
         at = min(votes, key=lambda at: (-votes[at], at), default=len(blocks))
-        for cluster, own in body:
+        for cluster, cluster_blocks in body:
             found = _LocatedCluster(at * BLOCK, file, cluster)
-            agrees = b"".join(blocks[at : at + len(own)]).startswith(cluster.stored)
-            if agrees and taken.isdisjoint(_blocks_of(found)) and not old_blocks.issuperset(own):
+            agrees = b"".join(blocks[at : at + len(cluster_blocks)]).startswith(cluster.stored)
+            if (
+                agrees
+                and taken.isdisjoint(_blocks_of(found))
+                and not old_blocks.issuperset(cluster_blocks)
+            ):
                 taken.update(_blocks_of(found))
                 yield found
-            at += len(own)
+            at += len(cluster_blocks)
 
 
 def _locate_tails(
     files: Mapping[File, Sequence[FileCluster]], rebuilt: bytes, bodies: Iterable[_LocatedCluster]
 ) -> list[_LocatedCluster]:
-    """Locate inline tails in the rebuilt bytes. Each tail usually follows the previous tail."""
+    """Locate the files' tails in the rebuilt bytes, outside the clusters in `bodies`.
+
+    A tail usually follows the previous file's tail, so the search starts there, and only then at
+    the beginning. A tail that is not found stays in the rest.
+    """
     taken, found, last = bytearray(len(rebuilt)), [], 0
 
     def take(at: int, length: int) -> None:
         taken[at : at + length] = b"\1" * length
 
     def free(stored: bytes, start: int) -> int:
+        """Return the first offset from `start` on that has `stored` and is not taken, or -1."""
         at = rebuilt.find(stored, start)
         while at >= 0 and taken.find(1, at, at + len(stored)) >= 0:
             at = rebuilt.find(stored, at + 1)
@@ -161,8 +202,11 @@ def _locate_tails(
     for file, (*_, cluster) in files.items():
         if cluster.tail and len(cluster.stored) >= _MIN_TAIL_SIZE:
             at = free(cluster.stored, last)
-            if at >= 0 or (at := free(cluster.stored, 0)) >= 0:
-                take(last := at, len(cluster.stored))
+            if at < 0:
+                at = free(cluster.stored, 0)
+            if at >= 0:
+                last = at
+                take(at, len(cluster.stored))
                 found.append(_LocatedCluster(at, file, cluster))
     return found
 
@@ -195,10 +239,10 @@ def _cluster(found: _LocatedCluster, lz4: Lz4, level: int) -> Cluster:
     """Describe a cluster for the plan, with the shortest lookahead that reproduces it."""
     cluster = found.cluster
     full = Cluster(
-        cluster.end - cluster.start,
-        cluster.input_end - cluster.end,
-        cluster.capacity,
-        len(cluster.stored),
+        input_size=cluster.end - cluster.start,
+        lookahead=cluster.input_end - cluster.end,
+        capacity=cluster.capacity,
+        length=len(cluster.stored),
     )
     shorter = (
         full._replace(lookahead=lookahead)
@@ -232,7 +276,12 @@ def _sources(
 
 
 def _steps(sources: Iterable[int | None]) -> list[int]:
-    """Encode the mapping as (old blocks to skip, blocks to copy, blocks to rebuild) triples."""
+    """Encode the mapping as (old blocks to skip, blocks to copy, blocks to rebuild) triples.
+
+    The triples are joined into one list. The skip is counted from the end of the previous copy, and
+    may be negative. For example, the sources [0, 1, None, 5] give [0, 2, 1, 3, 1, 0]: copy two
+    blocks and rebuild one, then skip three old blocks and copy one.
+    """
     steps, expected = [0, 0, 0], 0
     for at in sources:
         if at is None:
@@ -248,7 +297,8 @@ def _steps(sources: Iterable[int | None]) -> list[int]:
 def select_patch_base(unused: Sequence[range], rest_size: int) -> list[range]:
     """Select the shortest unused ranges of blocks as the patch base for `rest_size` bytes.
 
-    Short ranges tend to be inodes, while long ranges are deleted files.
+    The size of the patch base is limited, so it should have what resembles the rest. Short ranges
+    tend to be inodes, which do. Long ranges tend to be deleted files, which do not.
     """
     by_length = sorted(unused, key=len)
     limit = min(rest_size + _PATCH_BASE_EXCESS, MAX_PATCH_BASE_SIZE) // BLOCK

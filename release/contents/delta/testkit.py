@@ -62,6 +62,7 @@ def program(seed: int, size: int) -> bytes:
     while len(code) < size:
         code += rng.choice([b"\x48\x89\xc7\xe8", b"\x31\xc0\xe9", b"\x48\x8d\x3d"])
         code += struct.pack("<i", rng.choice(functions) - len(code))
+    # A 64-byte ELF header, and one 56-byte program header for the executable segment.
     header = b"\x7fELF\2\1\1".ljust(16, b"\0")
     header += struct.pack("<HHIQQQIHHHHHH", 3, 62, 1, 0, 64, 0, 0, 64, 56, 1, 64, 0, 0)
     return header + struct.pack("<IIQQQQQQ", 1, 5, start, start, start, size, size, 1) + code[:size]
@@ -90,6 +91,7 @@ def release(
 def write_release(directory: Path, data: bytes, kernel: bytes) -> ReleaseFiles:
     """Append a hash tree to a file system image, and write the release's slot and UKI."""
     root, library, blocks = directory / "root", lz4(), len(data) // BLOCK
+    # A mock of the verity superblock fills the block between the data and the hash tree.
     data += b"verity\0\0" + bytes(BLOCK - 8)
     plain = VerityParams(UUID(int=0), blocks, blocks + 1, "00" * 32, SALT)
     levels = plain.levels(b"".join(plain.digests(data[: blocks * BLOCK])))
@@ -112,6 +114,7 @@ def image(library: Lz4, line: str, kernel: bytes, level: int = 9) -> bytes:
         compressed = library.compress(bytearray(piece), len(piece), buffer, 0, level)
         linux += struct.pack("<I", compressed) + buffer[:compressed]
     linux += struct.pack("<I", len(kernel)) + b"code" * 100
+    # A minimal PE file: the DOS header, the PE header, and the headers of two sections.
     start = 64 + 24 + 80
     table = struct.pack("<8sIIIIIIHHI", b".cmdline", len(line), 0, len(line), start, 0, 0, 0, 0, 0)
     table += struct.pack(
