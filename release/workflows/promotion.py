@@ -1,13 +1,14 @@
 """Promote a release: publish the files that one channel has in another, without changing a byte.
 
 1. Check that the keys are fit to sign for the destination.
-2. Ask the destination's rules, with the release's test results and what it would take from the
-   channel's machines. A dry run ends here.
-3. Run the release checks that the cut skipped. A cut into alpha, for example, does not boot the
-   image, so a promotion to beta does, unless a signed result or a waiver settles that check.
+2. Check the release against the destination's rules. These get the release's test results, and the
+   fixes that the destination's machines have and the release lacks. A dry run ends here.
+3. Run the release checks that the cut skipped. For example, a cut into alpha does not boot the
+   image. A promotion to beta boots it, unless that check has a signed result or is waived.
 4. Write the destination's release notes, and publish, in one transaction.
 
-A *line* is a brand's own long-term channel. The images of a release that was cut for one follow it.
+A *line* is a brand's own long-term channel. A machine that is installed from a release which was
+cut for a line takes its updates from that line. So such a release cannot go to any other channel.
 """
 
 from __future__ import annotations
@@ -75,7 +76,7 @@ class PromotionEffects:
 
 @dataclass(frozen=True, slots=True)
 class Promoted:
-    """The release, the size of its files in bytes, and what the rules have made of it."""
+    """The release, the size of its files in bytes, and the change that the rules approved."""
 
     manifest: Manifest
     size: int
@@ -148,7 +149,9 @@ def promote(repository: Repository, promotion: Promotion, effects: PromotionEffe
 def skipped_checks(state: State, promotion: Promotion) -> tuple[Check[ReleaseFiles], ...]:
     """Return the checks that the destination requires and that the cut may have skipped.
 
-    The source channel proves nothing, because older tools promoted without any check.
+    A check is returned if the release has ever been in a channel that is exempt from it. For
+    example, a release goes from alpha to beta to stable. `boot` is returned for the move to stable
+    too, because older tools may have promoted the release to beta without any check.
     """
     origins = {promotion.version.channel}
     for name in state.channel_names():
@@ -182,6 +185,11 @@ def examiner(
 def _find(
     repository: Repository, promotion: Promotion, now: datetime.datetime
 ) -> tuple[State, Offer]:
+    """Return the repository's state and the release's entry in the source channel.
+
+    A dry run only looks the release up. A real promotion also checks that the keys for the
+    destination can be opened, and that the destination does not have the release yet.
+    """
     version, source = promotion.version, promotion.source
     if repository.dry_run and (state := repository.state()):
         return state, repository.published(state, now).channel(source).require(version)
@@ -205,7 +213,12 @@ def _run_skipped_checks(
     record: Record | None,
     effects: PromotionEffects,
 ) -> None:
-    """A signed result or a waiver settles a check, except for `keys`, which nothing overrides."""
+    """Run the checks that the cut skipped, and raise RefusedError if one fails.
+
+    `record` has the findings of the destination's gate, which is the tests that the channel
+    requires. A check that has a finding there has a signed result or a waiver, and is not run. The
+    exception is `keys`, which refuses publicly known test keys: it cannot be waived.
+    """
     settled = {finding.name for finding in record.findings} - {KEYS.name} if record else set()
     with tempfile.TemporaryDirectory(prefix="promote-") as scratch:
         files = _PublishedFiles(

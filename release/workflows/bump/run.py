@@ -48,7 +48,8 @@ class Request:
     Attributes:
         brand: the name of the brand to build and check. The locks of all brands are updated.
         repository: the release repository. Its archive has packages that Debian has deleted.
-        scratch: the directory for the clone. It is replaced.
+        store: this host's cache of Debian packages.
+        scratch: the directory for the clone. Whatever is there already is deleted.
         only: the source or binary packages to update. If there are none, all are updated.
         frozen_base: whether only the brand's own packages may change, as in a product.
         product: the repository that `root` was merged from, if any.
@@ -73,7 +74,7 @@ class SideEffects:
         catalogue: opens the mirror's indices for a source tree.
         check: builds and checks a brand in a source tree, and raises StrakeError if that fails. The
             files that it regenerates there are committed too.
-        complete: adds to the report.
+        complete: receives the report of the package changes, and returns it with any additions.
         show: receives the report, before the build starts.
     """
 
@@ -114,19 +115,19 @@ def bump(request: Request, effects: SideEffects) -> Result:
         keep_scratch = False
         try:
             clone = _check_out(tree, head, scratch)
-            if (reviewed := _read(tree.root / reviews.FILE)) is not None:
-                files.write(clone.root / reviews.FILE, reviewed)
-            found = _relock(request, effects, clone, head)
-            if not found.changes or request.dry_run:
-                return Result(found)
+            if (reviews_at_start := _read(tree.root / reviews.FILE)) is not None:
+                files.write(clone.root / reviews.FILE, reviews_at_start)
+            update_report = _relock(request, effects, clone, head)
+            if not update_report.changes or request.dry_run:
+                return Result(update_report)
             try:
                 effects.check(clone.root, load_brand(clone.root / BRANDS / request.brand))
             except StrakeError:
                 keep_scratch = True
                 effects.log(f"your tree is unchanged; the update that failed is in {scratch}")
                 raise
-            _commit(tree, clone, head, reviewed, found)
-            return Result(found, tree.head())
+            _commit(tree, clone, head, reviews_at_start, update_report)
+            return Result(update_report, tree.head())
         finally:
             if not keep_scratch:
                 shutil.rmtree(scratch, ignore_errors=True)
@@ -144,7 +145,12 @@ def _check_out(tree: WorkTree, commit: str, target: Path) -> WorkTree:
 
 
 def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) -> Report:
-    """Write the new locks in the clone, and return the report."""
+    """Write the new locks in the clone, and return the report.
+
+    The holds are checked twice: against the old locks before anything is resolved, and against the
+    new locks once they are written. If no lock changes, the report has no changes, and is shown
+    only if it has holds to list.
+    """
     all_brands = sorted(path.parent.name for path in (clone.root / BRANDS).glob("*/brand.toml"))
     names = [request.brand] if request.frozen_base else all_brands
     brands = [load_brand(clone.root / BRANDS / name) for name in names]
@@ -152,7 +158,7 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
     hold_check = HoldCheck(request.root, effects.log, request.product, request.brand)
     hold_check.require_current()
     hold_check.require_met()
-    locked = (each for name in names for each in archive.locked_at(clone, head, name))
+    locked = (package for name in names for package in archive.locked_at(clone, head, name))
     archive.restore(locked, request.repository, request.store)
     catalogue = effects.catalogue(clone.root)
     plan = relock.plan(
@@ -170,17 +176,20 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
             effects.show(unchanged)
         return unchanged
     changes = report.changes(plan, catalogue)
-    source_gaps = [(each.is_used, relock.write(each, catalogue)) for each in plan.locks]
+    # Writing a lock returns its gaps: the sources and copyright notices that were not found. The
+    # report warns of the gaps only for a lock that some brand is built from (`is_used`).
+    source_gaps = [(new_lock.is_used, relock.write(new_lock, catalogue)) for new_lock in plan.locks]
     hold_check.require_met(clone.root)
     warnings = dict.fromkeys(
-        line for is_used, each in source_gaps if is_used for line in each.lines()
+        line for is_used, gaps in source_gaps if is_used for line in gaps.lines()
     )
     notes = relock.record_installations(clone.root, request.store, plan.locks)
     warnings |= dict.fromkeys((*databases.major_versions(changes), *notes))
     found = effects.complete(Report(changes, tuple(warnings), all_holds, plan.kept_back))
     effects.show(found)
     is_base_changed = any(
-        e.path == commands.lock_path(clone.root, e.architecture) for e in plan.locks
+        new_lock.path == commands.lock_path(clone.root, new_lock.architecture)
+        for new_lock in plan.locks
     )
     if is_base_changed and (clone.root / reviews.FILE).exists():
         _update_reviews(clone.root, found, catalogue)
@@ -188,7 +197,7 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
 
 
 def _update_reviews(root: Path, found: Report, catalogue: Catalogue) -> None:
-    """Bring `reviews.FILE` in step with the base's new locks."""
+    """Update `reviews.FILE` for the new locks of the base, which all brands share."""
 
     def has_scripts(package: LockedPackage) -> bool:
         paths = fetch.ensure([package], catalogue.store, choice=catalogue.downloads)
@@ -196,7 +205,8 @@ def _update_reviews(root: Path, found: Report, catalogue: Catalogue) -> None:
 
     path, names = root / reviews.FILE, commands.architectures_of(commands.package_list_path(root))
     locked = [lock.load(commands.lock_path(root, name)) for name in names]
-    before, changed = textfile.read(path), {each.name.partition(":")[0] for each in found.changes}
+    before = textfile.read(path)
+    changed = {change.name.partition(":")[0] for change in found.changes}
     if (after := reviews.updated(before, locked, changed, has_scripts)) != before:
         settings.rewrite(path, after)
 
@@ -204,9 +214,12 @@ def _update_reviews(root: Path, found: Report, catalogue: Catalogue) -> None:
 def _commit(
     tree: WorkTree, clone: WorkTree, head: str, reviewed: bytes | None, found: Report
 ) -> None:
-    """Copy the clone's changes into the tree and commit them, or else undo that.
+    """Copy the clone's changes into the tree and commit them. On failure, restore the files.
 
-    `head` and `reviewed` are the tree's commit and the content of `reviews.FILE` at the start.
+    `head` and `reviewed` are the tree's commit and the content of `reviews.FILE` from when the
+    update began. The build takes long, so the user may have worked in the tree meanwhile. A new
+    commit, or an edit of a file that the update also changes, raises BumpError. Edits of other
+    files are left alone.
     """
     paths = [Path(name) for name in clone.uncommitted()]
     edited = {Path(name) for name in tree.uncommitted()} - {reviews.FILE}
@@ -219,7 +232,7 @@ def _commit(
         )
     body = found.text()
     if len(body.encode()) > _MESSAGE_BYTES:
-        short = tuple(replace(each, fixes=each.fixes[:100]) for each in found.changes)
+        short = tuple(replace(change, fixes=change.fixes[:100]) for change in found.changes)
         body = replace(found, changes=short).text()[:_MESSAGE_BYTES] + "\n\nThis list is shortened."
     try:
         for path in paths:
@@ -228,6 +241,7 @@ def _commit(
         tree.commit(f"{found.subject()}\n\n{body}", *paths)
     except BaseException:
         with suppress(GitError):
+            # If HEAD has moved, the commit was made before the interruption, and stays.
             if tree.head() == head:
                 for path in paths:
                     tree.restore(path)

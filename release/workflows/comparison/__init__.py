@@ -3,8 +3,8 @@
 The parts, from top to bottom:
 
     changes      what the machines gain: the channel's notes
-    fallback     examines the release that machines take when another one is stopped
+    fallback     examines the release that machines get when a newer one is paused or withdrawn
     downgrades   finds older packages in the locks, before the build
-    guard        what the machines would lose, and what newer lines lack
+    guard        what the machines would lose, and which fixes of one channel another lacks
     regressions  compares the packages and vulnerabilities of two releases, without I/O
 """

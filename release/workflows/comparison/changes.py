@@ -31,7 +31,12 @@ from tools.debian import lock
 def channel_notes(
     guard: Guard, brand: Brand, new: Contents, state: State, change: ApprovedChange
 ) -> ChannelNotes:
-    """Describe `new` for the channel that `change` adds it to. `state` is that from before."""
+    """Describe `new` for the channel that `change` adds it to.
+
+    `state` is the repository before the change. The section "Taken back on purpose" lists the
+    accepted losses of all releases since the previous one. An accepted loss is a regression, such
+    as an older podman, that the channel has let through with a published reason.
+    """
     (name,) = change.channels
     old = _previous(guard, state, name, new.version)
     source, gaps = _source_changes(guard, brand, old, new)
@@ -53,7 +58,13 @@ def channel_notes(
 
 
 def _previous(guard: Guard, state: State, name: str, version: Version) -> Contents | None:
-    """Return the oldest release from which machines update to `version`, as far as it is known."""
+    """Return the release at which the notes start, or None if `version` has no predecessor.
+
+    That is the oldest release from which the channel's machines update to `version`. If the channel
+    offers no lower version, it is the oldest withdrawn release below `version`. If the files of
+    that release are damaged or gone, the result has no packages, and only the commit that the
+    release's tag names.
+    """
     channel = state.channel(name)
     if channel is None:
         return None
@@ -78,6 +89,8 @@ def _source_changes(
         if all(commit and checkout.find(commit, fetch=guard.fetch) for commit in commits):
             start = old.commit if old else ""
             return notes.source_changes(checkout.built, brand, start, new.commit), ()
+    # A commit is missing or cannot be read. Try to get at least the notes that the vendor has
+    # written, which need only the new commit.
     text = ""
     with suppress(StrakeError):
         text = (
@@ -97,7 +110,11 @@ def _package_changes(old: Contents, new: Contents) -> Iterator[lock.Change]:
 
 
 def _fixed_vulnerabilities(old: Contents, new: Contents) -> Iterator[str]:
-    """Yield what Debian's changelogs name, and what the advisories of `old` alone have."""
+    """Yield a line such as "openssl: CVE-2026-1, CVE-2026-2" for each package with fixes.
+
+    A vulnerability is fixed if Debian's changelog names it between the package's two versions. It
+    is also fixed if the advisories list it for `old`, and show that `new` does not have it.
+    """
     fixed: dict[str, set[str]] = {}
     for part in old.packages.keys() & new.packages.keys():
         before, after = old.packages[part], new.packages[part]
@@ -106,9 +123,9 @@ def _fixed_vulnerabilities(old: Contents, new: Contents) -> Iterator[str]:
                 source = after[name]["source"]
                 fixed.setdefault(source, set()).update(fixed_cves(before[name], after[name]))
     for flavor in old.assessments.keys() & new.assessments.keys():
-        had, has = old.assessments[flavor], new.assessments[flavor]
-        for name, findings in had.by_id.items():
-            if has.is_free_of(name, had.as_of):
+        old_assessment, new_assessment = old.assessments[flavor], new.assessments[flavor]
+        for name, findings in old_assessment.by_id.items():
+            if new_assessment.is_free_of(name, old_assessment.as_of):
                 fixed.setdefault(findings[0].package, set()).add(name)
     for package, names in sorted(fixed.items()):
         if names:
@@ -116,6 +133,7 @@ def _fixed_vulnerabilities(old: Contents, new: Contents) -> Iterator[str]:
 
 
 def _describe_loss(loss: AcceptedLoss) -> str:
+    """Return a line such as "podman 5.4.3 -> 5.4.2: REASON" or "commit 0123456789ab: REASON"."""
     kind, _, subject = loss.name.partition(":")
     what = f"{subject} {loss.before} -> {loss.after}" if loss.before else f"{kind} {subject}"
     return f"{what}: {loss.reason}"

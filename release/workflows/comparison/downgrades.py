@@ -1,4 +1,4 @@
-"""Find from the package locks, without a build, which packages a cut would take back.
+"""Find from the package locks, without a build, which packages a cut would downgrade.
 
 This lets a cut fail before its long build. A `Loss` is something that a channel's machines have and
 the new release lacks. The `Guard` has the repository's files and the git checkout.
@@ -35,7 +35,7 @@ def in_locks(
     """Compare the locks of HEAD with those of each release that `version` replaces in a channel.
 
     A release that cannot be read is skipped here. After the build, the cut compares the built
-    packages, and reports it then.
+    packages, and that comparison reports the unreadable release.
     """
     channel = state.channel(name)
     if channel is None:
@@ -52,7 +52,11 @@ def in_locks(
 
 
 def _locked(guard: Guard, brand: Brand, version: Version, commit: str) -> Contents:
-    """Return the packages that a commit's locks ship in a brand's release, by architecture."""
+    """Return the packages that a commit's locks ship in a brand's release, by architecture.
+
+    A lock puts each package into sets by its use, such as `image`, or `metal` for that flavor. A
+    package is included if one of its sets ships in releases and is used by this brand.
+    """
     checkout = guard.checkout
     packages = {}
     for architecture in debian_architectures(brand):

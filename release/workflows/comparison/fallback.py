@@ -1,7 +1,8 @@
-"""Examine a release that machines would take because another one is paused or withdrawn.
+"""Examine a release that machines would take because a newer one is paused or withdrawn.
 
-If 402.0.0 is withdrawn, machines fall back to 401.0.0. The rules then need its test results, and
-what it would take from those machines, to decide whether to pause it too.
+For example, once 402.0.0 is withdrawn, the channel's machines update to 401.0.0 instead. The
+channel's rules must decide whether to pause 401.0.0 too. For that, they need the test results of
+401.0.0, and its *losses*: the fixes that the channel's machines have and 401.0.0 lacks.
 """
 
 from __future__ import annotations
@@ -22,7 +23,11 @@ from services.lib.trust.layout import Offer
 def facts_in_emergency(
     repository: Repository, checkout: Checkout, channel: str, offer: Offer
 ) -> ReleaseFacts:
-    """Return as much as can be read. Neither damaged files nor `origin` may hold up a pause."""
+    """Return the test results and the losses of the release `offer`, as far as they can be read.
+
+    A pause is urgent, so nothing is fetched from git's `origin`, and a damaged file is no error.
+    Each step below adds to `facts`. If a step fails, the result of the step before is returned.
+    """
     guard = Guard(repository.store, checkout, lambda _: None, fetch=False)
     facts = ReleaseFacts()
     with suppress(StrakeError, OSError):

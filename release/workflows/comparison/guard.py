@@ -1,16 +1,23 @@
 """Find what a release would take away from a channel, and which fixes newer channels lack.
 
-`Guard.losses` compares a release with each one from which the channel's machines would update to
-it: the newest lower one, those behind a partial rollout, and withdrawn ones that machines may still
-run. A `Regression` is an older package, a missing commit, or a vulnerability that is open again. A
-comparison that cannot be made counts as one too. The channel's rules get each as a `Loss`, and
-refuse the release unless a waiver or a hold on the package explains it.
+`Guard.losses` compares a new release with its *predecessors*, which are the releases from which the
+channel's machines would update to it:
+
+- the channel's newest release with a lower version;
+- if only some machines get that release, also the releases before it, back to one that all get;
+- the withdrawn releases that machines may still run.
+
+A `Regression` is an older package, a missing commit, or a vulnerability that is open again. A
+comparison that cannot be made is reported as a regression too. The channel's rules get each
+regression as a `Loss`. They refuse the release unless the user waives the loss, or holds.toml holds
+the package at the older version.
 
 For example, stable has the hotfix 400.2.0 with a newer openssl. 401.0.0 was cut before that fix, so
 promoting it to stable gives the loss `package:openssl`.
 
 `Guard.lacking` makes the same comparison between the channels' current releases, for `./strake
-channels`. A *line* is a channel with the releases of one BUILD, the first number of a version.
+channels`. A version is BUILD.BRANCH.PATCH. BRANCH is 0 for a release that was cut into alpha, and
+any other BRANCH marks a hotfix. A *line* is a brand's own channel, with the releases of one BUILD.
 """
 
 from __future__ import annotations
@@ -86,22 +93,25 @@ class Guard:
         return self._read[key]
 
     def losses(self, state: State | None, name: str, new: Contents) -> tuple[Loss, ...]:
-        """Return what the machines of a channel would lose by an update to `new`.
+        """Return what the machines of the channel `name` would lose by an update to `new`.
 
-        A release that is in the channel already is compared with those that have entered since.
+        `new` may be in the channel already, as when its rollout is raised. It was compared with its
+        predecessors when it entered, so only later arrivals are compared now. For example, 401.0.0
+        is at 10 %, and the hotfix 400.2.0 enters afterwards: 401.0.0 is compared with 400.2.0, but
+        not again with 400.0.0.
         """
         channel = state.channel(name) if state else None
         if state is None or channel is None:
             return ()
-        own = channel.offer(new.version)
-        if not own and channel.current and channel.current.version > new.version:
+        existing_offer = channel.offer(new.version)
+        if not existing_offer and channel.current and channel.current.version > new.version:
             self._say(
                 f"warning: {name} has the higher version {channel.current.version}, so machines "
                 f"in its rollout will not get or keep what only {new.version} has"
             )
         lost = list(self._withdrawn_losses(state, channel, new))
         for offer in replaced(channel, new.version):
-            if own is None or offer.since >= own.since:
+            if existing_offer is None or offer.since >= existing_offer.since:
                 found = self._compare(state, channel, offer, new)
                 lost += self.as_losses(found, channel, offer.version, new)
         return tuple(lost)
@@ -109,9 +119,10 @@ class Guard:
     def as_losses(
         self, found: Sequence[Regression], channel: Channel, old: Version, new: Contents
     ) -> Iterator[Loss]:
-        """Yield what the rules need to know about the regressions from `old` to `new`.
+        """Turn the regressions from the release `old` to `new` into losses for the channel's rules.
 
-        A vulnerability that comes back with an older package is part of that package's loss.
+        A loss has the name by which it can be waived. If a downgrade of openssl reopens a CVE, both
+        regressions get the name `package:openssl`, so one waiver or hold covers both.
         """
         where = f"{channel.name} has in {old}"
         if channel.offer(old) is None:
@@ -147,7 +158,10 @@ class Guard:
         return commit
 
     def lacking(self, state: State) -> Iterator[Lack]:
-        """Yield what each channel's current release lacks of an older line's."""
+        """Yield the fixes that a channel has, and that a channel with a newer release lacks.
+
+        For example, stable has the hotfix 400.2.0, and beta has 401.0.0, which was cut before it.
+        """
         for (older, old), (newer, new) in _pairs_to_compare(state):
             if old.version == new.version or old.version.build > new.version.build:
                 continue
@@ -171,9 +185,9 @@ class Guard:
             contents.assessments(self.store, state, channel.name, version)
             for version in (_earlier(channel, old.version) if new.assessments else ())
         )
-        already_reported = {name for each in packages for name in each.fixes}
+        already_reported = {name for downgrade in packages for name in downgrade.fixes}
         open_again = [
-            each for each in reopened(earlier, old, new) if each.name not in already_reported
+            lost for lost in reopened(earlier, old, new) if lost.name not in already_reported
         ]
         if (old.commit, new.commit) not in self._commits:
             self._commits[old.commit, new.commit] = self._missing_commits(old, new)
@@ -182,8 +196,9 @@ class Guard:
     def _withdrawn_losses(self, state: State, channel: Channel, new: Contents) -> Iterator[Loss]:
         """Yield the losses from the withdrawn releases that machines may still run.
 
-        One that cannot be read counts only if it is a hotfix, whose commits are on a branch of
-        their own.
+        A withdrawn release may no longer be readable. For a hotfix, that is a loss of the kind
+        `UNKNOWN`, because a hotfix has commits on a branch of its own, which `new` may lack. For
+        any other release, the failed comparison is ignored.
         """
         for gone in withdrawn_predecessors(channel, new.version):
             found = self._compare_withdrawn(state, channel.name, gone, new)
@@ -191,7 +206,11 @@ class Guard:
             yield from self.as_losses(found, channel, gone, new)
 
     def _held(self, release: Contents) -> dict[str, str]:
-        """Return the reason for each source package that a release has at the version of a hold."""
+        """Return the reasons of the holds that a release obeys, by source package.
+
+        The holds are those in holds.toml at the release's commit. A hold is included if it has not
+        expired, and the release has the package at exactly the held version.
+        """
         tree, path = self.checkout.built, BRANDS / self.checkout.brand / holds.FILE
         if not (release.commit and tree.has_path(release.commit, path)):
             return {}
@@ -212,7 +231,12 @@ class Guard:
     def _compare_withdrawn(
         self, state: State, channel: str, version: Version, new: Contents
     ) -> list[Regression]:
-        """Compare with the release's files while they last, and then with its tag."""
+        """Return the commits and packages of the withdrawn release `version` that `new` lacks.
+
+        The files of a withdrawn release are removed after a while. Once they are gone, the
+        release's git tag supplies its commit, and the package locks of the two commits are
+        compared.
+        """
         if old := contents.of_withdrawn(self.store, state, channel, version):
             return [*self._missing_commits(old, new), *older_packages(old, new)]
         if not (commit := self.tagged_commit(version)):
@@ -227,7 +251,7 @@ class Guard:
             return [*missing, _unknown(version, error.message)]
 
     def _as_locked(self, release: Contents) -> Contents:
-        """Return a release with the packages of its commit's locks, for want of its own files."""
+        """Return a release with the packages of its commit's locks, by set and architecture."""
         locked = archive.locked_at(self.checkout.built, release.commit, self.checkout.brand)
         by_set: dict[str, dict[str, contents.Package]] = {}
         for package in locked:
@@ -247,23 +271,25 @@ class Guard:
             problem, lost = error.message, []
         if problem:
             return [_unknown(old.version, problem)]
-        shown = ((self.checkout.find(each.id) or each.id, each.subject) for each in lost)
+        shown = ((self.checkout.find(change.id) or change.id, change.subject) for change in lost)
         return [
             Regression(Kind.COMMIT, commit, f"commit {commit[:12]} is missing: {subject}")
             for commit, subject in shown
         ]
 
     def _history_problem(self, old: Contents, new: Contents) -> str:
-        for each in (old, new):
-            if not self.checkout.find(each.commit, fetch=self.fetch):
-                tag = self.checkout.tag_name(each.version)
-                return f"this clone lacks commit {each.commit[:12]}, which has the tag {tag}"
+        """Return why this clone cannot compare the commits of two releases, or "" if it can."""
+        for release in (old, new):
+            if not self.checkout.find(release.commit, fetch=self.fetch):
+                tag = self.checkout.tag_name(release.version)
+                return f"this clone lacks commit {release.commit[:12]}, which has the tag {tag}"
         tree = self.checkout.built
         if tree.is_shallow() and not tree.is_ancestor(old.commit, new.commit):
             return "this is a shallow clone"
         return ""
 
     def _say(self, text: str) -> None:
+        """Log a message, unless it has been logged before."""
         if text not in self._said:
             self._said.add(text)
             self.log(text)
@@ -281,7 +307,9 @@ def locked_package(package: LockedPackage) -> contents.Package:
 def replaced(channel: Channel, version: Version) -> Iterator[Offer]:
     """Yield the releases from which the channel's machines would update to `version`.
 
-    That is the newest lower one, and behind a partial rollout also those before it.
+    They come newest first, and end with the first release that all machines get. If a channel
+    offers 402.0.0 to 10 %, and 401.0.0 and 400.0.0 to 100 %, the result for 403.0.0 is 402.0.0 and
+    401.0.0.
     """
     for offer in channel.offers:
         if offer.version < version:
@@ -291,34 +319,51 @@ def replaced(channel: Channel, version: Version) -> Iterator[Offer]:
 
 
 def withdrawn_predecessors(channel: Channel, version: Version) -> Iterator[Version]:
-    """Yield the withdrawn releases whose machines have `version` as their next release."""
-    own = channel.offer(version)
+    """Yield the withdrawn releases whose machines would update straight to `version`.
+
+    For example, 402.0.0 is withdrawn, and `version` is 404.0.0. 402.0.0 is left out in two cases:
+
+    - The channel has a release in between, 403.0.0, that takes those machines first. That requires
+      that 403.0.0 is offered to all machines, or that it entered after the withdrawal.
+    - 404.0.0 is in the channel already, and needs no new comparison. That is so if it entered after
+      the withdrawal, or if the withdrawn release is not a hotfix.
+    """
+    existing_offer = channel.offer(version)
     for gone in channel.withdrawn:
         is_not_superseded = not any(
             gone.version < offer.version < version
             and (offer.rollout == 100 or offer.since > gone.when)
             for offer in channel.offers
         )
-        was_compared = own is not None and (gone.when < own.since or not gone.version.branch)
+        was_compared = existing_offer is not None and (
+            gone.when < existing_offer.since or not gone.version.branch
+        )
         if gone.version < version and is_not_superseded and not was_compared:
             yield gone.version
 
 
 def _pairs_to_compare(state: State) -> list[tuple[tuple[Channel, Offer], tuple[Channel, Offer]]]:
-    """Return pairs of releases, with their channels, where the second needs the first's fixes.
+    """Return pairs of (channel, release), in which the second needs the fixes of the first.
 
-    A version's `branch` is 0 for a release that was cut into alpha, and otherwise marks a hotfix.
+    There are three kinds of pairs:
+
+    1. The current releases of any two channels, in the order of `_age`: beta needs stable's fixes.
+    2. A line needs the newest hotfix of its own BUILD in another channel. If the line lts has
+       400.0.0, and stable has had 400.2.0 before 401.0.0, lts needs the fixes of 400.2.0.
+    3. Machines may still get a hotfix that is not their channel's current release. That is so if
+       the current release is in a partial rollout, or if the hotfix entered later. Every current
+       release with a higher BUILD needs the fixes of that hotfix.
     """
     channels = filter(None, map(state.channel, state.channel_names()))
     current = [(channel, channel.current) for channel in channels if channel.current]
-    current.sort(key=lambda each: _age(each[0].name, each[1]))
+    current.sort(key=lambda pair: _age(pair[0].name, pair[1]))
     pairs = list(combinations(current, 2))
-    for (line, newest), (other, _) in combinations(current, 2):
-        build = newest.version.build  # A line also needs the hotfixes of its own BUILD.
+    for (line, newest), (other, _) in combinations(current, 2):  # the second kind
+        build = newest.version.build
         hotfixes = [o for o in other.offers if o.version.build == build and o.version.branch]
         if line.name not in CHANNELS and hotfixes:
             pairs.append(((other, hotfixes[0]), (line, newest)))
-    for channel, newest in current:  # Behind a partial rollout, machines still get hotfixes.
+    for channel, newest in current:  # the third kind
         for offer in replaced(channel, newest.version):
             if offer.version.branch and (newest.rollout < 100 or offer.since > newest.since):
                 pairs += (
@@ -330,15 +375,21 @@ def _pairs_to_compare(state: State) -> list[tuple[tuple[Channel, Offer], tuple[C
 
 
 def _earlier(channel: Channel, version: Version) -> list[Version]:
-    """Return the releases whose vulnerabilities `version` may have fixed."""
-    lower = {each.version for each in channel.offers} | {each.version for each in channel.withdrawn}
-    newest_first = sorted((each for each in lower if each < version), reverse=True)
-    same_build = [each for each in newest_first if each.build == version.build]
+    """Return the releases whose vulnerabilities `version` may have fixed.
+
+    These are the channel's lower versions of the same BUILD, or the oldest `_MAX_EARLIER` of them:
+    for the hotfix 400.2.1, they are 400.2.0 and 400.0.0. If there are none, the result is the
+    channel's next lower version. Withdrawn releases are included.
+    """
+    known = {offer.version for offer in channel.offers}
+    known |= {withdrawal.version for withdrawal in channel.withdrawn}
+    newest_first = sorted((other for other in known if other < version), reverse=True)
+    same_build = [other for other in newest_first if other.build == version.build]
     return same_build[-_MAX_EARLIER:] or newest_first[:1]
 
 
 def _age(name: str, offer: Offer) -> tuple[int, int]:
-    """Sort a brand's own channels by their BUILD, and then stable, beta and alpha."""
+    """Return a sort key that puts the lines first, by BUILD, and then stable, beta and alpha."""
     return (-CHANNELS.index(name), 0) if name in CHANNELS else (-len(CHANNELS), offer.version.build)
 
 
@@ -365,6 +416,8 @@ def _remedy(lost: Regression) -> str:
         )
     if lost.kind is Kind.VULNERABILITY:
         return "bring the fix to this release's branch and cut again"
+    # The comparison was impossible. The messages about a missing commit or tag, and about a shallow
+    # clone, are those with this word.
     if " clone" in lost.detail:
         return "push the tag from the clone that cut it, or run git fetch --unshallow here"
     return "repair the cause"

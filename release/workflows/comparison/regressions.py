@@ -1,4 +1,9 @@
-"""What a machine would lose by an update from one release to another. This module does no I/O."""
+"""What a machine would lose by an update from one release to another. This module does no I/O.
+
+`old` is the release that the machine has, and `new` is the one that it would get. Their `Contents`
+list the packages of each part (image, extension or toolbox), and have an `Assessment` for each
+flavor, which lists the vulnerabilities that were known at the time `as_of`.
+"""
 
 from __future__ import annotations
 
@@ -33,8 +38,8 @@ class Regression:
     Attributes:
         name: the source package, the ID of the vulnerability or the commit.
         detail: the whole finding, as one line.
-        fixes: the CVEs that the changelog names for the newer version of a package.
-        before: a package's version in the older release. `after` is the one in the newer release.
+        fixes: the CVEs whose fixes a package's downgrade takes away, according to its changelog.
+        before: the package's version in `old`. `after` is its lower version in `new`.
     """
 
     kind: Kind
@@ -63,17 +68,21 @@ def older_packages(old: Contents, new: Contents) -> list[Regression]:
 def reopened(
     earlier: Iterable[Mapping[str, Assessment]], old: Contents, new: Contents
 ) -> list[Regression]:
-    """Return the vulnerabilities of the `earlier` releases that `old` has fixed and `new` has.
+    """Return the vulnerabilities that `old` has fixed and that `new` has again.
 
-    A higher version of a package can still lack a fix. A vulnerability that only `new` has ever had
-    is no regression, since almost every new kernel has some.
+    `earlier` has the assessments, by flavor, of releases before `old`. They show what `old` has
+    fixed. For example, 400.0.0 has a CVE, its hotfix 400.2.0 (`old`) does not, and 401.0.0 (`new`)
+    has the CVE. That can happen even if `new` has a higher version of the package.
+
+    A vulnerability that only `new` has ever had is no regression, since almost every new kernel has
+    some.
     """
     found = {}
     for by_flavor in earlier:
         for flavor in by_flavor.keys() & old.assessments.keys() & new.assessments.keys():
-            first = by_flavor[flavor]
-            for name in first.by_id.keys() & new.assessments[flavor].by_id.keys():
-                if old.assessments[flavor].is_free_of(name, first.as_of):
+            earlier_assessment = by_flavor[flavor]
+            for name in earlier_assessment.by_id.keys() & new.assessments[flavor].by_id.keys():
+                if old.assessments[flavor].is_free_of(name, earlier_assessment.as_of):
                     found[name] = new.assessments[flavor].by_id[name][0].package
     return [
         Regression(Kind.VULNERABILITY, name, f"{name} in {package} would be open again")
@@ -87,7 +96,7 @@ def listing(found: Sequence[Regression]) -> str:
 
 
 def _lines(found: Sequence[Regression]) -> Iterator[str]:
-    yield from (each.detail for each in found[:_MAX_LINES])
+    yield from (regression.detail for regression in found[:_MAX_LINES])
     if len(found) > _MAX_LINES:
         yield f"and {len(found) - _MAX_LINES} more"
 

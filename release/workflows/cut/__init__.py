@@ -8,14 +8,14 @@ results stay cached, so a retry is fast. A lock makes a second, concurrent cut f
 
 The parts, from top to bottom:
 
-    older_tree       publishes what the commands of an early release have cut
+    older_tree       cuts a hotfix of an early release with that release's own commands
     cut              runs the steps in order
     signatures       verifies the cut's own signatures
-    slot_size        refuses a release that the oldest machines cannot hold
+    slot_size        refuses a release that may not fit the root slots of the oldest machines
     push             pushes the cut's commits before it publishes
     stage            manages the staging directory
-    checks, modules  the checks that run before signing; the one for unused modules
-    boot             boots a disk image, for the check of that name
+    checks, modules  the checks that run before signing; the check for unused Python modules
+    boot             boots a disk image, for the check `boot`
     architectures    refuses a release that lacks an architecture which its channel has
     secureboot       signs EFI binaries with a Secure Boot key that is not committed
 """

@@ -1,9 +1,13 @@
 """The checks that a release must pass before it is signed. `CHECKS` lists them.
 
 Each check inspects the staged files, which are the files that users will download, and reports
-every error that it finds. A check names the channels that are exempt from it, so a new channel gets
-all checks. A check with an exemption reads only the files of the release, because a promotion runs
-it later, when the build's other outputs are gone.
+every error that it finds. A check applies to every channel, including a new one, except for those
+in its `exempt`. For example, a cut into alpha skips `boot`, which then runs when the release is
+promoted to beta. By that time, the build's other outputs are gone, so a check with an exemption may
+read only the files of the release.
+
+Checks find a file by its *kind* in the manifest. `image-facts` and `uki-facts` are the JSON files
+in which the build describes the disk image and the unified kernel image (UKI).
 """
 
 from __future__ import annotations
@@ -44,7 +48,7 @@ class ReleaseFiles:
 
     Attributes:
         directory: contains the artifacts. Checks put temporary files beside it.
-        variant: the flavor and architecture to check. Kinds of artifacts refer to its own.
+        variant: the flavor and architecture to check. `artifact("disk")` is this variant's disk.
     """
 
     directory: Path
@@ -168,9 +172,9 @@ def _elf(candidate: Candidate) -> Iterator[str]:
 
 def _sboms(candidate: Candidate) -> Iterator[str]:
     spdx, cyclonedx = candidate.read_json("sbom-spdx"), candidate.read_json("sbom-cyclonedx")
-    licences = {each["name"]: each["licenseDeclared"] for each in spdx["packages"]}
-    versions = {each["name"]: each["versionInfo"] for each in spdx["packages"]}
-    components = {each["name"] for each in cyclonedx["components"]}
+    licences = {entry["name"]: entry["licenseDeclared"] for entry in spdx["packages"]}
+    versions = {entry["name"]: entry["versionInfo"] for entry in spdx["packages"]}
+    components = {component["name"] for component in cyclonedx["components"]}
     removed = removed_packages(candidate.brand)
     for package in architectures.image_packages(candidate.root, candidate.variant):
         if package.name in removed:
@@ -186,13 +190,13 @@ def _sboms(candidate: Candidate) -> Iterator[str]:
 def _files(candidate: Candidate) -> Iterator[str]:
     spdx = candidate.read_json("sbom-spdx")
     in_sbom = {
-        each["fileName"].removeprefix("./"): next(
-            sum_["checksumValue"] for sum_ in each["checksums"] if sum_["algorithm"] == "SHA256"
+        file["fileName"].removeprefix("./"): next(
+            sum_["checksumValue"] for sum_ in file["checksums"] if sum_["algorithm"] == "SHA256"
         )
-        for each in spdx["files"]
+        for file in spdx["files"]
     }
     tree = {
-        each["path"]: each["sha256"] for each in candidate.read_json("files") if "sha256" in each
+        file["path"]: file["sha256"] for file in candidate.read_json("files") if "sha256" in file
     }
     different = sorted(
         path for path in in_sbom.keys() | tree.keys() if in_sbom.get(path) != tree.get(path)
@@ -211,7 +215,7 @@ def _root(candidate: Candidate) -> Iterator[str]:
         return
     if not any(pinned == root.signed for root in candidate.roots):
         yield f"the brand's pinned root {name} is not one of the roots of the signing keys"
-    digests = {each["path"]: each.get("sha256") for each in candidate.read_json("files")}
+    digests = {file["path"]: file.get("sha256") for file in candidate.read_json("files")}
     if digests.get(PINNED_ROOT) != hashlib.sha256(data).hexdigest():
         yield f"/{PINNED_ROOT} in the image differs from the brand's pinned root"
 
@@ -224,13 +228,16 @@ def _modules(candidate: Candidate) -> Iterator[str]:
 
 
 def _traces(candidate: Candidate) -> Iterator[str]:
-    # The check of the first variant covers the artifacts of all variants.
+    # This check runs once for each variant, and searches that variant's root file system. The
+    # artifacts of all variants are searched only once, in the run for the main variant. Root slots
+    # and extensions that have a tar archive are left out, because their files are searched in those
+    # archives.
     artifacts = [
-        candidate.directory / each.name
-        for each in candidate.manifest.artifacts
+        candidate.directory / artifact.name
+        for artifact in candidate.manifest.artifacts
         if candidate.variant == candidate.manifest.main_variant()
-        and not variants.plain_kind(each.kind).endswith(Kind.SLOT)
-        and each.name not in candidate.archives
+        and not variants.plain_kind(artifact.kind).endswith(Kind.SLOT)
+        and artifact.name not in candidate.archives
     ]
     clean = allow_internal_names(candidate.brand.clean, candidate.root)
     found = find_traces(clean, candidate.tree, artifacts, candidate.archives.values())
@@ -256,7 +263,7 @@ def _boot(files: ReleaseFiles) -> Iterator[str]:
 KEYS = Check("keys", "no test keys in beta or stable", _keys, exempt=("alpha",))
 BOOT = Check("boot", "the disk image boots and is healthy", _boot, exempt=("alpha",))
 DEFERRABLE: tuple[Check[ReleaseFiles], ...] = (KEYS, BOOT)
-"""The checks from which a channel is exempt."""
+"""The checks that a cut into alpha skips, and that a later promotion runs."""
 
 CHECKS: tuple[Check[Candidate], ...] = (
     Check("identity", "the disk image and UKI have the expected brand and version", _identity),
@@ -287,7 +294,7 @@ def run_checks(
 
 
 def errors_in_any_flavor(check: Check[ReleaseFiles], files: ReleaseFiles) -> Iterator[str]:
-    """Run a check on each variant of a finished release. A file that it lacks is an error."""
+    """Run a check on each variant of a finished release. A missing artifact is an error too."""
     for variant in files.manifest.variants:
         prefix = "" if variant == variants.DEFAULT else f"{variant}: "
         try:

@@ -3,11 +3,13 @@
 `cut` checks the tree and the keys, chooses and commits the version, and signs for Secure Boot.
 `_build_and_publish` then builds, stages, checks, qualifies, signs and publishes.
 
-A channel's *gate* is the tests that it requires, and to *qualify* a release is to run them. The
-channel's rules are asked before the build, after staging and after those tests, so that a refusal
-comes as early as possible. Only their answer inside the final transaction is binding. A *loss* is
-something that the channel's machines have and the release lacks, and a *hold* keeps a package at a
-version.
+A channel's *gate* is the tests that it requires, and to *qualify* a release is to run them. A
+*loss* is something that the channel's machines have and the release lacks, and a *hold* keeps a
+package at a version.
+
+The channel's rules decide whether the release may enter. They are previewed before the build, after
+staging and after the gate's tests, so that a refusal comes as early as possible. Somebody else may
+publish meanwhile, so the binding decision is made inside the transaction that publishes.
 """
 
 from __future__ import annotations
@@ -161,7 +163,8 @@ def cut(request: Request, effects: SideEffects) -> Result:
         tree.require_full_history()
         _require_clean_tree(tree)
         _require_complete_brand(request.root, request.brand)
-        request.repository.state()  # This learns whether the keys were rotated.
+        # Loading the state also sets the flag for rotated keys, which the next line checks.
+        request.repository.state()
         require_current_keys(request.repository.keys)
         _check_keys(request, tree)
         version, planned = plan_cut(request)
@@ -170,6 +173,8 @@ def cut(request: Request, effects: SideEffects) -> Result:
         effects.restore()
         line = versions.line_of(request.channel)
         is_new_version = _commit_version(tree, version, line, effects.detail)
+        # Release notes find earlier cuts by the commits that changed the version. A brand's first
+        # cut may keep the version that the tree has, so an empty commit marks that cut.
         if not is_new_version and not any(release_notes.cuts(tree, request.brand)):
             tree.commit(release_notes.first_cut_subject(request.brand))
         try:
@@ -183,8 +188,13 @@ def cut(request: Request, effects: SideEffects) -> Result:
 
 
 def plan_cut(request: Request) -> tuple[Version, ApprovedChange]:
-    """Ask the rules before the build, as if every check passed. Raises ReleaseError."""
+    """Choose the version, and preview the channel's decision as if every check passed.
+
+    Raises:
+        ReleaseError: the cut would be refused, whatever the build produces.
+    """
     repository = request.repository
+    # The keyring says that the channel has a gate, but the caller has supplied no gate rules.
     if repository.keys.keyring.gates(request.channel) and not repository.publisher.gates():
         raise CutError(f"{request.channel} takes only qualified releases", "supply its rules")
     state = repository.state()
@@ -196,7 +206,9 @@ def plan_cut(request: Request) -> tuple[Version, ApprovedChange]:
     slot_size.require_fit(request.brand, repository.store, state)
     version = _choose_version(request, state)
     # Nothing is built yet, so the rules get placeholders for the files, and no test results.
-    kinds = (v.kind(kind) for v in request.brand.variants for kind in (Kind.SLOT, Kind.UKI))
+    kinds = (
+        variant.kind(kind) for variant in request.brand.variants for kind in (Kind.SLOT, Kind.UKI)
+    )
     unbuilt = Manifest(version, tuple(Artifact(kind, "0" * 64, 0, kind) for kind in kinds))
     commit_only = contents.Contents(version, WorkTree(request.root).head())
     losses = _losses(request, state, commit_only)
@@ -232,6 +244,7 @@ def _preview(
     facts: ReleaseFacts,
     now: datetime.datetime,
 ) -> ApprovedChange:
+    """Return what adding the release would change, without publishing. Raises if it is refused."""
     offer = offer_of(manifest, now)
     addition = AddRelease(request.channel, offer, request.policy, "", facts, request.overrides)
     return request.repository.preview(state, addition, now)
@@ -240,7 +253,11 @@ def _preview(
 def _build_and_publish(
     request: Request, effects: SideEffects, tree: WorkTree, version: Version, gate: Record | None
 ) -> Result:
-    """Run the steps from the build on. `gate` is the planned record, if the channel has a gate."""
+    """Run the steps from the build on.
+
+    `gate` is the record from `plan_cut`, with a finding for each requirement of the channel's gate.
+    It is None if the channel has no gate.
+    """
     started, commit = effects.clock(), tree.head()
     built = artifact_set(request.root, request.brand, version)
     effects.log(f"build {len(built.targets)} targets of {request.brand.pretty_name(version)}")
@@ -374,8 +391,10 @@ def _qualify(
 
 def _with_boot(verdicts: tuple[CheckResult, ...], record: Record | None) -> tuple[CheckResult, ...]:
     """Add the result of `boot`, if the gate ran it. A waived boot counts as skipped."""
-    boots = [each for each in (record.findings if record else ()) if each.name == BOOT.name]
-    return (*verdicts, *(CheckResult(BOOT, (), skipped=bool(each.waiver)) for each in boots))
+    boots = [
+        finding for finding in (record.findings if record else ()) if finding.name == BOOT.name
+    ]
+    return (*verdicts, *(CheckResult(BOOT, (), skipped=bool(finding.waiver)) for finding in boots))
 
 
 def _prefixed(log: Log, prefix: str) -> Log:
@@ -401,10 +420,18 @@ def _commit_version(tree: WorkTree, version: Version, line: str, log: Log) -> bo
 def _sign_for_secure_boot(
     request: Request, effects: SideEffects, tree: WorkTree, version: Version, is_new_version: bool
 ) -> None:
-    """Sign what the UKI's build lacks a signature for, and commit the signatures.
+    """Sign the kernel modules, the TPM policy and the UKI, and commit the signatures.
 
-    That takes two rounds: the signed TPM policy is a part of the UKI, which is signed after it.
-    A brand's kernel modules come before both, because the UKI has the hash of the root slot.
+    This is for a brand whose Secure Boot key is not committed, so that the build cannot sign. The
+    build lists the data that lacks a signature instead. This function signs that data, writes the
+    signatures into the source tree, and builds again. Each signature changes what is signed next,
+    so there are up to three rounds:
+
+    1. The brand's kernel modules, which are in the root slot, whose hash is in the UKI.
+    2. The TPM policy, which is a part of the UKI.
+    3. The UKI (unified kernel image) itself.
+
+    If an earlier attempt at this version has committed all signatures, nothing is signed.
     """
     brand = request.brand
     # A new version always needs a signature, so open the key before building to fail early.
@@ -418,7 +445,11 @@ def _sign_for_secure_boot(
     def build_unsigned() -> tuple[bytes, ...]:
         effects.build(tuple(built.addresses[role] for role in roles))
         facts = (built.output(role, "uki.json", request.root) for role in roles)
-        return tuple(dict.fromkeys(x for each in facts for x in secureboot.unsigned_payloads(each)))
+        return tuple(
+            dict.fromkeys(
+                payload for path in facts for payload in secureboot.unsigned_payloads(path)
+            )
+        )
 
     module_digests = tuple(modules.unsigned(request.root, brand, effects.build).values())
     payloads = () if module_digests else build_unsigned()
@@ -449,7 +480,9 @@ def published_versions(repository: Repository) -> frozenset[Version]:
 
 def _choose_version(request: Request, state: State | None) -> Version:
     taken = contents.published_versions(state)
-    if state and request.guard:  # Machines may run a release that a restored backup lacks.
+    # A repository that was restored from a backup may lack releases that machines already run.
+    # Their git tags still exist, so those versions are not used again.
+    if state and request.guard:
         taken |= request.guard.checkout.tagged_versions(
             LastSeen.of(request.repository.store, state)
         )
@@ -466,7 +499,9 @@ def _fields(request: Request, tree: WorkTree) -> dict[str, Json]:
     """Return the additional manifest fields. They are identical in every clone."""
     line = versions.line_of(request.channel)
     own: dict[str, Json] = {LINE: line} if line else {}
-    if Tools.at(tree, "HEAD").has_rules:  # The agent learned to choose at the same time.
+    # CHOOSES_CHANNEL says that a new machine follows the most stable channel with this release. The
+    # update agent can do that in exactly those trees whose commands obey published rules.
+    if Tools.at(tree, "HEAD").has_rules:
         own[CHOOSES_CHANNEL] = True
     return {
         **own,
@@ -526,6 +561,7 @@ def _require_complete_brand(root: Path, brand: Brand) -> None:
 def _check_keys(request: Request, tree: WorkTree) -> None:
     """Check the signing keys now, so that a key problem does not surface after a long build."""
     keys = request.repository.keys
+    # These two calls are made only for their errors: they raise if the key directory is unusable.
     keys.complete_targets()
     keys.key_files()
     for role in (request.channel, "snapshot", "timestamp"):
@@ -567,7 +603,9 @@ def refuse_committed_key(brand: Brand, tree: WorkTree) -> None:
 
 
 def _require_checks_passed(verdicts: tuple[CheckResult, ...], where: str = "") -> None:
-    errors = [f"{each.check.name}: {error}{where}" for each in verdicts for error in each.errors]
+    errors = [
+        f"{verdict.check.name}: {error}{where}" for verdict in verdicts for error in verdict.errors
+    ]
     if errors:
         lines = "".join(f"\n  {error}" for error in errors)
         raise CutError(f"release checks failed, nothing was published:{lines}")

@@ -1,8 +1,11 @@
 """Cut a hotfix in a tree that only its own commands can build: that of commit 3e2dd324 or earlier.
 
-Those commands do not know the channels' published rules, so they must not write to the repository.
-They cut into a temporary one. The current tools take the release from there unchanged, ask the
-rules, and publish it.
+The commands of such a tree ignore the rules that the repository has published for its channels, so
+they must not write to that repository. They cut into a temporary repository instead. The current
+tools take the release from there unchanged, check it against the rules, and publish it.
+
+A channel's *gate* is the tests that it requires. A *loss* is something that the channel's machines
+have and the release lacks. A *waiver* lets a release in despite either, with a published reason.
 """
 
 from __future__ import annotations
@@ -41,13 +44,18 @@ from services.lib.trust.layout import release_role
 
 
 def with_gate_waived(request: Request, own_root: Path) -> Request:
-    """Turn the branch's `hotfix --without-gate` into a waiver, which is published."""
+    """Return the request with the gate waived, if the hotfix was started with `--without-gate`.
+
+    `hotfix` has recorded that flag in the `./strake` script of `own_root`. Without the flag, or if
+    the channel has no gate, the request is returned as it is.
+    """
     repository = request.repository
     gate = repository.published(repository.state(), request.now).channel(request.channel).gate
     if not (gate and gate.policy and launcher.is_without_gate(own_root)):
         return request
     reason = request.overrides.waiver.reason or "A hotfix of a release from before the gate"
-    # `all` covers only the gate. Waived losses, such as `package:podman`, must be kept by name.
+    # The name `all` waives the whole gate, but no loss. So the losses that the user has waived stay
+    # in the list. Only their names have a colon, as in `package:podman`.
     losses = (name for name in request.overrides.waiver.names if ":" in name)
     waiver = Waiver((ALL, *losses), reason)
     return replace(request, overrides=replace(request.overrides, waiver=waiver))
@@ -101,7 +109,8 @@ def _run_own_cut(request: Request, version: Version, into: Path, options: Sequen
     argv += ["--repository", str(into.resolve())]
     argv += ["--keys", str(request.repository.keys.path.resolve())]
     environment = {**os.environ, launcher.OWN_COMMANDS_ENV: "1"}
-    # With --json, it prints its progress, but no hints about the temporary repository.
+    # With --json, the old command still shows its progress, but prints no hints that would name the
+    # temporary repository.
     done = subprocess.run(
         [*argv, "--json"], env=environment, cwd=request.root, stdout=subprocess.DEVNULL, check=False
     )

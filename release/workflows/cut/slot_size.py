@@ -1,9 +1,13 @@
 """Refuse a release that the brand's oldest machines cannot hold.
 
-A machine keeps the root slots with which it was installed. So each release states the smallest slot
-that it must fit, and its build fails if it does not. Here, that statement is compared with those of
-the published releases: it may stay or shrink, but never grow. That also protects the machines of
-releases that the repository no longer has.
+A machine's root slots, the two partitions for the system, keep the size that they had when it was
+installed. So `oldest_slot_size_mib` in brand.toml states the smallest slot that a release must fit,
+and the build fails if the system is larger.
+
+This module refuses a cut that raises that setting. For example, if stable's newest release was
+built with 1024, a cut with 2048 is refused, because machines with 1024 MiB may still exist. Only
+each channel's newest release is read. Since the setting can never grow, that also protects machines
+that were installed from releases which the repository no longer has.
 """
 
 from __future__ import annotations
@@ -44,7 +48,7 @@ def _published(store: Store, state: State) -> Iterator[tuple[Version, int]]:
         channel = state.channel(name)
         if channel is None or not channel.offers:
             continue
-        offer = max(channel.offers, key=lambda each: each.version)
+        offer = max(channel.offers, key=lambda listed: listed.version)
         for artifact in contents.manifest_of(store, name, offer).artifacts:
             if artifact.kind.endswith("image-facts"):
                 blob = Blob(artifact.name, artifact.sha256, artifact.size)

@@ -71,7 +71,12 @@ _SHA = "cd" * 32
 class FakeTree:
     """A git repository with one commit and a fake build.
 
-    `overrides` replaces the content of artifacts, by kind, so that a test can make a check fail.
+    Attributes:
+        built: the targets of each build so far.
+        messages: what the cut has logged.
+        overrides: content for artifacts, by kind, so that a test can make a check fail. A dict is
+            merged into the artifact's JSON, and any other value replaces the content.
+        boot_problems: what the fake boot test reports.
     """
 
     root: Path
@@ -91,7 +96,7 @@ class FakeTree:
 
     @property
     def store(self) -> Path:
-        """The store, for XDG_CACHE_HOME in the directory `cache` beside the tree."""
+        """The cache of Debian packages, if XDG_CACHE_HOME is `cache` beside the tree."""
         return store_dir({"XDG_CACHE_HOME": str(self.root.parent / "cache")})
 
     def git(self, *args: str) -> str:
@@ -132,14 +137,14 @@ class FakeTree:
             blob.write_bytes(DEB)
         version = load(self.root).version
         specs = artifact_set(self.root, self.brand, version).specs
-        names = {each.architecture.name for each in self.brand.variants}
+        names = {variant.architecture.name for variant in self.brand.variants}
         files = {name: self._files(str(version), name) for name in names}
-        for each in specs:
-            path = each.path(self.root)
+        for spec in specs:
+            path = spec.path(self.root)
             path.parent.mkdir(parents=True, exist_ok=True)
-            own = files[variants.architecture_of_kind(each.kind).name]
-            kind = variants.plain_kind(each.kind).removeprefix("metal-")
-            content = own.get(kind, f"{each.kind} of {version}".encode())
+            contents_by_kind = files[variants.architecture_of_kind(spec.kind).name]
+            kind = variants.plain_kind(spec.kind).removeprefix("metal-")
+            content = contents_by_kind.get(kind, f"{spec.kind} of {version}".encode())
             path.write_bytes(content if isinstance(content, bytes) else _json(content))
         built = artifact_set(self.root, self.brand, version)
         for variant in self.brand.variants:
@@ -155,7 +160,11 @@ class FakeTree:
             )
 
     def _unsigned(self, version: str) -> dict[str, str]:
-        """Return the data that needs a Secure Boot signature. A committed key leaves none."""
+        """Return the next data that needs a Secure Boot signature, as {name: hex}, or {}.
+
+        As in a real build, the TPM policy comes first, and the UKI only once the policy is signed.
+        If the brand's key is committed, the build signs by itself, and nothing is left.
+        """
         payloads = {"the TPM policy": b"policy of ", "strake.efi": b"kernel of "}
         certificate = load_certificate(self.brand.keys.secure_boot_certificate)
         der, done = certificate.public_bytes(Encoding.DER), signatures.load(self.brand.directory)
@@ -237,7 +246,10 @@ class FakeTree:
         return KeyDirectory(self.root.parent / "keys", _fail_on_prompt)
 
     def request(self, channel: str = "alpha", **more: Any) -> Request:
-        """Return a request to cut the checked-out commit."""
+        """Return a request to cut the checked-out commit. `more` overrides its fields.
+
+        In `more`, `repository` is a directory, and `keys` is the key directory to open it with.
+        """
         place = self.root.parent
         keys = more.pop("keys", None) or self.keys()
 
@@ -246,9 +258,9 @@ class FakeTree:
 
         repository = Repository(more.pop("repository", place / "repository"), keys)
         boot = self.brand.keys.key_uri, self.brand.directory, _fail_on_prompt
-        given = {"now": NOW, "brand": self.brand, "signing": signing}
-        words = {**given, "boot_signing": lambda: open_rsa(*boot), **more}
-        return Request(self.root, channel=channel, repository=repository, **words)
+        defaults = {"now": NOW, "brand": self.brand, "signing": signing}
+        arguments = {**defaults, "boot_signing": lambda: open_rsa(*boot), **more}
+        return Request(self.root, channel=channel, repository=repository, **arguments)
 
     def effects(self) -> SideEffects:
         """Return fake effects that record the built targets and the progress messages."""
@@ -307,10 +319,12 @@ def _at(tree: FakeTree, *numbers: int) -> str:
 
 
 def _label(version: object, architecture: object) -> str:
+    """Return a text that differs between builds: "324.0.0", or "324.0.0 for arm64"."""
     return f"{version} for {architecture}".removesuffix(" for x86-64")
 
 
 def _owned(kind: str, **more: Any) -> dict[str, Any]:
+    """Return the fields of a file list's entry that root owns."""
     return {"kind": kind, "uid": 0, "gid": 0, "mode": "0755", **more}
 
 

@@ -1,7 +1,7 @@
 """Hotfixes: branch off a published release, and give the branch the current settings.
 
-A release's signed provenance names its commit. Tags are for people, and for git to keep that
-commit. These rules hold:
+A release's signed provenance names its commit. A tag names that commit too, so that people can
+find it and git does not delete it. These rules hold:
 
 - A tag is made only after its release is published, and is never moved.
 - `start` either leaves the user on a committed branch, or leaves the checkout as it was.

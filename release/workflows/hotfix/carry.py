@@ -4,14 +4,16 @@ The key directory is in git, but describes the repository rather than a commit. 
 old commit, nothing could be published after a rotation. So `carry` commits these from the branch
 that the user was on:
 
-- the key directory, and the place of the Secure Boot key;
+- the key directory, and the path or URI of the private Secure Boot key;
 - the programs that sign or check;
 - audit.toml and holds.toml;
 - the channels' URLs and the security contacts in brand.toml.
 
-The Secure Boot certificate stays: machines that run the release are known to accept only that one.
-If the old commit's commands cannot read today's keyring, they get one without the parts that they
-do not know.
+The Secure Boot certificate is not carried. Machines that run the release accept the release's
+certificate, but may not have enrolled a newer one.
+
+The old commit's commands may be unable to read today's keyring, the file that lists the signing
+keys and their roles. The branch then gets a keyring without the parts that those commands refuse.
 """
 
 from __future__ import annotations
@@ -65,10 +67,11 @@ class Tools:
 
     @classmethod
     def at(cls, tree: WorkTree, commit: str) -> Tools:
-        """Examine a commit.
+        """Return what the release commands of a commit can do.
 
-        Only a tree with `release/cut` can lack a feature. Those that have the cut in
-        `release/workflows` are later than all these features.
+        Early commits have the directory `release/cut`. There, each feature is recognized by its
+        package, and `packages` is in the order of the fields. Commits without that directory are
+        later than all these features.
         """
         if not tree.has_path(commit, Path("release/cut")):
             return cls()
@@ -100,6 +103,7 @@ def carry(
 
     `lines` are the brand's own long-term channels, and `tools` describes the branch's commands.
     `checks` are the programs of the brand's own checks, relative to its directory.
+    `without_gate` lets commands that cannot run the channel's checks cut without those checks.
     Return whether anything had changed. Raises StrakeError.
     """
     tree, key_directory = checkout.own, checkout.brand_path / TRUST
@@ -113,19 +117,20 @@ def carry(
     new_text = brand_settings.with_values(new_text, "channels", urls)
     if tools.has_lines:  # Older commands would refuse to read these tables.
         security = {
-            n: current_settings.get("security", {}).get(n) for n in Security.__dataclass_fields__
+            field: current_settings.get("security", {}).get(field)
+            for field in Security.__dataclass_fields__
         }
         new_text = with_lines(brand_settings.with_values(new_text, "security", security), lines)
     if new_text != old_text:
         settings.rewrite(tree.root / brand_file, new_text)
-    programs = _programs(
-        checkout.brand_path, [key] if key == current_settings["keys"][_KEY] else []
-    )
+    # A signing program is carried only if the branch uses the current key, and not the release's.
+    uses_current_key = key == current_settings["keys"][_KEY]
+    programs = _programs(checkout.brand_path, [key] if uses_current_key else [])
     if tree.has_path(source, key_directory):
         tree.take(source, key_directory)
     if tree.has_path(source, key_directory / keyrings.FILE):
         keyring = load_keyring(tree.root / key_directory)
-        programs += _programs(key_directory, (each.uri for each in keyring.keys))
+        programs += _programs(key_directory, (entry.uri for entry in keyring.keys))
         if not tools.has_lines and (readable := for_older_tools(keyring, tools)) != keyring:
             settings.rewrite(tree.root / key_directory / keyrings.FILE, readable.render())
     audit_file = checkout.brand_path / audit_settings.FILE
@@ -137,7 +142,9 @@ def carry(
     own_entries.take(tree, source, audit_file, "decision", log)
     for path in hold_files:
         own_entries.take(tree, source, path, "hold", log)
-    if not tools.has_rules:  # Make its `./strake` hand release commands to the tools of `source`.
+    # Commands that ignore the published rules must not publish. So the branch's `./strake` hands
+    # the release commands to the tools of `source`.
+    if not tools.has_rules:
         launcher.forward_to(tree, source, without_gate=without_gate and not tools.has_gate)
     programs = [path for path in programs if tree.has_path(source, path)]
     for path in programs:
@@ -163,7 +170,16 @@ def _secure_boot_key(
     tools: Tools,
     log: Callable[[str], None],
 ) -> str:
-    """Return where the key of the branch's certificate is now, given both `[keys]` tables."""
+    """Return the value of `secure_boot_key` for the hotfix branch.
+
+    `released` and `current` are the `[keys]` tables of brand.toml on the branch and at `source`. If
+    the same key has only moved, say from a file into a key service, the branch gets the new
+    location. The branch keeps its old value in three cases:
+
+    - The key was replaced, so the current key does not belong to the branch's certificate.
+    - The key is in a key service, which the branch's commands cannot use.
+    - The current value is a committed file, which `carry` does not bring to the branch.
+    """
     tree, old, new = checkout.own, released[_KEY], current[_KEY]
 
     def public_key(commit: str, keys: Mapping[str, str]) -> object:
@@ -184,7 +200,7 @@ def _secure_boot_key(
             f"Boot key at {old}, or at a file:, env: or pkcs11: URI that you set in brand.toml."
         )
         return old
-    return old if tree.has_path(source, checkout.brand_path / new) else new  # a committed key
+    return old if tree.has_path(source, checkout.brand_path / new) else new
 
 
 def _programs(base: Path, uris: Iterable[str]) -> list[Path]:
@@ -194,7 +210,12 @@ def _programs(base: Path, uris: Iterable[str]) -> list[Path]:
 
 
 def for_older_tools(keyring: Keyring, tools: Tools) -> Keyring:
-    """Return the keyring without the parts that older tools would refuse to read."""
+    """Return the keyring without the parts that older tools would refuse to read.
+
+    Those are the roles and settings of the brand's lines, and further keyless identities. Tools
+    without a gate also refuse the role that signs test results, and the qualification policy. A key
+    that has no role left is dropped.
+    """
     unknown = {*keyring.lines, *(() if tools.has_gate else (keyrings.QUALIFIERS,))}
     keys = (replace(k, roles=tuple(r for r in k.roles if r not in unknown)) for k in keyring.keys)
     policy = keyring.qualification if tools.has_gate else None
@@ -226,6 +247,7 @@ def with_lines(text: str, lines: Mapping[str, Line]) -> str:
     before = _lines_in(text)
     changed = {name: line for name, line in lines.items() if before.get(name) != line}
     for name, line in changed.items():
+        # The header [channels.NAME], and all lines up to the next header or the end of the text.
         table = rf"^[ \t]*\[channels\.{name}\].*\n?(?:(?![ \t]*\[).*\n|(?![ \t]*\[).+\Z)*"
         end = f"support_end = {line.support_end}\n" if line.support_end else ""
         kept = re.sub(table, "", text, flags=re.MULTILINE).rstrip()
@@ -247,5 +269,9 @@ def _lines_in(text: str) -> dict[str, Line]:
 
 
 def _is_carried(tree: WorkTree, path: Path, trust: Path) -> bool:
-    """Only files that git tracks: an old commit may not ignore a private key that is there now."""
+    """Return whether a path is in the key directory `trust`, and git tracks it.
+
+    The directory may also contain untracked private keys. An old commit's .gitignore may not cover
+    those, and they must not be committed.
+    """
     return path.is_relative_to(trust) and tree.is_tracked(tree.root / path)

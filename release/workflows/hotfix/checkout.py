@@ -34,7 +34,7 @@ class Checkout:
     Attributes:
         built: the tree that commands run in. Releases name its commits.
         brand: the name of the brand's directory.
-        product: the product that `built` was merged from. It has commits of its own.
+        product: the product that `built` was merged from, or None if the user works in `built`.
     """
 
     built: WorkTree
@@ -72,11 +72,16 @@ class Checkout:
         return match[1] if match else ""
 
     def why_not_current(self) -> str:
-        """Return why this checkout may lack the team's latest settings, or "". It asks `origin`."""
+        """Return why this checkout may lack the team's latest settings, or "" if it is current.
+
+        The result continues a sentence about the checkout, as in "is behind origin/main". This
+        fetches from `origin`. A branch without the brand is not compared, since it is not the
+        team's.
+        """
         tree = self.own
         if tree.branch().startswith("hotfix/"):
             return "is on a hotfix branch"
-        if not tree.resolve("HEAD"):
+        if not tree.resolve("HEAD"):  # There are no commits yet.
             return ""
         if tree.origin() and not tree.try_fetch_origin() and self.origin_has_brand():
             return "cannot reach its origin"
@@ -89,7 +94,11 @@ class Checkout:
         return ""
 
     def side_branch(self) -> str:
-        """Describe where HEAD is, if that is neither the main branch nor a hotfix branch."""
+        """Describe where HEAD is, if that is neither the main branch nor a hotfix branch.
+
+        Otherwise return "". A detached HEAD is on the main branch if that branch contains the
+        commit. The result is also "" if no main branch has the brand.
+        """
         tree = self.own
         branch = tree.branch()
         mains = list(filter(self._has_brand, _MAIN_BRANCHES))
@@ -103,7 +112,11 @@ class Checkout:
         return f"commit {tree.head()[:12]}, which is not on the main branch"
 
     def origin_has_brand(self) -> bool:
-        """Return False if `origin` is only where the sources came from, and not the team's."""
+        """Return whether a main branch of `origin` has the brand.
+
+        A vendor may have cloned Strake and added a brand locally. Its `origin` is then Strake's
+        repository, which lacks the brand and has none of the team's settings.
+        """
         return any(self._has_brand(name) for name in _MAIN_BRANCHES if name.startswith("origin/"))
 
     def release_tags(self) -> dict[str, str]:
@@ -113,7 +126,11 @@ class Checkout:
         return {}
 
     def seen_states(self) -> list[LastSeen]:
-        """Return how far the tags say that repositories have been."""
+        """Return the states of release repositories that the release tags have recorded.
+
+        A cut writes the repository's ID and timestamp version into its tag's message. A repository
+        with a lower timestamp version has gone back in time, as after a restore from a backup.
+        """
         return list(filter(None, itertools.starmap(LastSeen.in_tag, self.release_tags().items())))
 
     def tagged_versions(self, repository: LastSeen) -> set[Version]:
@@ -125,7 +142,12 @@ class Checkout:
         }
 
     def earlier_release(self, brand: Brand) -> str:
-        """Return a tag or a pushed commit of a release whose machines trust the brand's keys."""
+        """Return a tag or commit which shows that the brand was released with its present keys.
+
+        Return "" if there is none. The candidates are the release tags, and the commits "Sign the
+        UKI …" that cuts have pushed to the main branch of `origin`. A candidate must have the same
+        first TUF root as HEAD, since machines with another root never trusted these keys.
+        """
         tree = self.own
         if tree.origin():
             tree.try_fetch_origin()
@@ -148,7 +170,8 @@ class Checkout:
     def find(self, commit: str, *, fetch: bool = False) -> str:
         """Return the commit in `own` for a release's commit, or "" if this clone lacks it.
 
-        `built` then has the release's commit too. With `fetch`, `origin` is asked if necessary.
+        The two commits differ only for a product. After a successful call, `built` is sure to have
+        the release's commit. With `fetch`, a missing commit is fetched from `origin`.
         """
         return self._find(commit) or (self._find(commit) if fetch and self.fetch() else "")
 
@@ -194,5 +217,9 @@ class Checkout:
 
     @property
     def _prefix(self) -> str:
-        """The brands of one source tree share the version numbers, but not the releases."""
+        """The brand's prefix in tags and branches, as in acme/v400.0.0.
+
+        Two brands of one source tree can each have a release 400.0.0. The default brand and a
+        product need no prefix.
+        """
         return "" if self.product or self.brand == DEFAULT_BRAND else f"{self.brand}/"

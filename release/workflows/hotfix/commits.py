@@ -1,16 +1,19 @@
-"""Find the commits of one release that another release lacks, although both have their own branch.
+"""Find the commits of one release that another release lacks.
 
-A release has a commit if any of these holds:
+The releases may be on different branches, where the same fix has different commit IDs. So a release
+is taken to have a commit in each of these cases:
 
 - The commit is among its ancestors.
-- One of its ancestors makes the same change, or has the same author date and subject, as a
-  cherry-pick has even after a conflict.
-- The message of either commit says "cherry picked from commit" and names the other, or both name
-  the same third one.
+- One of its ancestors has the same diff as the commit, according to `git patch-id`.
+- One of its ancestors has the same author date and subject as the commit. A cherry-pick keeps both,
+  even if a conflict has changed the diff.
+- One of its ancestors says "cherry picked from commit" and names the commit, or the other way
+  round, or both say that they were picked from the same third commit.
 - Every file that the commit changed is the same in both releases, as after a squash.
 
-A commit that was reverted counts on neither side. Nor do the commits that the release commands
-make: package updates are compared by their versions instead.
+A commit and its revert are both ignored, in either release. So is a commit that changes only other
+brands or `_BOOKKEEPING` files, such as the version file and the package locks. Package updates are
+compared by their versions elsewhere.
 """
 
 from __future__ import annotations
@@ -35,27 +38,32 @@ _BRAND = re.compile(r"os/brands/([^/]+)/.+")
 def missing(tree: WorkTree, old: str, new: str, brand: str) -> list[Change]:
     """Return the commits of `old` that `new` lacks, oldest first. Raises GitError."""
     only_in_old = [
-        each
-        for each in _in_effect(tree.changes(f"{new}..{old}"))
-        if each.subject != CARRY_SUBJECT and _relevant(each.paths, brand)
+        change
+        for change in _in_effect(tree.changes(f"{new}..{old}"))
+        if change.subject != CARRY_SUBJECT and _relevant(change.paths, brand)
     ]
     if not only_in_old:
         return []
     only_in_new = _in_effect(tree.changes(f"{old}..{new}"))
-    touched = {path for each in only_in_old for path in each.paths}
-    overlapping = [each for each in only_in_new if touched.intersection(each.paths)]
-    patches = tree.patch_ids([each.id for each in (*only_in_old, *overlapping)])
-    new_patch_ids = {patches[each.id] for each in overlapping if each.id in patches}
-    new_dates_and_subjects = {(each.authored, each.subject) for each in only_in_new}
-    new_names = {name for each in only_in_new for name in _names(each)}
+    touched = {path for change in only_in_old for path in change.paths}
+    overlapping = [change for change in only_in_new if touched.intersection(change.paths)]
+    patches = tree.patch_ids([change.id for change in (*only_in_old, *overlapping)])
+    new_patch_ids = {patches[change.id] for change in overlapping if change.id in patches}
+    new_dates_and_subjects = {(change.authored, change.subject) for change in only_in_new}
+    new_names = {name for change in only_in_new for name in _names(change)}
+    # A message may abbreviate a commit ID, so IDs are compared as prefixes below.
     differing_paths = tree.differing_paths(old, new)
     return [
-        each
-        for each in reversed(only_in_old)
-        if patches.get(each.id) not in new_patch_ids
-        and (each.authored, each.subject) not in new_dates_and_subjects
-        and not any(a.startswith(b) or b.startswith(a) for a in _names(each) for b in new_names)
-        and differing_paths.intersection(_relevant(each.paths, brand))
+        change
+        for change in reversed(only_in_old)
+        if patches.get(change.id) not in new_patch_ids
+        and (change.authored, change.subject) not in new_dates_and_subjects
+        and not any(
+            old_id.startswith(new_id) or new_id.startswith(old_id)
+            for old_id in _names(change)
+            for new_id in new_names
+        )
+        and differing_paths.intersection(_relevant(change.paths, brand))
     ]
 
 
@@ -65,10 +73,10 @@ def _names(change: Change) -> list[str]:
 
 
 def _in_effect(newest_first: Sequence[Change]) -> list[Change]:
-    """Leave out each commit that another one in the list reverts, together with that one."""
+    """Return the commits without each revert and the commits of the list that it undoes."""
     undone = reverts(newest_first)
     void = set(undone).union(*undone.values())
-    return [each for each in newest_first if each.id not in void]
+    return [change for change in newest_first if change.id not in void]
 
 
 def _relevant(paths: Iterable[str], brand: str) -> list[str]:

@@ -48,7 +48,7 @@ class Contents:
     """A release, as far as a comparison needs it.
 
     Attributes:
-        commit: its source commit, or "" if no cut has published it.
+        commit: its source commit, or "" if the release's provenance names none.
         packages: the packages by name, for each image, extension and toolbox.
         assessments: what its advisories say, by flavor.
     """
@@ -116,10 +116,14 @@ def published_commit(store: Store, state: State, channel: str, version: Version)
     file = role.signed.targets.get(target_path(channel, version, PROVENANCE)) if role else None
     if role is None or file is None:
         return ""
-    # Nothing delegates to the role of a withdrawn release, so `load_state` has not verified it.
-    if not state.targets.signed.get_verification_result(
+    # Each release has a TUF role that lists its files. Loading the state has verified the roles
+    # that the channel delegates to. The role of a withdrawn release is no longer among those, so it
+    # is trusted only if the channel's keys have signed it.
+    is_signed_by_channel = state.targets.signed.get_verification_result(
         channel, role.signed_bytes, role.signatures
-    ) and release_role(channel, version) not in state.channel_roles(channel):
+    )
+    is_delegated = release_role(channel, version) in state.channel_roles(channel)
+    if not is_signed_by_channel and not is_delegated:
         return ""
     blob = Blob(PROVENANCE, file.hashes["sha256"], file.length)
     data = published_file(store, channel, version, blob).read_bytes()
@@ -147,9 +151,15 @@ def assessments(
 def _packages(
     manifest: Manifest, locate: Callable[[Artifact], Path]
 ) -> dict[str, dict[str, Package]]:
+    """Return the packages of each image, extension and toolbox, by a key that is stable.
+
+    An image's key is the kind of its package list. Extensions share one kind, so their key is the
+    end of the file name, after the version. Either key is the same in two releases.
+    """
     found = {}
     for artifact in manifest.artifacts:
-        # A file in another format is what the release has signed. It lists no packages.
+        # A file that cannot be parsed is not damaged, since the release has signed it as it is. It
+        # has some other format, and is skipped.
         with suppress(ValueError, LookupError, TypeError, lzma.LZMAError):
             if _IMAGE_LIST.fullmatch(artifact.kind):
                 data = locate(artifact).read_bytes()
@@ -164,10 +174,12 @@ def _packages(
 def _components(sbom: Mapping[str, Any]) -> dict[str, Package]:
     """Return the binary Debian packages of a CycloneDX document."""
     found: dict[str, Package] = {}
-    for each in sbom["components"]:
-        purl = each.get("purl", "")
+    for component in sbom["components"]:
+        purl = component.get("purl", "")
         if purl.startswith("pkg:deb/") and "arch=source" not in purl:
-            named = {one["name"]: one["value"] for one in each.get("properties", ())}
-            source = named.get("aquasecurity:trivy:SrcName", each["name"])
-            found[each["name"]] = {"version": each["version"], "source": source}
+            properties = {
+                entry["name"]: entry["value"] for entry in component.get("properties", ())
+            }
+            source = properties.get("aquasecurity:trivy:SrcName", component["name"])
+            found[component["name"]] = {"version": component["version"], "source": source}
     return found

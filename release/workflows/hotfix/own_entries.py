@@ -25,16 +25,21 @@ _Entry = dict[str, Any]
 
 
 def take(tree: WorkTree, source: str, path: Path, table: str, log: Callable[[str], None]) -> None:
-    """Write the file of the commit `source`, followed by the branch's own entries of `[[table]]`.
+    """Write the file at `path` as the commit `source` has it, plus the branch's own entries.
+
+    `table` is "hold" or "decision", and an entry is one `[[table]]`. If the branch has no entries
+    of its own and `source` lacks the file, an existing file is emptied.
 
     Raises:
-        HotfixError: a file is invalid, or both sides have decided about one vulnerability.
+        HotfixError: a file is invalid, or the two branches have different decisions about the same
+            vulnerability.
     """
     added = _added(tree, source, path, table)
     current = _entries(tree, source, path, table) if added else []
     if own := [entry for entry in added if entry not in current]:
         text = _text(tree, source, path)
         for entry in own:
+            # Only a decision has an `id`, which names its vulnerability.
             if "id" in entry and _label(entry) in map(_label, current):
                 raise HotfixError(
                     f"the hotfix branch has another {table} on {_label(entry)} in {path}",
@@ -52,11 +57,15 @@ def take(tree: WorkTree, source: str, path: Path, table: str, log: Callable[[str
 
 
 def _added(tree: WorkTree, source: str, path: Path, table: str) -> list[_Entry]:
-    """Return the entries of HEAD that a person has added since it branched off `source`."""
+    """Return the entries of HEAD that a person has added since it branched off `source`.
+
+    Entries that came with a commit of the subject `CARRY_SUBJECT` are not included, because
+    `hotfix` itself has copied those from the main branch.
+    """
     edits = [edit.id for edit in tree.log(f"{source}..HEAD", path) if edit.subject != CARRY_SUBJECT]
 
     def readable(commit: str) -> list[_Entry]:
-        with suppress(HotfixError):  # A later commit has repaired the file.
+        with suppress(HotfixError):  # An earlier commit may have had an invalid file.
             return _entries(tree, commit, path, table)
         return []
 
@@ -89,10 +98,12 @@ def _parse(text: str, path: Path) -> dict[str, Any]:
 
 
 def _label(entry: _Entry) -> str:
+    """Name an entry: "openssl" for a hold, and "CVE-2026-1 in openssl" for a decision."""
     return " in ".join(str(entry[key]) for key in ("id", "package") if key in entry)
 
 
 def _value(value: object) -> str:
+    """Return a value in TOML's syntax. Except for dates, JSON's syntax is the same."""
     if isinstance(value, datetime.date):
         return value.isoformat()
     return json.dumps(value, ensure_ascii=False, default=str)

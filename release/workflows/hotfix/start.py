@@ -95,28 +95,32 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
             f"the work tree has uncommitted changes: {_first_of(changed)}",
             "commit or remove them; a hotfix checks out another commit",
         )
-    request.repository.store.refuse_moved()  # An old release's cut would publish in the old copy.
+    # The repository may have moved, and left a marker in its old directory. The commands of an old
+    # release ignore that marker, and would publish in the old directory.
+    request.repository.store.refuse_moved()
     state = request.repository.state()
     if state is None:
         raise HotfixError(
             "nothing is published yet", f"start with {FIRST_CUT}", command="./strake cut alpha"
         )
     carry.require_current_keys(request.repository.keys)
-    version, its_channels = _locate(state, request.release)
-    built_commit, commit = _commit(request, state, version, its_channels)
+    version, release_channels = _locate(state, request.release)
+    built_commit, commit = _commit(request, state, version, release_channels)
     version_file = _version_file(checkout, commit)
+    # Unless the user has named a channel, the hotfix goes to the long-term channel that the release
+    # was cut for, or else to the first channel that has the release.
     channel = request.channel or (
         request.release
         if isinstance(request.release, str)
-        else version_file.line or its_channels[0]
+        else version_file.line or release_channels[0]
     )
     versions.require_channel(version_file, channel)
     tools = Tools.at(checkout.built, built_commit)
     _check_tools(request, state, tools, version, channel, log)
     _warn_about_newer(state, channel, version, log)
-    its_channel = state.channel(its_channels[0])
+    release_channel = state.channel(release_channels[0])
     restored = _restore_packages(
-        request, built_commit, its_channel.offer(version) if its_channel else None, log
+        request, built_commit, release_channel.offer(version) if release_channel else None, log
     )
     previous = tree.branch() or tree.head()
     branch, existing_tip = _branch(checkout, state, channel, version, commit)
@@ -130,7 +134,11 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
 
 
 def _locate(state: State, release: Version | str) -> tuple[Version, list[str]]:
-    """Return the version, and the channels that offer it or else have withdrawn it."""
+    """Return the version to fix, and its channels, the recommended one first.
+
+    For a channel's name, these are its current release and that channel. For a version, the
+    channels are those that offer it. If none does, they are those that have withdrawn it.
+    """
     names = recommended_first(state.channel_names())
     channels = {name: found for name in names if (found := state.channel(name))}
     if isinstance(release, str):
@@ -143,27 +151,29 @@ def _locate(state: State, release: Version | str) -> tuple[Version, list[str]]:
             "start it from stable",
             command=f"./strake hotfix stable --channel {release}",
         )
-    its_channels = [name for name, channel in channels.items() if channel.offer(release)] or [
+    release_channels = [name for name, channel in channels.items() if channel.offer(release)] or [
         name
         for name, channel in channels.items()
-        if any(w.version == release for w in channel.withdrawn)
+        if any(withdrawal.version == release for withdrawal in channel.withdrawn)
     ]
-    if not its_channels:
+    if not release_channels:
         raise HotfixError(
             f"no channel contains {release}", "list the releases", command="./strake channels"
         )
-    return release, its_channels
+    return release, release_channels
 
 
 def _commit(
-    request: Request, state: State, version: Version, its_channels: list[str]
+    request: Request, state: State, version: Version, release_channels: list[str]
 ) -> tuple[str, str]:
     """Return the commit that the release names, and that commit in the user's repository."""
     checkout, tag = request.checkout, request.checkout.tag_name(version)
-    channel = state.channel(its_channels[0])
+    channel = state.channel(release_channels[0])
     is_offered = bool(channel and channel.offer(version))
     try:
-        built = contents.published_commit(request.repository.store, state, its_channels[0], version)
+        built = contents.published_commit(
+            request.repository.store, state, release_channels[0], version
+        )
     except DamagedError:
         if is_offered:
             raise
@@ -177,6 +187,7 @@ def _commit(
             "push it from the clone that cut the release",
             command=f"git push origin {tag}",
         )
+    # No provenance names the commit, so use the release's tag.
     if not checkout.own.resolve(f"refs/tags/{tag}"):
         checkout.fetch()
     own = checkout.own.resolve(f"refs/tags/{tag}")
@@ -204,7 +215,7 @@ def _check_tools(
     """Refuse a hotfix that the release's own commands cannot cut, and warn of their limits."""
     if not tools.has_rules:
         log(f"note: the commands of {version} know no published rules, so the branch uses yours")
-    if tools.has_lines:
+    if tools.has_lines:  # The remaining limits are those of commands from before lines.
         return
     keyring, old = request.repository.keys.keyring, f"the release commands of {version}"
     if channel not in CHANNELS:
@@ -251,7 +262,7 @@ def _warn_about_newer(
 def _restore_packages(
     request: Request, commit: str, offer: Offer | None, log: Callable[[str], None]
 ) -> int:
-    """Put the release's archived packages into the cache. Return how many it lacked."""
+    """Copy the release's packages from the archive to the cache. Return how many were new."""
     variants = [files.variant for files in offer.all_files] if offer else request.brand.variants
     used = {variant.architecture.debian for variant in variants}
     locked = archive.locked_at(request.checkout.built, commit, request.checkout.brand, used)
@@ -260,7 +271,11 @@ def _restore_packages(
         package.sha256: package for package in locked if package.sets and "image" in package.sets
     }
     absent = sorted(
-        {e.name for e in image.values() if not stores.blob_path(request.store, e.sha256).exists()}
+        {
+            package.name
+            for package in image.values()
+            if not stores.blob_path(request.store, package.sha256).exists()
+        }
     )
     if absent:
         log(
@@ -273,10 +288,12 @@ def _restore_packages(
 def _branch(
     checkout: Checkout, state: State, channel: str, version: Version, commit: str
 ) -> tuple[str, str]:
-    """Return the branch's name, and its commit if it exists already.
+    """Return the branch's name, and its tip, which is "" if the branch has yet to be created.
 
-    A branch is resumed until a release has been published from it. After that, it is no longer
-    the release plus one fix.
+    An existing branch is resumed if it contains the release's commit, and no hotfix has been
+    published from it. Otherwise the next name is tried. For example, once 400.2.0 was published
+    from hotfix/stable-400.0.0, another hotfix of 400.0.0 gets hotfix/stable-400.0.0-2, and so
+    starts without the first fix.
     """
     tree, published = checkout.own, contents.published_versions(state)
     for name in _names(checkout.branch_name(channel, version)):
@@ -330,7 +347,10 @@ def _switch(
 def _warn_of_old_pipelines(
     checkout: Checkout, changed: frozenset[str], log: Callable[[str], None]
 ) -> None:
-    """Pipelines are not carried, because they must fit the commands of the release."""
+    """Warn if the CI pipelines have changed since the release.
+
+    `carry` leaves the release's pipelines in place, because they must fit the release's commands.
+    """
     for name, pattern in (("github", github.pattern), ("gitlab", gitlab.pattern)):
         if fnmatch.filter(changed, pattern(checkout.brand)):
             log(

@@ -4,9 +4,9 @@ It is the directory `.packages` of a repository. It has the layout of a content-
 so STRAKE_MIRROR can name it. It needs no index and no signature, because the locks in a release's
 commit list the packages with their hashes. Nothing is ever removed from it.
 
-To work on an old release, pass `locked_at` its commit to `restore`. Builds then find the packages
-in the *store*, which is this host's cache of packages. A lock puts each package into *sets* by its
-use, such as `image`, or `vm` for tests.
+To work on an old release, list the packages of its commit with `locked_at`, and pass that list to
+`restore`. Builds then find the packages in the *store*, which is this host's cache of packages. A
+lock puts each package into *sets* by its use, such as `image`, or `vm` for tests.
 """
 
 from __future__ import annotations
@@ -47,7 +47,10 @@ TEST_SETS = frozenset({"diff", "peers", "plainhost", "vm", "vm-arm64"})
 
 
 def unused_sets(brand: Brand) -> set[str]:
-    """Return the package sets of x86-64 that the archive of a brand may lack."""
+    """Return the package sets of x86-64 that a brand's build does not use.
+
+    The brand's archive may lack the packages that are only in these sets.
+    """
     unused = set(TEST_SETS)
     if flavors.METAL not in brand.flavors:
         unused.add("metal")
@@ -68,7 +71,9 @@ def locked_at(
     """Return the packages in a commit's locks. Raises GitError and LockError."""
     paths = (path for path in _lock_paths(brand, architectures) if tree.has_path(commit, path))
     return [
-        each for path in paths for each in lock.parse(tree.read(commit, path), str(path)).packages
+        package
+        for path in paths
+        for package in lock.parse(tree.read(commit, path), str(path)).packages
     ]
 
 
@@ -93,15 +98,17 @@ def save(
     locks = {path: lock.load(path).packages for path in paths if path.exists()}
     for listed in locks.values():
         local_files.add_to_store(listed, brand.directory, store)
-    packages = {each.sha256: each for listed in locks.values() for each in listed}
+    packages = {package.sha256: package for listed in locks.values() for package in listed}
     unused = unused_sets(brand)
+    # A rebuild needs only the files named packages.lock. The lock of another architecture is in a
+    # directory of that name, such as arm64, and all of its packages are needed. Of the locks for
+    # x86-64, a package is needed unless all of its sets are unused.
     needed = [
-        each
+        package
         for path, listed in locks.items()
-        for each in listed
-        # Another architecture needs all of its sets, even if x86-64 has no metal flavor.
+        for package in listed
         if path.name == "packages.lock"
-        and (path.parent.name in brand.architectures or not unused.issuperset(each.sets))
+        and (path.parent.name in brand.architectures or not unused.issuperset(package.sets))
     ]
 
     def target(package: LockedPackage) -> Path:
@@ -124,10 +131,10 @@ def save(
         is_archived = dict(
             zip(packages, pool.map(archive_from_store, packages.values()), strict=True)
         )
-    lacking = [each for each in needed if not is_archived[each.sha256]]
+    lacking = [package for package in needed if not is_archived[package.sha256]]
     with suppress(MirrorError):
         fetch.fetch_available(lacking, target, connect, progress)
-    return tuple(each for each in lacking if not stores.has_package(target(each), each))
+    return tuple(package for package in lacking if not stores.has_package(target(package), package))
 
 
 def _upload(
@@ -150,12 +157,12 @@ def _upload(
             archived.add((package.sha256, package.size))
 
     archived = _in_bucket(repository)
-    lacking = [each for each in needed if (each.sha256, each.size) not in archived]
+    lacking = [package for package in needed if (package.sha256, package.size) not in archived]
     with suppress(MirrorError):
         fetch.fetch_available(lacking, blob, connect, progress)
-    new = [each for each in packages if (each.sha256, each.size) not in archived]
+    new = [package for package in packages if (package.sha256, package.size) not in archived]
     in_parallel(upload, new, TRANSFERS)
-    return tuple(each for each in lacking if (each.sha256, each.size) not in archived)
+    return tuple(package for package in lacking if (package.sha256, package.size) not in archived)
 
 
 def _in_bucket(repository: BucketPath) -> set[tuple[str, int]]:
@@ -187,7 +194,7 @@ def restore(packages: Iterable[LockedPackage], repository: Path, store: Path) ->
             return True
         return False
 
-    distinct = {each.sha256: each for each in packages}.values()
+    distinct = {package.sha256: package for package in packages}.values()
     if isinstance(repository, BucketPath):
         archived = _in_bucket(repository)
         return sum(in_parallel(download, distinct, TRANSFERS))
@@ -196,6 +203,7 @@ def restore(packages: Iterable[LockedPackage], repository: Path, store: Path) ->
 
 
 def _lock_paths(brand: str, architectures: Iterable[str]) -> list[Path]:
+    """Return the paths of all locks that a brand may have. Some of the files may not exist."""
     base, own = Path(_LOCKS[0]), BRANDS / brand / "packages.lock"
     by_name = (lock.for_architecture(path, name) for name in architectures for path in (base, own))
     return list(dict.fromkeys([*map(Path, _LOCKS), *by_name, BRANDS / brand / module_lock.FILE]))

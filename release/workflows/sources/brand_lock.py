@@ -11,9 +11,11 @@ from tools.debian.lock import Lock
 
 
 def lock_brand_sources(root: Path, store: Path, directory: Path, lock: Lock) -> list[str]:
-    """Write or remove the files that accompany a brand's locks, and return warnings about gaps.
+    """Write the source lock and the licence notices beside each package lock of a brand.
 
-    `lock` is the one for x86-64. Those of other architectures are read from `directory`.
+    `lock` is the package lock for x86-64. Those of other architectures are read from the brand's
+    `directory`. If an architecture has no packages, its two files are removed. Return warnings
+    about packages whose sources could not be found.
 
     Raises:
         DebianError: the mirror is unreachable, or an index is invalid.

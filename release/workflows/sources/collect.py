@@ -31,7 +31,7 @@ _NOT_DEBIAN = "it does not come from Debian, so its source cannot be collected"
 
 @dataclass(frozen=True, slots=True, order=True)
 class Gap:
-    """A part of a release whose source is missing. `file` is empty if all of it is."""
+    """A part of a release whose source is missing. `file` is "" if all its files are."""
 
     component: str
     file: str
@@ -53,7 +53,10 @@ class Collection:
 class Network:
     """Access to the mirrors. Nothing is opened unless it is needed.
 
-    `recover` puts the file with a digest at a path, if it has a copy that outlives the mirrors'.
+    Attributes:
+        catalogue: opens the mirror's indices.
+        recover: is called with a file's SHA-256 and its path in the pool, before any download. If
+            it has a saved copy of that file, which the mirrors may have deleted, it puts it there.
     """
 
     catalogue: Callable[[], Catalogue]
@@ -83,8 +86,10 @@ def collect(root: Path, brand: Brand, pool: Path, network: Network) -> Collectio
     def is_incomplete(files: Iterable[SourceFile]) -> bool:
         return not files or any(file.sha256 in absent for file in files)
 
-    # A point release moves packages from the security archive to the main one. So look the
-    # incomplete ones up again, and accept the same files in another place.
+    # Debian's point releases move packages from the security archive to the main archive, so the
+    # location in a lock can be out of date. Look the incomplete packages up in the mirror's current
+    # index. A new location is accepted if its files have the locked hashes, or if the lock lists no
+    # files for the package.
     incomplete = {source for source, files in wanted.items() if is_incomplete(files)}
     listed = source_lock.find(incomplete, catalogue()) if incomplete else {}
     moved = {
@@ -110,7 +115,11 @@ def collect(root: Path, brand: Brand, pool: Path, network: Network) -> Collectio
 def _locked(
     root: Path, brand: Brand, architecture: str, catalogue: Callable[[], Catalogue]
 ) -> tuple[dict[Source, tuple[SourceFile, ...]], list[Gap]]:
-    """Return the sources in an architecture's locks. A missing or outdated lock is resolved now."""
+    """Return the source packages that an architecture ships, with their files, and the gaps.
+
+    A source lock has a fingerprint of the binary packages that it was made for. If the source lock
+    is missing, or its fingerprint differs, the sources are looked up in the mirror's index.
+    """
     has_metal = flavors.METAL in brand.flavors or architecture != lock.NATIVE
     sets = sources.SHIPPED_SETS - (set() if has_metal else {"metal"})
     wanted: dict[Source, tuple[SourceFile, ...]] = {}
@@ -125,25 +134,28 @@ def _locked(
         gaps += [Gap(f"{package.name} {package.version}", "", _NOT_DEBIAN) for package in own]
         packages = tuple(package for package in packages if package.is_debian)
         if locked.packages != sources.fingerprint(packages):
-            shipped = [each for each in packages if sets & sources.shipped_sets(each)]
+            shipped = [package for package in packages if sets & sources.shipped_sets(package)]
             controls = catalogue().for_architecture(architecture).available_controls(shipped)
             locked = source_lock.resolve(controls, locked, catalogue())
             reason = "the binary package is gone, so its sources are unknown"
             gaps += [Gap(f"{p.name} {p.version}", "", reason) for p in shipped if p not in controls]
-        for each in locked.sources:
-            if sets.intersection(each.sets):
-                wanted[each.source] = wanted.get(each.source) or each.files
+        for entry in locked.sources:
+            if sets.intersection(entry.sets):
+                wanted[entry.source] = wanted.get(entry.source) or entry.files
     return wanted, gaps
 
 
 def _download(wanted: Files, pool: Path, network: Network) -> dict[str, str]:
-    """Download files into the pool. Return why each one that is missing is, by its SHA-256."""
+    """Download files into the pool. Return the reason for each failure, by the file's SHA-256."""
     for sha256 in sorted(_hashes(file for files in wanted.values() for file in files)):
         if network.recover and not (path := pool / content_path(sha256)).exists():
             network.recover(sha256, path)
     downloads = (file.download(source) for source, files in wanted.items() for file in files)
     return fetch.fetch_available(
-        downloads, lambda each: pool / content_path(each.sha256), network.connect, network.progress
+        downloads,
+        lambda download: pool / content_path(download.sha256),
+        network.connect,
+        network.progress,
     )
 
 
@@ -152,6 +164,7 @@ def _hashes(files: Iterable[SourceFile]) -> set[str]:
 
 
 def _built_elsewhere(brand: Brand) -> list[Gap]:
+    """Return a gap for each container image, and for a Containerfile that copies from images."""
     gap = Gap("", "", "the sources of what it takes from other images cannot be collected")
     names = [f"container image {image.name}" for image in brand.images]
     own = brand.directory / CONTAINERFILE

@@ -1,7 +1,7 @@
 """Download the source distributions of a release's Python packages, from pip's index.
 
-The index is read as PEP 503 specifies. A lock pins only wheels, so a file must match the SHA-256
-that the index gives for it.
+The index is read as PEP 503 specifies. The project's Python lock has the hashes only of wheels. So
+a source distribution is checked against the SHA-256 that the index gives for it.
 """
 
 from __future__ import annotations
@@ -47,7 +47,10 @@ class _LinkParser(HTMLParser):
 
 
 def download(name: str, version: str, env: Mapping[str, str] = os.environ) -> tuple[str, bytes]:
-    """Return the file name and the content for a normalized package name. Raises NoSdistError."""
+    """Return the file name and the content of a package's source distribution.
+
+    `name` must be normalized as in PEP 503. Raises NoSdistError.
+    """
     if _pip_setting("no-index", env).lower() in ("1", "true", "yes", "on"):
         raise NoSdistError("pip is set to use no index")
     index = _pip_setting("index-url", env) or _default_index()
@@ -60,7 +63,8 @@ def download(name: str, version: str, env: Mapping[str, str] = os.environ) -> tu
             file = unquote(url.path.rpartition("/")[2])
             if not _is_sdist(file, name, version):
                 continue
-            # The index's login is in its URL.
+            # The index's URL may contain user:password@, which the links on its pages may lack.
+            # Send that login for a file on the same server, and never to another server.
             server = urlsplit(index) if is_same_server(index, url.geturl()) else url
             data = client.read(url._replace(netloc=server.netloc).geturl(), _MAX_FILE_BYTES)
             if url.fragment != f"sha256={hashlib.sha256(data).hexdigest()}":
@@ -73,7 +77,11 @@ def download(name: str, version: str, env: Mapping[str, str] = os.environ) -> tu
 
 @cache
 def _default_index() -> str:
-    """Ask pip for its default index. It has no command for that, but its version is locked."""
+    """Return the URL of pip's default index.
+
+    pip has no command that prints it, so this reads one of pip's internal modules. That is safe,
+    because the project locks the version of pip.
+    """
     try:
         return run([sys.executable, "-s", "-c", _PRINT_DEFAULT_INDEX]).text.strip()
     except ProgramError as error:
@@ -88,6 +96,7 @@ def _is_sdist(file: str, name: str, version: str) -> bool:
 
 
 def _pip_setting(name: str, env: Mapping[str, str]) -> str:
+    """Return a setting of pip from its PIP_ variable, or else from pip.conf, or else ""."""
     if value := env.get(f"PIP_{name.upper().replace('-', '_')}"):
         return value
     home = Path(env.get("HOME", "/"))
