@@ -16,6 +16,6 @@ The parts, from top to bottom:
     lib            the shared library
     programs       the list of executables that these packages provide
 
-A service uses another only through that one's `client`. Tests in `tests/repository` check this
-rule, and the order of the parts that each `__init__.py` lists.
+A service uses another service only through the other service's `client`. Tests in
+`tests/repository` check this rule, and the order of the parts that each `__init__.py` lists.
 """

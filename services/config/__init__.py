@@ -13,7 +13,7 @@ The layers, from top to bottom:
     cloud, disks                       the tasks of clouds' guest agents; `strakectl disk`
     secureboot                         `strakectl secure-boot`; updates of the shim and the loader
     provision                          ties the stages together
-    early_network, progress            network settings before downloads; what health is told
+    early_network, progress            network settings before downloads; progress for `health`
     group_config                       applies the configs that fleet assigns to a running machine
     predict                            finds out what a config will do
     read                               passes user data to the parser of its format
@@ -28,7 +28,7 @@ The layers, from top to bottom:
     userdata, yamltext                 decode user data and detect its format; YAML with lines
     encodings, compression, mime, spaces   the steps of decoding
     notice                             a finding, and the search for its line
-    desired, addresses                 the desired state; `$private_ipv4` and its like
+    desired, addresses                 the desired state; variables such as `$private_ipv4`
     machine, commands                  read-only access to the machine; running its programs
     hostnames, spelling, ssh_keys, validators, writable_paths   rules that the formats share
     errors, limits                     errors, and bounds on size

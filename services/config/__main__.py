@@ -1,11 +1,12 @@
 """The entry point of `strake-config.service`, which provisions the machine at boot.
 
-Everything that needs no network is applied first, and then the service notifies systemd that it is
-ready. Where necessary, `strake-config-first` delays the boot until that point. The rest is applied
-as soon as the network is up: instance metadata, and user data that refers to remote files or to the
-machine's IP addresses. Its own network settings are put in force first. A config with `bootcmd`
-waits for the network too, as in cloud-init. Unit commands run last, in config order, followed by
-`runcmd`.
+1. Everything that needs no network is applied. The service then notifies systemd that it is ready.
+   Where necessary, `strake-config-first` delays the boot until that point.
+2. The rest is applied as soon as the network is up: instance metadata, and user data that refers to
+   remote files or to the machine's IP addresses. A config with `bootcmd` waits for the network too,
+   as in cloud-init. If a waiting config has network settings, those are put in force beforehand,
+   because the machine may have no network without them.
+3. Unit commands run last, in config order, followed by `runcmd`.
 
 STATE is the writable partition. It grows to fill the disk, but only once it is known that no config
 wants that space.
@@ -74,9 +75,9 @@ def main() -> int:
     except OSError as error:
         provisioner.fail([f"cannot write to {record.APPLIED.parent}: {error.strerror}"])
     record.SCRIPT_FAILED.unlink(missing_ok=True)
-    current = sources.platform(system)
-    metadata = _persist_user_data(sources.local(current, system), provisioner)
-    online = sources.is_online(current, system)  # whether a server is to be asked
+    platform = sources.platform(system)
+    metadata = _persist_user_data(sources.local(platform, system), provisioner)
+    online = sources.is_online(platform, system)  # whether a server is to be asked
     if metadata.user_data or not online:
         metadata = _with_default(metadata, system, provisioner)
     provisioner.apply_metadata(metadata)
@@ -96,22 +97,23 @@ def main() -> int:
 
     # The boot goes on from here, so the network can come up.
     if online:
-        # With `on_wait`, a config URL is awaited without end. It must not hold up local user data,
-        # and its server is often gone once a first-boot config has been applied.
-        is_needed = metadata.user_data is None and machine.node(str(record.APPLIED)) is None
-        on_wait = provisioner.show_progress if is_needed else None
-        client = Client(current.metadata_urls)
-        metadata = metadata.merge(sources.network(current, system, client, on_wait))
+        # With `on_wait`, an unavailable config URL is retried without end. That is right only if
+        # the machine has no other config. Local user data must not be held up. And once a
+        # first-boot config has been applied, the server of its URL is often gone for good.
+        needs_config_url = metadata.user_data is None and machine.node(str(record.APPLIED)) is None
+        on_wait = provisioner.show_progress if needs_config_url else None
+        client = Client(platform.metadata_urls)
+        metadata = metadata.merge(sources.network(platform, system, client, on_wait))
         if not applied:
             metadata = _with_default(metadata, system, provisioner)
     elif not metadata.addresses or not applied:
         metadata = metadata.merge(Metadata(addresses=_wait_for_addresses(system)))
-    if not current.metadata_urls:
+    if not platform.metadata_urls:
         # Without a cloud's NAT, the private address is also the public address.
         public = nonempty_addresses(public_ipv4=metadata.addresses.get("private_ipv4"))
         metadata = metadata.merge(Metadata(addresses=public))
     provisioner.apply_metadata(metadata, final=True)
-    if current.name == "azure":
+    if platform.name == "azure":
         _report_to_azure(provisioner)
     if not applied:
         provisioner.start_network(metadata)  # The platform may have supplied a config since.
@@ -120,7 +122,7 @@ def main() -> int:
     growth.close()
 
     # `fail` reports the problems that it is given. Usually there are none.
-    provisioner.fail(sources.erase_applied_config(current, system))
+    provisioner.fail(sources.erase_applied_config(platform, system))
     provisioner.fail(State().erase_applied_config(record.is_applied))
     for line in (*provisioner.report.findings, *provisioner.report.notes):
         print(line, flush=True)
@@ -133,7 +135,11 @@ def main() -> int:
 
 
 def _hold_growth() -> ExitStack:
-    """Keep STATE from filling its disk, until the result is closed. A config may partition it."""
+    """Keep STATE from filling its disk, until the result is closed.
+
+    A first-boot config may want that space for partitions of its own. No lock is taken once such a
+    config has been applied.
+    """
     stack = ExitStack()
     if _GROWTH.exists() and not record.APPLIED.exists():
         fcntl.flock(stack.enter_context(_GROWTH.open()), fcntl.LOCK_SH)
@@ -151,7 +157,11 @@ def _reboot_if_needed(provisioner: Provisioner) -> None:
 
 
 def _apply_offline(provisioner: Provisioner, metadata: Metadata) -> bool:
-    """Apply the user data unless it needs the network. Return whether it was applied."""
+    """Apply the user data unless it needs the network. Return whether it was applied.
+
+    Whether a config needs a download is found by trying. Downloads come before the config's first
+    write, so a `fetch` that always raises ends the attempt in time.
+    """
 
     def fetch(remote: Remote) -> bytes:
         raise _OfflineError
@@ -167,7 +177,10 @@ def _apply_offline(provisioner: Provisioner, metadata: Metadata) -> bool:
 
 
 def _uses_unknown_address(data: bytes, metadata: Metadata) -> bool:
-    """Return whether the user data uses an address variable whose value is not known yet."""
+    """Return whether the user data uses an address variable whose value is not known yet.
+
+    An example is `$private_ipv4`. These variables are not replaced in Ignition or Butane.
+    """
     decoded = decode(data)
     text = (
         "" if is_first_boot_only(data) else "".join(part.text for part in (decoded, *decoded.parts))
@@ -176,7 +189,10 @@ def _uses_unknown_address(data: bytes, metadata: Metadata) -> bool:
 
 
 def _wait_for_addresses(system: sources.System) -> dict[str, str]:
-    """Wait until the machine has an IP address, and return its addresses."""
+    """Wait for an IP address, and return the addresses. Return {} after the timeout.
+
+    A machine without any network interface does not wait.
+    """
     for _ in range(_ADDRESS_TIMEOUT_S * 5 if system.interfaces else 0):
         if addresses := system.addresses():
             return addresses
@@ -216,7 +232,7 @@ def _report_to_azure(provisioner: Provisioner) -> None:
 
 
 def _log_lockouts(machine: LocalMachine) -> None:
-    """Show on the console what keeps a user from logging in: `config status` is out of reach."""
+    """Show on the console why a user cannot log in. That user cannot run `config status`."""
     # Imported lazily: it is large, and the boot does not wait for this point.
     from services.config.predict.status import lockouts
 

@@ -35,7 +35,7 @@ class Transport:
     total_s: int = 0
     """The time limit for one download, including its retries. 0 disables the limit."""
     retry_s: float | None = DEFAULT_RETRY_S
-    """How long to retry a server that is unavailable. None retries without end, as Ignition."""
+    """How long to retry a server that is unavailable. None is without end, as in Ignition."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,9 +81,15 @@ class File:
     own_parents: bool = False
     """Give the directories that are created for the file to its owner, and not to root."""
     once: bool = False
-    """Write the file once per instance, and again only if it is missing or its entry changes."""
+    """Write the file only once per instance, so that later edits on the machine last.
+
+    The file is written again if it is missing, or if the config's entry for it changes.
+    """
     fingerprint: str = ""
-    """Identifies the entries of a `once` file, even after its remote content has been fetched."""
+    """A digest of the config's entries for a `once` file, to detect that they have changed.
+
+    It is computed before downloads replace any `Remote` content with bytes.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,11 +251,15 @@ class Instance:
     id: str = ""
     """The platform's instance ID, or "" if it has none."""
     addresses: tuple[str, ...] = ()
-    """Its IP addresses. A config does not count as changed because of them."""
+    """The instance's IP addresses, which are ignored when two configs are compared.
+
+    A `runcmd` with `$private_ipv4` does not run again just because the address has changed.
+    """
     adopted: bool = False
     """Whether the machine was provisioned by a release that had no once-per-instance actions.
 
-    Such a machine is already in use, so `runcmd` and the like are not run on it after an update.
+    Such a machine is already in use. An update to a release that supports `runcmd` must not run
+    those commands, or any other once-per-instance action, as if the machine were new.
     """
 
 
@@ -268,6 +278,7 @@ class Partition:
     type_guid: str = ""
     guid: str = ""
     replace: bool = False
+    """Ignition's `wipePartitionEntry`: an existing partition that differs may be deleted."""
     resize: bool = False
     exists: bool = True
 
@@ -340,7 +351,7 @@ class Luks:
     name: str
     device: str
     key: bytes | Remote | None = field(default=None, repr=False)
-    """The content of the key file. If it is None and the volume is not bound, one is generated."""
+    """The content of the key file. Without it, and without TPM or Tang, a key is generated."""
     label: str | None = None
     uuid: str | None = None
     wipe: bool = False
@@ -352,7 +363,7 @@ class Luks:
     """The PCRs that the TPM checks, such as "0+7"."""
     tang: tuple[Tang, ...] = ()
     threshold: int = 1
-    """How many of the TPM and the Tang servers are needed."""
+    """How many must agree to unlock the volume, counting the TPM and each Tang server as one."""
 
     @property
     def is_bound(self) -> bool:
@@ -446,7 +457,7 @@ class ValidRemainder:
     desired: DesiredState
     findings: tuple[Finding, ...]
     omitted: frozenset[str]
-    """The paths and names of the other entries."""
+    """The paths and names of the entries that have errors."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -462,11 +473,17 @@ class ParseResult:
     investigate.
     """
     complete: bool = True
-    """False if a part of a multipart message was rejected, so `desired` lacks its users."""
+    """False if a part of a multipart message was rejected.
+
+    `desired` then lacks the users of that part, so their SSH keys must not be removed as stale.
+    """
     remainder: Callable[[], ValidRemainder] | None = field(default=None, compare=False)
     """For a rejected config, works out what can still be checked. Raises LimitError."""
     lines: Mapping[str, int] = field(default_factory=dict, compare=False)
-    """The line for each path that the config's text does not spell out, as in `storage.trees`."""
+    """The config's line for each path that does not occur in the config's text.
+
+    For example, a file that Butane takes from `storage.trees` gets the line of its tree.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -486,7 +503,9 @@ class Context:
     generated_macs: tuple[str, ...] = ()
     """The names of the bonds and bridges that keep the MAC address that was generated for them.
 
-    An earlier release has created them from NetworkManager's key files.
+    A bond that is translated from NetworkManager's key files normally takes the address of a
+    member. Earlier releases let systemd-networkd generate an address instead, and a machine in
+    service must keep that address.
     """
     is_offline: bool = False
     """Leave out the configs and CA certificates that would have to be downloaded."""

@@ -44,7 +44,7 @@ def adapt(
         macs: the MAC addresses of the interfaces that the config calls eth0, eth1 and so on. It is
             empty if the interfaces really have those names.
         generated_macs: the names of the bonds and bridges that keep a generated MAC address. Any
-            other takes the address of one of its members.
+            other bond or bridge takes the address of one of its members.
     """
     notices: list[Notice] = []
     if translated := tuple(_translated(desired.files, generated_macs, notices)):
@@ -57,8 +57,9 @@ def adapt(
 def with_generated_macs(root: Path = Path("/")) -> tuple[str, ...]:
     """Return the names of the translated devices whose .netdev file has no `MACAddress=`.
 
-    Earlier releases wrote such files, and systemd-networkd generates an address for them. A config
-    that is applied again must not change the address of a machine in service.
+    Earlier releases translated bonds and bridges without that setting, so systemd-networkd
+    generated their addresses. Today's translation would give them a member's address. The result is
+    for `generated_macs` of `adapt`, so that a machine in service keeps its addresses.
     """
     directory, _, prefix = TRANSLATED.rpartition("/")
     names = []
@@ -71,7 +72,7 @@ def with_generated_macs(root: Path = Path("/")) -> tuple[str, ...]:
 
 
 def _text(file: File) -> str:
-    """Return the text of a file, or "" unless the config contains all of it."""
+    """Return the text of a file, or "" if it is remote, has appended parts, or is too large."""
     if not isinstance(file.content, bytes) or file.append or len(file.content) > _MAX_BYTES:
         return ""
     return file.content.decode("utf-8-sig", "surrogateescape")
@@ -80,6 +81,7 @@ def _text(file: File) -> str:
 def _translated(
     files: Sequence[File], generated_macs: Collection[str], notices: list[Notice]
 ) -> Iterator[File]:
+    """Yield the networkd files for the key files. Add a notice for each file that is skipped."""
     texts: dict[str, str] = {}
     for file in files:
         if file.path.rpartition("/")[0] != KEY_FILES:
@@ -108,6 +110,7 @@ def _translated(
     for link in links:
         link.inherits_mac = link.kind in ("bond", "bridge") and link.name not in generated_macs
     for file in networkd.files(links, []):
+        # Replace the directory and the prefix: …/zy-bond0.netdev becomes …/70-nm-bond0.netdev.
         name = file.path.rpartition("/")[2].partition("-")[2]
         yield replace(file, path=TRANSLATED + name, mode=0o644)
 
@@ -137,7 +140,12 @@ def _with_macs(desired: DesiredState, macs: Sequence[str], notices: list[Notice]
 
 
 def positional_match(text: str) -> unit_file.UnitFileLine | None:
-    """Return the `Name=` of a .network file, if MAC addresses can take its place."""
+    """Return the `Name=` line of a .network file, if MAC addresses can take its place.
+
+    That requires that [Match] has exactly one `Name=` and no `PermanentMACAddress=`, and that all
+    its patterns are like eth0, eth* or eth[01]. The line must also occur literally in `text`, so
+    that it can be replaced. A line that is continued with a backslash does not.
+    """
     rules = [entry for entry in unit_file.entries(text) if entry.section == "Match"]
     names = [entry for entry in rules if entry.key in ("Name", "PermanentMACAddress")]
     if len(names) != 1 or names[0].line not in text:

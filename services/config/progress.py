@@ -15,6 +15,7 @@ from services.lib.machine import problems
 
 _SOURCE = "config"
 _URL = re.compile(r"\b(https?://)(?:[^\s/]*@)?([^\s/?#]+?)(?:[/?#]\S*?)?(?=:?(?:\s|$))")
+"""A URL. The two groups are its scheme and its server. A trailing colon is not part of it."""
 
 
 class Stage(StrEnum):

@@ -7,8 +7,9 @@ of config:
 - A *recurring* config, which is a cloud-config or a script, is applied at every boot, best effort.
 
 The SSH keys of `core` are installed even if their config is rejected, so that the owner can log in
-and find out why. A `KeyStore` is the directory that gets a config's keys. It also tells who is
-applying the config: `MANUAL` means the owner, by hand, and not the boot.
+and find out why. A `KeyStore` is the directory that gets a config's keys. With `prune`, keys that
+the config no longer lists are removed from it. The store `MANUAL` is used when the owner applies a
+config by hand, so `keys != MANUAL` means that the config is being applied at boot.
 
 For example, a Butane config has kernel arguments and a remote file. On the first boot,
 `apply_user_data` only stores the arguments, and sets `reboot_reasons`. After the reboot, it
@@ -88,9 +89,13 @@ def _provided(metadata: Metadata) -> list[bytes]:
 def _outcomes(
     metadata: Metadata, results: Mapping[bytes, Outcome], *, was_applied: bool
 ) -> list[Outcome]:
-    """Return an outcome for each config. `results` has those that this boot has applied."""
+    """Return an outcome for each config. `results` has those that this boot has applied.
+
+    If a datasource has failed and no user data was found, the user data may have been missed. That
+    adds a failure, unless a first-boot config was applied on an earlier boot (`was_applied`).
+    """
     outcomes = [results.get(data, Outcome.APPLIED_EARLIER) for data in _provided(metadata)]
-    if not (metadata.complete or metadata.user_data):  # a datasource that failed may have some
+    if not (metadata.complete or metadata.user_data):
         outcomes.append(Outcome.APPLIED_EARLIER if was_applied else Outcome.FAILED)
     return outcomes
 
@@ -127,14 +132,18 @@ class Provisioner:
         """The scripts of the recurring configs, for `run_commands`."""
         self._instance = Instance()
         self._ends_adoption = False
-        """Whether to remove the marker that exempts a machine in use from `runcmd` and the like."""
+        """Whether to remove the marker `record.ADOPTED` after the commands.
+
+        The marker says that a release without `runcmd` has provisioned the machine. The machine is
+        in use, so once-per-instance commands are skipped while the marker exists.
+        """
         self._rescue_keys: Callable[[], object] = lambda: None
         """Installs the SSH keys early. It is called once, if a download has to wait."""
         self._keeps_environment = True
         """Whether the addresses must not be written to /etc/environment."""
         self.report = Report()
         self.reboot_reasons: list[str] = []
-        """What the next boot does. If there is anything, the user data is applied after that."""
+        """Why the machine must reboot before the user data can be applied: "encrypt STATE"."""
 
     def apply_metadata(self, metadata: Metadata, *, final: bool = False) -> None:
         """Apply the hostname, SSH keys and network configuration.
@@ -171,7 +180,9 @@ class Provisioner:
     ) -> None:
         """Apply the vendor data, then the user data.
 
-        All downloads precede the first write, unless there is a `bootcmd` or a server is down.
+        All downloads come before the first write, with a few exceptions. The config's network
+        settings are copied to /run, and `bootcmd` runs, before the downloads. If a download has to
+        wait for its server, the SSH keys of `core` are installed meanwhile.
         """
         self._is_boot = keys != MANUAL
         context = self._context(metadata)
@@ -207,9 +218,10 @@ class Provisioner:
         self.report = replace(self.report, outcome=record.overall(outcomes))
 
     def start_network(self, metadata: Metadata) -> None:
-        """Put the network settings in force that the configs have without any download.
+        """Put the configs' network settings in force, as far as they need no download.
 
-        A file that uses an address which is not known yet has to wait for that address.
+        If a config's network files use a variable such as `$private_ipv4` whose value is not known
+        yet, all of that config's network files are left for later.
         """
         known = addresses.UNSUBSTITUTED | dict(metadata.addresses)
         context = replace(self._context(metadata), addresses=known, is_offline=True)
@@ -270,11 +282,17 @@ class Provisioner:
     def _prepare_first_boot(
         self, inputs: Sequence[_Input], fetch: Fetch, keys: KeyStore
     ) -> dict[_Input, DesiredState | None]:
-        """Return the first-boot configs with their downloads, or None for one that has failed."""
+        """Download the content of the first-boot configs, and prepare a separate /var.
+
+        Return the state to apply for each config. It is None if the config has failed, or must wait
+        for a reboot that moves /var.
+        """
         states = {item: item.parsed.desired for item in inputs if item.parsed.desired}
         moves_var = any(separate_var.pending(state, self._machine) for state in states.values())
         if self.reboot_reasons and not moves_var:
-            return {}  # The downloads would be repeated after the reboot.
+            # A reboot is due, after which the downloads would have to be repeated. Only a move of
+            # /var is worth preparing now, so that it can share that reboot.
+            return {}
         fetched = {
             item: self._fetched(state, fetch, FIRST_BOOT)
             for item, state in states.items()
@@ -299,10 +317,12 @@ class Provisioner:
             steps.append(Remove(str(record.ADOPTED)))
         self._commands, self._recurring, self._ends_adoption = [], DesiredState(), False
         for step in steps:
+            # Provisioning is "in progress" while scripts are due. With only unit commands, the
+            # report is published as final, since starting a unit may block indefinitely.
             if script_plan.steps:
                 self._announce(Stage.RUNNING, "running the commands of the config")
                 self._publish(replace(self.report, outcome=Outcome.IN_PROGRESS))
-            else:  # a unit command may block for as long as the machine runs
+            else:
                 self._publish(self.report)
             if not self._perform([step]):
                 self.report = replace(self.report, outcome=self.report.outcome.degraded())
@@ -477,7 +497,11 @@ class Provisioner:
         recurring: Outcome,
         first_boot_states: Mapping[_Input, DesiredState | None],
     ) -> Outcome:
-        """Report an input's errors, apply it if it is a first-boot config, and judge it."""
+        """Report an input's errors, apply it if it is a first-boot config, and return its outcome.
+
+        Recurring configs have been applied together by now, and `recurring` is their shared
+        outcome.
+        """
         errors = [str(finding) for finding in item.parsed.findings if finding.level is Level.ERROR]
         self.fail(errors)
         if item.parsed.desired is None:
@@ -489,6 +513,12 @@ class Provisioner:
         return self._apply_first_boot(state, item.data, is_last=item is [*first_boot_states][-1])
 
     def _apply_first_boot(self, desired: DesiredState, data: bytes, *, is_last: bool) -> Outcome:
+        """Apply a first-boot config, all or nothing.
+
+        `is_last` adds the marker that makes later boots skip first-boot configs. It is False if
+        another such config follows, or if only the disks are being prepared.
+        """
+
         def with_markers(steps: Sequence[Step]) -> Sequence[Step]:
             return first_boot.with_markers(steps, desired, data, is_last=is_last)
 
@@ -501,7 +531,10 @@ class Provisioner:
         return outcome
 
     def _record(self, *, is_rejected: bool, is_whole: bool) -> None:
-        """Update the files that tell later boots and the update agent about this run."""
+        """Update the files that tell later boots and the update agent about this run.
+
+        `is_whole` means that all datasources and all configs could be read.
+        """
         steps: list[Step] = [*first_boot.cleanup(self._machine)]
         if is_rejected:
             text = b"the config was not applied: see `strakectl config status`\n"
@@ -520,8 +553,10 @@ class Provisioner:
     def _beneath_cluster(self, desired: DesiredState) -> tuple[Diversion, DesiredState]:
         """Return the machine and the state to plan with, so that a cluster's config prevails.
 
-        If fleet's config sets the same file, the write goes to a saved copy. That copy becomes the
-        real file when fleet's config no longer sets it.
+        fleet may have given this machine a config too. If both configs set /etc/app.conf, the file
+        keeps fleet's content, and the write of `desired` goes to a saved copy. That copy becomes
+        the real file when fleet's config no longer sets the path. What `desired` says about units
+        and passwords is dropped where fleet's config contradicts it.
         """
         store = Store(self._root)
         try:

@@ -137,7 +137,8 @@ def _read(
 def _script(user_data: UserData, context: Context) -> ParseResult:
     """Return the state for a script or for empty user data.
 
-    Both set the addresses in /etc/environment, because existing units may read them.
+    In both cases, the machine's IP addresses are written to /etc/environment, because existing
+    units may read them there.
     """
     findings: list[Finding] = []
     text = addresses.substitute(user_data.text, context.addresses, findings)
@@ -153,7 +154,10 @@ def _script(user_data: UserData, context: Context) -> ParseResult:
 def _parts(
     parts: Sequence[UserData], context: Context, fetch: Fetch, budget: Budget
 ) -> ParseResult:
-    """Parse the parts of a multipart message, and merge the valid parts in order."""
+    """Parse the parts of a multipart message, and merge the valid parts in order.
+
+    A rejected part still contributes its SSH keys for `core`, so that the owner can log in.
+    """
     states: list[DesiredState] = []
     findings: list[Finding] = []
     keys: list[str] = []
@@ -181,7 +185,9 @@ def _parts(
 def merge_states(states: Sequence[DesiredState]) -> DesiredState:
     """Merge desired states.
 
-    Lists are concatenated, and for other fields the last value set wins.
+    Lists are concatenated. For any other field, the last value that is not the default wins. A
+    state has room for only one `script`, so several scripts become files in `SCRIPTS`, and `script`
+    runs them in order.
     """
     result: dict[str, Any] = {}
     for field in fields(DesiredState):

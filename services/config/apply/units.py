@@ -26,7 +26,11 @@ MISSPELLED = {
     "locksmith.service": "locksmithd.service",
     "update_engine.service": "update-engine.service",
 }
-"""Common wrong names. A config that turns one off means the real unit, and must not get reboots."""
+"""Common wrong names of units, each with the right name.
+
+A config that masks locksmith.service wants no automatic reboots. If the name were taken literally,
+locksmithd.service would still run and reboot the machine.
+"""
 BOOT_TARGETS = tuple(
     f"{name}.target"
     for name in "local-fs swap sysinit sockets timers paths basic remote-fs default".split()
@@ -37,6 +41,7 @@ that it has already reached.
 _FIRST_BOOT = "/run/systemd/first-boot"
 """Makes `ConditionFirstBoot=` true. systemd does not create it when /etc/machine-id is empty."""
 _IMAGE = UNIT_DIRECTORIES[-1]
+"""The directory of the units that the read-only image ships."""
 _INSTALL = re.compile(r"^\s*(WantedBy|RequiredBy|UpheldBy)\s*=(.*)$", re.MULTILINE)
 _DEPENDENCY_SUFFIXES = {"WantedBy": "wants", "RequiredBy": "requires", "UpheldBy": "upholds"}
 
@@ -73,8 +78,9 @@ def plan(
     # Enabling a unit changes links in the unit directory, which needs a reload too.
     changed = [*paths, UNIT_DIRECTORIES[0]] if enablement else paths
     if _adds_extension(before):
+        # A system extension may contain the units that seem absent. So they are enabled once it is
+        # merged, get their commands, and are not reported as missing.
         steps += _reloads_with_enablement(changed, absent, machine)
-        # The extension may bring the absent units.
         usable = [unit for unit in services if unit.name in existing or _is_wanted(unit)]
         absent = []
     else:
@@ -105,7 +111,7 @@ def _services(desired: DesiredState, steps: Sequence[Step], machine: MachineView
 
 
 def _unit_names(paths: Iterable[str]) -> set[str]:
-    """Return the units that these files provide without an extension being merged."""
+    """Return the names of the unit files among `paths`, except for those inside an extension."""
     return {
         path.rpartition("/")[2]
         for path in paths
@@ -153,7 +159,12 @@ def _corrected(unit: Unit) -> Unit:
 
 
 def _with_ssh_socket(units: Iterable[Unit]) -> Iterator[Unit]:
-    """Also mask ssh.socket if its alias sshd.socket is masked or replaced, to close port 22."""
+    """Yield the units, and also mask ssh.socket if the config masks or replaces sshd.socket.
+
+    Configs for CoreOS call the SSH socket sshd.socket. Here, that is only an alias of ssh.socket,
+    which would go on listening on port 22. If the config has its own sshd.socket, say for port
+    2222, a drop-in for sockets.target starts that socket.
+    """
     for unit in units:
         if unit.name == "sshd.socket" and (unit.masked or unit.content):
             yield Unit("ssh.socket", masked=True, runtime=unit.runtime)
@@ -168,10 +179,11 @@ def _with_ssh_socket(units: Iterable[Unit]) -> Iterator[Unit]:
 
 
 def _unaliased(unit: Unit, desired: DesiredState, machine: MachineView) -> Unit:
-    """Give an alias its own unit file if the config masks the unit that it points to.
+    """Give an alias its own unit file if the config masks the unit that the alias points to.
 
     On CoreOS, etcd.service and etcd2.service were different programs, and configs mask one to run
-    the other.
+    the other. In this image, one name is a symlink to the other, so the mask would disable both.
+    The unit that is meant to run therefore gets a copy of the image's unit file.
     """
     path = f"{_IMAGE}/{unit.name}"
     node = machine.node(path)
@@ -185,7 +197,7 @@ def _unaliased(unit: Unit, desired: DesiredState, machine: MachineView) -> Unit:
 
 def _should_stop(unit: Unit, machine: MachineView) -> bool:
     """Return whether the config disables or newly masks a unit, which may already be running."""
-    if "@." in unit.name:
+    if "@." in unit.name:  # A template, such as app@.service, cannot run itself.
         return False
     return not _was_masked(unit, machine) if unit.masked else unit.enabled is False
 
@@ -196,6 +208,7 @@ def _is_wanted(unit: Unit) -> bool:
 
 
 def _quadlet_unit(file: File) -> str:
+    """Return the unit that Quadlet generates from a file: app.service for app.container."""
     is_quadlet = file.path.startswith(quadlets.DIRECTORIES)
     content = file.content if is_quadlet and isinstance(file.content, bytes) else b""
     return quadlets.unit_name(file.path, content.decode(errors="replace"))
@@ -292,15 +305,19 @@ def _is_enabled(unit: Unit, machine: MachineView) -> bool:
     dependencies = _INSTALL.findall(unit.content or "")
     base = "/run/systemd/system" if unit.runtime else "/etc/systemd/system"
     links = [
-        f"{base}/{t}.{_DEPENDENCY_SUFFIXES[key]}/{unit.name}"
+        f"{base}/{target}.{_DEPENDENCY_SUFFIXES[key]}/{unit.name}"
         for key, names in dependencies
-        for t in names.split()
+        for target in names.split()
     ]
     return bool(links) and all(machine.node(link) is not None for link in links)
 
 
 def _restarts(units: Sequence[Unit], machine: MachineView, paths: Sequence[str]) -> Iterator[Step]:
-    """Restart the image's units whose configuration changed, if they are running."""
+    """Restart the image's units whose unit file or drop-ins have changed, if they are running.
+
+    Templates and targets are left out. So is a unit that the config masks or gives a `command`,
+    since the config has said what is to happen to that unit.
+    """
     paths = [path for path in paths if path.startswith(UNIT_DIRECTORIES)]
     changed = {re.sub(r"\.d/[^/]*$", "", path).rpartition("/")[2] for path in paths}
     commanded = {unit.name for unit in units if unit.command or unit.masked}

@@ -1,11 +1,12 @@
 """Parses `users`, `user`, `groups` and `ssh_authorized_keys`, as CoreOS and cloud-init have them.
 
 An account is created only once, so a mistake in it would last. An entry with a misspelled or
-malformed key is therefore skipped. Its SSH keys still apply if the account exists.
+malformed field, such as `homdir`, is therefore skipped. If the account exists already, it still
+gets the entry's SSH keys. Such an entry becomes a `User` with `keys_only`.
 
 The *default user* is `core`, unless the key `user` names another. It gets the top-level SSH keys,
-and the entry `default` in `users` stands for it. A `Record` is one parsed entry. Its `doubts` are
-the keys that could not be understood.
+and the entry `default` in `users` stands for it. A `Record` is one parsed entry. Its `lines` has
+the line number of each known field, and its `doubts` are the fields that could not be understood.
 """
 
 from __future__ import annotations
@@ -88,19 +89,20 @@ def read(config: Record, top_level_keys: tuple[str, ...], report: Report) -> Acc
 def _user_records(config: Record, report: Report) -> tuple[str, list[tuple[str, Record]]]:
     """Return the default user's name, and each entry of `user` and `users` with its user's name.
 
-    An entry that only names `core` as the default user asks for nothing, and is left out.
+    The entry `default` gets the default user's name. If that user is `core`, and the entry has no
+    other field, the entry is left out, because `core` exists already.
     """
-    own = [
+    from_user_key = [
         _record(item, report) for node in config.nodes("user") for item in _user_entry(node, report)
     ]
-    listed = [
+    from_users_key = [
         _record(item, report) for node in config.nodes("users") for item in _entries(node, report)
     ]
-    default = own[-1].text("name").strip() if own else ""
+    default = from_user_key[-1].text("name").strip() if from_user_key else ""
     if default in ("", _DEFAULT):
         default = DEFAULT_USER
-    named = [(_DEFAULT, record) for record in own]
-    named += [(record.text("name").strip(), record) for record in listed]
+    named = [(_DEFAULT, record) for record in from_user_key]
+    named += [(record.text("name").strip(), record) for record in from_users_key]
     records = []
     for name, record in named:
         has_only_name = record.lines.keys() <= {"name"} and not record.doubts
@@ -116,6 +118,7 @@ def _record(node: Mapping, report: Report) -> Record:
 
 
 def _named(line: int, name: str, entries: Sequence[Entry] = ()) -> Mapping:
+    """Return an entry of `users` with this name, as if the config had `name: NAME`."""
     return Mapping(line, (Entry(line, "name", Scalar(line, name, plain=False)), *entries))
 
 
@@ -129,7 +132,12 @@ def _user_entry(node: Node, report: Report) -> Iterator[Mapping]:
 
 
 def _entries(node: Node, report: Report) -> Iterator[Mapping]:
-    """Yield the entries of `users`, in any of cloud-init's forms, as mappings."""
+    """Yield the entries of `users`, in any of cloud-init's forms, as mappings.
+
+    `users` may be a list of entries or names, one entry, a string such as "ann, bob", or a mapping
+    from names to entries. The findings in `validate_only` are shown only by `coreos-cloudinit
+    -validate`, because CoreOS accepted only a list of entries.
+    """
     wrong_type = 'incorrect type for "users" (want []struct)'
     if isinstance(node, yamltext.Sequence):
         for index, item in enumerate(node.items):
@@ -152,6 +160,7 @@ def _entries(node: Node, report: Report) -> Iterator[Mapping]:
 
 
 def _entries_by_name(node: Mapping, report: Report) -> Iterator[Mapping]:
+    """Yield the users of `users: {ann: {shell: /bin/sh}, bob: true}`. `false` omits a user."""
     for entry in node.entries:
         if isinstance(entry.value, Mapping):
             yield _named(entry.line, entry.key, entry.value.entries)
@@ -192,7 +201,11 @@ def _groups(node: Node, report: Report) -> Iterator[Group]:
 
 
 def _administrator(entries: Sequence[User]) -> User:
-    """Return what the default user gets unless its entries say otherwise."""
+    """Return an extra entry that lets a default user other than `core` administer the machine.
+
+    `entries` are the config's entries for that user. The user gets passwordless sudo, unless an
+    entry has `sudo`. The user also joins `_DEFAULT_GROUPS`, unless an entry has `sudo` or `groups`.
+    """
     has_groups = any(user.groups for user in entries)
     has_rules = any(user.sudo_rules is not None for user in entries)
     groups = _DEFAULT_GROUPS if not (has_groups or has_rules) else ()
@@ -200,7 +213,7 @@ def _administrator(entries: Sequence[User]) -> User:
 
 
 def _user(name: str, record: Record, report: Report) -> User | None:
-    """Return an entry's user. Of a skipped entry, return at most its SSH keys."""
+    """Return an entry's user. For a skipped entry, return a user with only SSH keys, or None."""
     line = record.line_of("name")
     if not name:
         report.skip(line, "a user without a name")
@@ -213,7 +226,9 @@ def _user(name: str, record: Record, report: Report) -> User | None:
     if problem := _problem(name, record, has_keys=bool(own_keys or key_urls)):
         report.skip(line, f"the user {name}", problem)
         if "name" in record.duplicates or record.flag("ssh_redirect_user"):
-            return None  # The keys may be meant for somebody else.
+            # With two names, the keys may be those of another user. `ssh_redirect_user` says that
+            # this user must not log in. Either way, installing the keys would be unsafe.
+            return None
         return User(name, keys=own_keys, key_urls=key_urls, keys_only=True)
     for key, reason in _WITHOUT_EFFECT.items():
         if key in record.values:
@@ -245,7 +260,7 @@ def _user(name: str, record: Record, report: Report) -> User | None:
 def _problem(name: str, record: Record, *, has_keys: bool) -> str:
     """Return why an entry cannot be carried out as it was meant, or ""."""
     for doubt in record.doubts.values():
-        if doubt.intended:  # The dropped key is, or resembles, a known one.
+        if doubt.intended:  # The field is a known one with a bad value, or a misspelling of one.
             return doubt.reason
     if "name" in record.duplicates:
         return '"name" is given twice: is a "-" missing before the second one?'
@@ -278,6 +293,7 @@ def _is_rule(item: Scalar) -> bool:
 
 
 def _sudo_rules(record: Record) -> tuple[str, ...] | None:
+    """Return None if the entry has no `sudo`, and no rules for `sudo: false`."""
     if "sudo" not in record.lines:
         return None
     return tuple(item.text.strip() for item in record.texts("sudo") if "=" in item.text)

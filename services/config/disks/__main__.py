@@ -94,6 +94,7 @@ def _format(options: argparse.Namespace, host: Host) -> dict[str, str]:
         )
         if sys.stdin.readline().strip() != "yes":
             raise ConfigError("cancelled: nothing was erased", "--yes skips the confirmation")
+        # The disk may have been swapped while the user was reading. Erase only what was shown.
         request = replace(request, expect=device.fingerprint)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a lost connection must not stop it halfway
 
@@ -105,13 +106,19 @@ def _format(options: argparse.Namespace, host: Host) -> dict[str, str]:
 
 
 def as_json(layout: Layout, device: Device) -> dict[str, Any]:
-    """Describe a device. In `refused`, each action has its obstacle, or null if it is possible."""
+    """Describe a device for `list --json`.
+
+    `refused` gives for each action the reason why it is impossible, or null if it is possible.
+    `at_boot` lists the mount points at which the device is mounted at every boot.
+    """
     names = (
         *("path", "type", "size", "model", "serial", "content", "label", "partition_label"),
         *("uuid", "used", "available", "mounts", "system", "read_only", "fingerprint"),
     )
     return {name: getattr(device, name) for name in names} | {
-        "at_boot": [] if device.system else [e.target for e in layout.mount_entries(device)],
+        "at_boot": []
+        if device.system
+        else [entry.target for entry in layout.mount_entries(device)],
         "locked": device.is_locked,
         "refused": {
             "format": layout.why_not_format(device) or None,
@@ -131,11 +138,18 @@ def _table(layout: Layout) -> list[str]:
 def _rows(
     layout: Layout, device: Device, depth: int
 ) -> Iterator[tuple[str, str, str, str, str, str]]:
+    """Yield the table rows of a device and of the devices on it, indented by `depth`.
+
+    The last column shows one mount point. If the device is not mounted now, it shows where the
+    device would be mounted at boot.
+    """
     content = "LUKS" if device.content == devices.LUKS else device.content
     if device.is_locked:
         content += ", locked"
-    missing = (
-        [] if device.system else [f"{e.target} (not mounted)" for e in layout.mount_entries(device)]
+    boot_mounts = (
+        []
+        if device.system
+        else [f"{entry.target} (not mounted)" for entry in layout.mount_entries(device)]
     )
     label = device.label or device.partition_label
     yield (
@@ -144,7 +158,7 @@ def _rows(
         "system disk" if device.system and not depth else content or "-",
         (label if label.isprintable() else repr(label)) or "-",
         "-" if device.used is None else lsblk_size(device.used),
-        next(iter((*device.mounts, *missing)), "-"),
+        next(iter((*device.mounts, *boot_mounts)), "-"),
     )
     for child in device.children:
         yield from _rows(layout, child, depth + 1)

@@ -42,6 +42,7 @@ class Device:
     available: int | None = None
     mounts: tuple[str, ...] = ()
     system: bool = False
+    """Whether it is the system disk, or is on that disk."""
     children: tuple[Device, ...] = ()
 
     def walk(self) -> Iterator[Device]:
@@ -57,7 +58,10 @@ class Device:
 
     @property
     def is_merged_image(self) -> bool:
-        """Whether it is a read-only image without a mount point, as that of an extension is."""
+        """Whether it is a read-only loop device without a mount point.
+
+        That is how the image of a merged system extension appears.
+        """
         return self.type == "loop" and self.read_only and not any(d.mounts for d in self.walk())
 
     @property
@@ -71,23 +75,29 @@ class Device:
 
 
 def parse(rows: Iterable[Row], system_nodes: Iterable[str] = ()) -> list[Device]:
-    """Return the disks in the output of `lsblk --json --bytes --tree`.
+    """Return the disks in the output of `lsblk --json --bytes --tree`, except for empty ones.
 
-    A whole disk is the system's if any part of it is mounted where the system lives, or is one of
-    `system_nodes`. So is a second path to the same disk.
+    A disk is the system disk if any device on it is mounted at one of `_SYSTEM_MOUNTS`, or is among
+    `system_nodes`, which are kernel names such as /dev/vda4. With multipath, the same disk appears
+    under several names. So a disk with the system disk's World Wide Name (WWN) is marked too.
     """
     disks, nodes = [_device(row) for row in rows], set(system_nodes)
-    own = [
+    system_disks = [
         disk
         for disk in disks
         if any(d.node in nodes or _SYSTEM_MOUNTS.intersection(d.mounts) for d in disk.walk())
     ]
-    names = {disk.wwn for disk in own if disk.wwn}
-    return [_as_system(d) if d in own or d.wwn in names else d for d in disks if d.size]
+    system_wwns = {disk.wwn for disk in system_disks if disk.wwn}
+    return [
+        _as_system(d) if d in system_disks or d.wwn in system_wwns else d for d in disks if d.size
+    ]
 
 
 def updated(rows: Iterable[Row], columns: Mapping[str, Row]) -> list[Row]:
-    """Return a tree of rows with other values, which are given by the devices' kernel names."""
+    """Return a tree of lsblk's rows in which some columns have new values.
+
+    `columns` has the new values by kernel name, as in {"sdb1": {"fstype": "ext4"}}.
+    """
     return [
         {
             **row,
@@ -105,9 +115,10 @@ def walk(disks: Iterable[Device]) -> Iterator[Device]:
 
 
 def _prominence(path: str) -> tuple[bool, bool, int]:
-    """Rank the mount points of one device, to show the most telling one first.
+    """Return a sort key for the mount points of one device, since only the first may be shown.
 
-    /mnt and /media only repeat directories of /var, and /var is a part of /state.
+    /state comes first, because /var is only a directory of it. Paths in /mnt and /media come last,
+    because they only repeat directories of /var. Otherwise, shorter paths come first.
     """
     return path != "/state", f"{path}/".startswith(("/mnt/", "/media/")), len(path)
 

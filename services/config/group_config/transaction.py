@@ -4,10 +4,14 @@ fleet gives the machine one config for each group that it is in. Each is a *laye
 are merged. They are applied in a cloud-config's order: `bootcmd`, accounts, files, templates,
 units, `runcmd`. Before each change, the *undo record* on disk says how to take it back.
 
-A path that a config sets is *held*. The store keeps three copies of such a path: the `originals` as
-they were without any config, the `wanted` content, and the content `before` this transaction. When
-no config holds a path any more, its original comes back. `live` is the real file system, and
-`slot(path)` is where one of these four keeps a path.
+A path that a config sets is *held*. The store has four versions of such a path:
+
+    originals  as it would be without any config; this comes back when no config holds the path
+    wanted     as the configs want it
+    before     as it was before this transaction, for a revert
+    live       the real file
+
+On each of the four, `slot(path)` returns the file that contains that version.
 
 For example, the config of role=web changes /etc/app.conf, which app.service names. The transaction
 saves the old file, writes the new one, and restarts app.service. If the unit fails, or the machine
@@ -60,6 +64,7 @@ _MIN_RESERVE = 1 << 20
 _JOURNAL = "`journalctl -u strake-cluster-config`"
 _NAMES_METADATA = re.compile(r"FLEET_METADATA|fleet\.conf|fleet\.service\.d")
 _IN_DROP_IN = re.compile(r"FLEET_METADATA|EnvironmentFile|ExecStart")
+"""The words with which a unit file or drop-in of fleet.service may set metadata."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,14 +78,19 @@ class _Layer:
 
 
 def attempt(request: Request, store: Store, system: System, *, in_cluster: bool = True) -> None:
-    """Carry out a request, and store the result. Without `in_cluster`, etcd is not needed.
+    """Carry out a request, and store the result.
+
+    With `in_cluster=False`, etcd is never contacted: templates are not rendered, and the machine's
+    contact with the cluster is not checked.
 
     Raises:
         OSError: the transaction has failed, and could not be reverted completely.
     """
+    # `finish` ends the transaction that has an undo record: it stores the result of a committed
+    # transaction, and reverts any other. Here, that is one which was interrupted earlier.
     revert.finish(store, system)
     with system.inhibiting_shutdown():
-        transaction = _Transaction(request, store, system, in_cluster)
+        transaction = _Transaction(request, store, system, in_cluster=in_cluster)
         if reason := transaction.obstacle():
             store.save_result(Result(request.serial, "postponed", reason))
             return
@@ -108,7 +118,10 @@ class _Transaction:
         self._fetch = layers.downloader(LONG_TIMEOUT_S)
 
     def obstacle(self) -> str:
-        """Return why no config can be judged now, or ""."""
+        """Return why the transaction must be postponed, or "" if it can run.
+
+        This also notes whether the machine is a healthy etcd member, which it must then remain.
+        """
         if self._system.is_stopping():
             return "the machine is shutting down"
         if self._store.free_bytes() < 2 * _MIN_RESERVE:
@@ -147,7 +160,8 @@ class _Transaction:
             self._command_units(command, before)
         watch = health.Watch(self._system, before, watched, actions.started)
         if actions.commands and templates:
-            self._system.sleep(1)  # a signal to reload would end a program that is still starting
+            # Reloading may send a signal, which would end a program that has only just started.
+            self._system.sleep(1)
         self._renderer.reload(templates)
         self._run_scripts(script for script in scripts if not script.early)
 
@@ -177,6 +191,7 @@ class _Transaction:
             "; ".join(dict.fromkeys((reason, *self._renderer.problems.messages.values())))
         )
         print(f"<3>reverting: {reason}", flush=True)
+        # Without an undo record, nothing was changed, and `finish` would store no result.
         if self._store.undo() is None:
             self._store.save_result(Result(self._undo.serial, "failed", reason))
         revert.finish(self._store, self._system, reason=reason)
@@ -193,7 +208,9 @@ class _Transaction:
             data = self._store.text(layer)
             parsed = layers.parse(data, context, self._fetch)
             if parsed.errors or parsed.desired is None:
-                # Other messages of the parsers can quote the config.
+                # The reason goes to the cluster, and a parser's message may quote a secret from the
+                # config. So only the fixed message about disks is passed on. An error with that
+                # message is preferred, and for any other error only the line is given.
                 first = min(parsed.errors, key=lambda finding: rules.DISKS not in finding.text)
                 how = (
                     first.text if rules.DISKS in first.text else "`strakectl config check` says why"
@@ -296,7 +313,8 @@ class _Transaction:
     def _stage(self, wanted: Draft, templates: Sequence[Resource]) -> dict[str, FileCopies]:
         """Store the wanted and the original copy of each held path.
 
-        Returns each path that has to change, with the copies from which it gets its content.
+        Return each path that has to change, mapped to the version that it gets: `originals` or the
+        new `wanted`.
         """
         store, previous = self._store, self._store.wanted(self._old)
         self._new.held, self._new.templates = sorted(wanted.held), list(map(asdict, templates))
@@ -316,7 +334,9 @@ class _Transaction:
             is_unchanged = path in self._old.held and file_copies.same(previous.slot(path), slot)
             live = store.live.slot(path)
             if is_unchanged and file_copies.may_differ(slot, live, self._new.keeps_edits):
-                del sources[path]  # What has changed on the machine since is left alone.
+                # The config wants the same as last time, so the machine's own changes stay: a
+                # service may have taken over its directory, or `runcmd` may have edited the file.
+                del sources[path]
         return {
             path: source
             for path, source in sources.items()
@@ -324,7 +344,12 @@ class _Transaction:
         }
 
     def _may_set_metadata(self, desired: DesiredState) -> bool:
-        """Return whether a script, or a file of a new or old config, may set fleet metadata."""
+        """Return whether a script, or a file of a new or old config, may set fleet metadata.
+
+        Metadata decides which groups a machine is in, and a config must not put its machine into a
+        group. So if this is True, fleet disregards metadata that changes during the transaction. If
+        it is False, such a change must be the owner's.
+        """
         commands = (command.text for script in desired.scripts for command in script.commands)
         if any(map(_NAMES_METADATA.search, commands)):
             return True
@@ -362,8 +387,10 @@ class _Transaction:
         triggered = (state.get("Triggers", "").split() for state in list(before.units.values()))
         self._add_to_baseline([name for names in triggered for name in names], before)
         gone = [name for name in changed if not files.exists(name) or files.is_masked(name)]
-        fresh = (unit for layer in parsed if layer.is_new for unit in layer.desired.units)
-        commanded = {files.real_name(unit.name) for unit in fresh if unit.command}
+        units_of_new_layers = (
+            unit for layer in parsed if layer.is_new for unit in layer.desired.units
+        )
+        commanded = {files.real_name(unit.name) for unit in units_of_new_layers if unit.command}
         actions = units.actions(old, wanted_units, changed, gone, commanded, before.units)
         new.running, new.stopped = wanted_units.running, wanted_units.stopped
         new.commands = [[verb, name] for name, verb in wanted_units.commands.items()]
@@ -379,7 +406,11 @@ class _Transaction:
     def _record(
         self, changes: Collection[str], templates: Sequence[Resource], *, includes_all: bool
     ) -> None:
-        """Complete the undo record. `includes_all` is for scripts, which may edit any file."""
+        """Complete the undo record with the kernel parameters and the files that may change.
+
+        Those files are `changes` and the outputs of the templates. With `includes_all`, every held
+        path is saved, because a script is about to run and may edit any of them.
+        """
         names = list(kernel.parameters(self._new.held, self._wanted))
         self._undo.kernel = kernel.read((*names, *self._old.original_kernel), self._store.live)
         known = self._undo.kernel | self._old.original_kernel
@@ -404,7 +435,11 @@ class _Transaction:
         self._new.notes += kernel.write(released, self._store.live)
 
     def _render(self, templates: Sequence[Resource]) -> None:
-        """Render the templates. Only a new one that fails its check counts against the config."""
+        """Render the templates, and raise ConfigError if the output of a new one fails its check.
+
+        A template that the previous config had too does not fail the transaction, since this change
+        of the config did not cause its problem.
+        """
         if templates and self._in_cluster:
             self._renderer.render(templates, health.contact(self._system, self._new.watched).keys)
         problems = self._renderer.problems
@@ -418,7 +453,11 @@ class _Transaction:
                 self._new.notes.append(f"`{' '.join(command)}` {failure}")
 
     def _command_units(self, command: Sequence[str], before: health.Baseline) -> None:
-        """Run a systemctl command. Units that were failing before may fail again."""
+        """Run a systemctl command, given as a verb and units. Raise ConfigError if it fails.
+
+        A failure is tolerated if the verb is `stop`, or if each unit that did not become active was
+        already failing before the transaction.
+        """
         verb, *names = command
         if not names:
             return
@@ -429,6 +468,8 @@ class _Transaction:
         if not failure or verb == "stop":
             return
         states = self._system.units(names)
+        # systemctl does not say which unit has failed. Suspect those that are not active, or else
+        # all, and name one with a known problem if there is any.
         suspects = [name for name in names if states[name]["ActiveState"] != "active"] or names
         problems = health.failing_units(states, self._system.now())
         for name in sorted(suspects, key=lambda name: name not in problems):

@@ -2,7 +2,7 @@
 
 - A unit that the config enables or starts must run. One that it masks, disables or stops must not.
 - A running unit is restarted if its unit file or a drop-in changes. A unit of the config is also
-  restarted if a file changes whose path it names.
+  restarted if its unit file mentions the path of a file that changes.
 - A unit that the config no longer mentions goes back to the state that it had before.
 
 For example, the config has app.service, with `EnvironmentFile=/etc/app.env`. A revision that
@@ -38,9 +38,9 @@ _STARTING = ("start", "restart", "reload-or-restart")
 _ONLY_AT_BOOT = re.compile(
     r"(dbus|dbus-broker|user@.*|strake-.*)\.(service|socket)|(var|etc)\.mount"
 )
-"""Units that a running machine does not survive restarting, or that belong to its boot."""
+"""Units that are never restarted: that would break a running machine, or repeat its boot."""
 _PASSIVE = (".target", ".slice", ".device", ".scope")
-"""Reloading systemd updates these. Restarting one would restart every unit in it."""
+"""Reloading systemd is enough to update these. A restart would hit every unit in them."""
 
 
 @dataclass(slots=True)
@@ -56,7 +56,11 @@ class WantedUnits:
 
 @dataclass(slots=True)
 class Actions:
-    """`stop` comes before the files change, and `commands` after. Each is a verb with units."""
+    """What to do with units.
+
+    `stop` lists the units to stop before the files change. `commands` run afterwards, and each is a
+    verb with units, as in ("restart", "a.service", "b.service").
+    """
 
     stop: list[str] = field(default_factory=list)
     commands: list[tuple[str, ...]] = field(default_factory=list)
@@ -72,13 +76,15 @@ def is_running(state: UnitState) -> bool:
 
 
 def _is_concrete(name: str) -> bool:
+    """Return whether a name is valid, and is not that of a template such as app@.service."""
     return is_valid_name(name) and "@." not in name
 
 
 def wanted_units(desired: DesiredState, draft: Draft, system: System) -> WantedUnits:
     """Collect the units that are to run and not to run.
 
-    An enabled unit runs if what wants it is active: one for shutdown.target must not start now.
+    An enabled unit is started now only if the unit in its `WantedBy=` is active or is being
+    started. For example, a unit with `WantedBy=shutdown.target` is enabled, but must not start now.
     """
     files, result = UnitFiles(draft), WantedUnits()
     should_run: dict[str, bool] = {}
@@ -112,10 +118,16 @@ def wanted_units(desired: DesiredState, draft: Draft, system: System) -> WantedU
 
 
 def _dependencies(draft: Draft, enabled: Collection[str]) -> Iterator[tuple[str, str]]:
-    """Yield each unit that the config enables, after the unit that wants it."""
+    """Yield a pair such as ("multi-user.target", "app.service") for each unit that is enabled.
+
+    The pairs come from the links in directories such as multi-user.target.wants, and from the
+    [Install] sections of the config's Quadlet files.
+    """
     for path in (p for top in ("etc", "run") for p in draft.glob(f"/{top}/systemd/system/*.*s/*")):
-        if (match := _DEPENDENCY.fullmatch(path)) and (path in draft.held or match[2] in enabled):
-            yield match[1], match[2]
+        if match := _DEPENDENCY.fullmatch(path):
+            wanted_by, name = match[1], match[2]
+            if path in draft.held or name in enabled:
+                yield wanted_by, name
     for path in sorted(path for path in draft.held if path.startswith(quadlets.DIRECTORIES)):
         text = draft.text(path)
         for entry in unit_file.entries(text):
@@ -128,9 +140,10 @@ def _dependencies(draft: Draft, enabled: Collection[str]) -> Iterator[tuple[str,
 def affected(
     changed: Collection[str], named: Iterable[str], draft: Draft, live: Tree, system: System
 ) -> list[str]:
-    """Return the units whose definition changes, or that name a changed file in it.
+    """Return the units whose unit files change, or mention one of the `changed` paths.
 
-    `named` are the units of the config. Call this before the files change.
+    Mentions are looked for only in the config's own units: those in `named`, and those for which
+    the config has a file. Call this before the files change.
     """
     files = UnitFiles(draft)
     names = [name for path in changed for name in _defined_by(path, draft, live)]
@@ -170,13 +183,16 @@ def actions(
 
     Args:
         old: the config that is in effect.
+        new: what the new config says about units.
         changed: the result of `affected`.
-        gone: those of them that will be masked or no longer exist.
-        commanded: the units that have a command in a config that is new to the machine.
+        gone: the units in `changed` that will be masked or no longer exist.
+        commanded: the units that have a command in a config that is new to the machine. Only their
+            commands run: `command: restart` is not repeated when another group's config changes.
         states: the present properties of each unit, from `systemctl show`.
     """
     result = Actions()
-    # The units that the config no longer mentions, and whether each ran before it first did.
+    # `released` has the units that the config no longer mentions. Each maps to whether the unit was
+    # running before any config mentioned it, which is the state that it goes back to.
     mentioned = (*new.running, *new.stopped)
     released = {name: ran for name, ran in old.original_units.items() if name not in mentioned}
     unwanted = [*new.stopped, *gone, *(name for name, ran in released.items() if not ran)]
@@ -227,7 +243,11 @@ def _with_service(name: str, states: Mapping[str, UnitState]) -> list[str]:
 
 
 def reload_commands(paths: Iterable[str]) -> list[tuple[str, ...]]:
-    """Return the commands that make the system read changed files again."""
+    """Return the commands that make the system read changed files again.
+
+    A directory may be a symlink into a writable place. A file there is considered under both of its
+    paths, since the reload rules may know only one of them.
+    """
     names = list(paths)
     for link, target in writable_paths.LINKS.items():
         names += [link + p.removeprefix(target) for p in names if writable_paths.within(p, target)]

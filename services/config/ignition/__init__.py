@@ -70,7 +70,10 @@ _INDEPENDENT_LISTS = (
     ("passwd", "users"),
     ("systemd", "units"),
 )
-"""The lists whose entries can be converted one by one. Those of disks depend on each other."""
+"""The lists whose valid entries can be converted even if other entries have errors.
+
+Disks, arrays and file systems are not among them, because their entries depend on each other.
+"""
 _VERSION = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})(-[\w.-]+)?", re.ASCII)
 
 
@@ -116,6 +119,7 @@ class _Parser:
 
     def read(self, text: str) -> ParseResult:
         """Parse and process a JSON config."""
+        # A report needs a function from a path in the config to its line. There is none yet.
         report = Report(lambda _: 1)
         try:
             document = jsontext.parse(text, self._budget)
@@ -126,7 +130,8 @@ class _Parser:
         report = Report(document.line)
         if config := self._config(document, report):
             return self.finish(config, report)
-        # The version is unknown, but all versions define users alike, so extract the SSH keys.
+        # The config has no supported version, and is rejected. All versions define users alike, so
+        # the SSH keys of `core` can still be read, and the owner can log in to see the error.
         schema_filter = schema.SchemaFilter(
             schema.SPEC_3, (3, NEWEST[3]), Report(document.line), self._budget
         )
@@ -147,7 +152,7 @@ class _Parser:
         if report.failed:
             return ParseResult(None, report.findings, core_keys(tree), remainder=remainder)
         if config.version < (3, 0):
-            discarded = Report(report.lines)  # discarded: validation already reported these
+            discarded = Report(report.lines)  # Validation has already reported the same findings.
             tree = spec2.fold(
                 spec2.Translation(tree, config.version, discarded, standalone=True).tree
             )
@@ -155,7 +160,12 @@ class _Parser:
         return ParseResult(desired, report.findings, core_keys(tree))
 
     def _remainder(self, config: _Config, report: Report) -> ValidRemainder:
-        """Finish the validation of a rejected config, and convert the entries without errors."""
+        """Finish the validation of a rejected config, and convert the entries without errors.
+
+        The result is never applied. It lets a check of the config report further problems in the
+        same run. If the config refers to other configs, no entry is converted, since the others may
+        change any entry.
+        """
         _Parser(self._context, no_fetch, Budget())._check(config, report, standalone=True)
         tree = config.tree
         if any(tree.get("ignition", {}).get("config", {}).values()):
@@ -205,7 +215,9 @@ class _Parser:
     def _check(self, config: _Config, report: Report, *, standalone: bool) -> None:
         """Validate one config. If it has `replace`, validate only the `ignition` section.
 
-        `standalone` means that no parent config could define the filesystems that it refers to.
+        In spec 2, a file names its filesystem, and a parent or an appended config may define that
+        filesystem. `standalone` means that the config has no parent, so an undefined name is an
+        error unless the config appends others.
         """
         tree = config.tree
         references = tree.get("ignition", {}).get("config", {})
@@ -221,7 +233,11 @@ class _Parser:
         unsupported.check(tree, self._context.cmdline, report)
 
     def _resolve_references(self, config: _Config, report: Report) -> _Config:
-        """Fetch the referenced configs, and merge them into the config or replace it."""
+        """Return the config merged with the configs that it refers to, or its replacement.
+
+        Errors are added to `report`. If nothing is merged or replaced, the result is `config`
+        itself.
+        """
         if not self._context.is_offline:
             self._fetcher.set_transport(config.tree.get("ignition", {}), report)
         if report.failed:
@@ -256,7 +272,8 @@ class _Parser:
         """Report errors that appear only after merging, such as a file under a symlink."""
         line = report.lines(("ignition", "config"))
         merged_report = Report(lambda _: line)
-        # The content has been counted already, in the configs that it came from.
+        # The size of the content was charged to the budget in the configs that it came from, so use
+        # a new budget here.
         checker = _Parser(self._context, no_fetch, Budget())
         merged = _Config({**config.tree, "ignition": {}}, config.version)
         checker._check(merged, merged_report, standalone=True)
@@ -344,7 +361,9 @@ def _version(tree: Object, report: Report) -> Version | None:
         report.error(path, f"invalid config version (couldn't parse): {text}")
         return None
     version = int(match[1]), int(match[2])
-    if version[1] > NEWEST.get(version[0], -1) or match[3] != "0" or match[4]:
+    patch, suffix = match[3], match[4]  # A suffix is, for example, "-experimental".
+    is_known = version[1] <= NEWEST.get(version[0], -1)
+    if not is_known or patch != "0" or suffix:
         known = " and ".join(f"{major}.0.0 to {major}.{minor}.0" for major, minor in NEWEST.items())
         report.error(path, f"unsupported config version ({text}): want {known}")
         return None

@@ -1,7 +1,8 @@
 """The rules for the kernel arguments that a config adds.
 
-The signed arguments come first on the command line, and cannot be changed. Added ones come from a
-UKI add-on. `is_metal` means the metal flavor, whose kernel is Debian's.
+The signed arguments come first on the command line, and cannot be changed. Added ones come from an
+add-on, which is a small EFI file that extends the command line of the unified kernel image (UKI).
+`is_metal` means the metal flavor, whose kernel is Debian's.
 """
 
 from __future__ import annotations
@@ -19,10 +20,12 @@ ADDON = re.compile(r"/boot/loader/addons/(\w[\w.-]{0,99}\.addon\.efi)", re.ASCII
 """The path at which a config supplies an add-on of its own."""
 
 _PLAIN = re.compile(r"[!#-&(-\[\]-~]+")
+"""Printable ASCII, without spaces, quotes and backslashes."""
 _RESERVED = re.compile(
     r"(--|r[ow]|(rd)?init|root(fstype|flags)?|dm[-_]mod\.\w+|strake\.[\w.-]+)(=|$)"
 )
 _FOREIGN = re.compile(r"(coreos|flatcar|ignition|ostree|rd)\.(?!config\.url=)")
+"""The arguments of other distributions, except for those like ignition.config.url=."""
 _OF_INITRD_NETWORK = re.compile(r"(ip|nameserver|vlan|bond|bridge|team|ifname|bootdev|BOOTIF)=")
 _CGROUP_V1 = re.compile(r"systemd\.(unified_cgroup_hierarchy=(0|false|no)|legacy_systemd_cgroup)")
 _SECURITY_MODULES = ("landlock", "lockdown", "yama", "selinux")
@@ -51,7 +54,12 @@ def why_ignored(word: str) -> str:
 
 
 def security_warning(word: str, *, is_metal: bool) -> str:
-    """Return what an argument for the security modules does, if its author may not expect that."""
+    """Return a warning if an argument for the security modules may surprise its author, or "".
+
+    The warning continues a sentence that begins with the argument. For example, `lsm=lockdown,yama`
+    "turns off landlock, selinux". `selinux=0` works on the metal flavor, but has no effect on the
+    default kernel.
+    """
     name, _, value = word.partition("=")
     if name == "lsm":
         listed = value.split(",")

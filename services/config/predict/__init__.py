@@ -1,9 +1,10 @@
 """Predicts what a config does to a machine, and finds the settings that will not work.
 
 `check` runs the machine's own planner against a simulation. Each step that would fail is an error.
-`review` then examines the result for settings that are accepted but do not work. It needs only the
-names that the config mentions, so `status` runs the same review on the real machine after
-provisioning. `open_cluster` is left out there, because etcd itself knows better.
+`review` then examines the result for settings that are accepted but do not work. The review needs
+only the names that the config mentions, so `status` runs it on the real machine after provisioning
+too. There, the check for an etcd that anybody can reach (`open_cluster`) is left out, because the
+running etcd reports that more reliably.
 
 The parts, from top to bottom:
 

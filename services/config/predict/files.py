@@ -5,7 +5,8 @@ For example, /etc/cron.d/backup has no effect, because the image has no cron, an
 
 In the checks, `setup` is the machine after provisioning, real or simulated. `setup.intent` has the
 paths that the config sets, and `setup.texts` has the contents of its files. `setup.words` has the
-words in the config's units and scripts, so a path among them may be read by the owner's programs.
+words in the config's units and scripts. A file whose path is among those words is not reported as
+unread, because the owner's own programs may read it.
 """
 
 from __future__ import annotations
@@ -118,6 +119,10 @@ _SECRET = re.compile(
     r"""[ \t]*=[ \t]*["']?[^\s"'$]""",
     re.MULTILINE,
 )
+"""A setting whose value is a secret, and is neither empty nor a $VARIABLE.
+
+Group 1 is not empty if the setting is part of an `Environment=` line. Group 2 is its name.
+"""
 _USER_DIRECTORIES = (".cache", ".config", ".local")
 _DOCKER_BRIDGE = re.compile(r"(?<![\w.])(?:172\.17\.(?:0|42)\.1(?!\d)|docker0\b)")
 _OWN_BRIDGE = re.compile(r"(?:Address=|[Ss]ubnet\W{1,4}|addr(?:ess)? add )172\.17\.|Kind=bridge")
@@ -146,7 +151,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 def _why_unread(path: str, setup: ProvisionedMachine) -> str:
     """Return why nothing on the machine reads a file, or "" if something may."""
     machine = setup.machine
-    # The path and its parents, without the top-level directory and /.
+    # For /etc/cron.d/backup, these are that path and /etc/cron.d, but neither /etc nor /.
     places = [path, *map(str, PurePosixPath(path).parents)][:-2]
     for prefix, name in _DAEMON_USERS.items():
         user = machine.accounts.users.get(name)
@@ -157,13 +162,13 @@ def _why_unread(path: str, setup: ProvisionedMachine) -> str:
         return ""  # a container or program of the config reads it
     program = next((_READER_OF[place] for place in places if place in _READER_OF), "")
     paths = [f"{place}/{program}" for place in _PROGRAM_DIRECTORIES]
-    is_present = any(machine.stat(each) or each in setup.words for each in paths)
+    is_present = any(machine.stat(binary) or binary in setup.words for binary in paths)
     if program and not is_present and not setup.extension_may_have(program):
         advice = _READERS[program][1]
         return f"the image has no {program}" + (advice and f": {advice}")
     if not program and (reason := foreign_settings.why_unread(path, setup)):
         return reason
-    if name in setup.words:
+    if name in setup.words:  # A unit or script mentions the file's name, and so may read it.
         return ""
     for pattern, suffixes in _SUFFIXES:
         if re.fullmatch(pattern, directory) and not name.endswith(suffixes):
@@ -175,7 +180,7 @@ def _why_unread(path: str, setup: ProvisionedMachine) -> str:
 
 
 def _link(path: str, setup: ProvisionedMachine) -> Iterator[Notice]:
-    """Name a symlink to something that the read-only image does not have."""
+    """Report a dangling symlink that points into the read-only image, or is in /etc/systemd."""
     machine = setup.machine
     real = machine.resolve(path)
     is_unit = path.startswith("/etc/systemd/")
@@ -191,20 +196,28 @@ def _secrets(setup: ProvisionedMachine) -> Iterator[Notice]:
     for path, text in setup.texts.items():
         node = setup.machine.node(path)
         for match in islice(_SECRET.finditer(text), 1):
-            if match[1] and "/systemd/" in path:
+            environment_prefix, key = match[1], match[2]
+            is_world_readable = node and node.mode & 0o004
+            if environment_prefix and "/systemd/" in path:
                 advice = "`systemctl show` prints it: use EnvironmentFile= with a file of mode 0600"
-            elif not (node and node.mode & 0o004) or path.startswith(("/root/", "/etc/wireguard/")):
+            elif not is_world_readable or path.startswith(("/root/", "/etc/wireguard/")):
                 continue
             elif "/systemd/network/" in path:
                 advice = "give the file the mode 0640 and the group systemd-network"
             else:
                 advice = "give the file the mode 0600"
-            yield about_file(path, f"every user can read {match[2]} in {path}; {advice}", match[2])
+            yield about_file(path, f"every user can read {key} in {path}; {advice}", key)
 
 
 def _homes(setup: ProvisionedMachine) -> Iterator[Notice]:
-    """Name the directories in a user's home that belong to root, and so break its programs."""
+    """Report the directories in a user's home that belong to root, and so break its programs.
+
+    Missing parents of a file are created for root. So a config that writes
+    /home/ann/.config/app.conf leaves ~/.config to root. The outermost such directory is reported if
+    the config gives the file to the user, or if the directory is ~/.cache, ~/.config or ~/.local.
+    """
     machine = setup.machine
+    # Only the accounts of people: system users have UIDs below 1000, and 65534 is nobody.
     users = (
         user
         for user in machine.accounts.users.values()
@@ -222,7 +235,7 @@ def _homes(setup: ProvisionedMachine) -> Iterator[Notice]:
         if node is None or not home:
             continue
         user = homes[home]
-        root_owned = [name for name, each in chain if name.startswith(f"{home}/") and each.uid == 0]
+        root_owned = [name for name, info in chain if name.startswith(f"{home}/") and info.uid == 0]
         if root_owned and (node.uid == user.uid or root_owned[-1].endswith(_USER_DIRECTORIES)):
             found.setdefault(user.home + root_owned[-1].removeprefix(home), (user.name, path))
     for directory, (name, path) in found.items():
@@ -234,6 +247,7 @@ def _homes(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _extensions(setup: ProvisionedMachine) -> Iterator[Notice]:
+    """Report the listed extensions that the image does not know, or cannot download."""
     published = extension_names.published(setup.machine.text(extension_names.PUBLISHED))
     for path in (path for path in extension_names.LISTS if path in setup.texts):
         for name in sorted(setup.extensions.difference(published)):
@@ -250,7 +264,7 @@ def _extensions(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _docker(setup: ProvisionedMachine) -> Iterator[Notice]:
-    """Name what only a host with Docker Engine has."""
+    """Report the uses of Docker Engine's bridge and options on a machine that runs podman."""
     has_bridge = _OWN_BRIDGE.search(setup.everything)
     for path, text in (*setup.texts.items(), ("", setup.scripts)):
         code = re.sub(r"(?m)^[ \t]*#.*", "", text)

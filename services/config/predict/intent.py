@@ -1,7 +1,8 @@
 """The names of the users, units and files that a config sets up, stored for `config status`.
 
-The record contains no contents, keys or passwords. That of a first-boot config is persistent,
-because its units also run on later boots.
+The record has no file contents, keys or passwords. A first-boot config (Ignition or Butane) is
+applied only once, but its units also run on later boots, so its record is kept in /var. Any other
+config is applied at every boot, and its record is in /run.
 """
 
 from __future__ import annotations
@@ -43,7 +44,10 @@ class Intent:
         return _intent(desired.first_boot_only, names)
 
     def followed_by(self, later: Intent) -> Intent:
-        """Combine two configs. The later one decides whether a unit is meant to run."""
+        """Combine this config's names with those of a config that is applied after it.
+
+        If this config enables app.service and `later` masks it, the unit is only in `stopped`.
+        """
         decided = {*later.enabled, *later.started, *later.stopped}
         names = {key: list(getattr(self, key)) for key in _LISTS}
         for key in ("enabled", "started", "stopped"):
@@ -53,6 +57,7 @@ class Intent:
 
 
 _LISTS = tuple(field.name for field in fields(Intent) if field.default == ())
+"""The fields of `Intent` that are lists of names."""
 
 
 def _account_names(desired: DesiredState) -> dict[str, list[str]]:
@@ -97,7 +102,10 @@ def _unit_names(desired: DesiredState) -> dict[str, list[str]]:
 
 
 def save(desired: DesiredState, root: Path = Path("/")) -> tuple[str, ...]:
-    """Store the names of a config that was applied. Return a message if that fails."""
+    """Store the names of a config that was applied. Return an error message, or () on success.
+
+    A first-boot config replaces its record. Any other config adds to the record of this boot.
+    """
     path = root / (FIRST_BOOT if desired.first_boot_only else THIS_BOOT)
     try:
         earlier = Intent() if desired.first_boot_only else _read(path)

@@ -42,6 +42,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
                 text = f"{file.unit} fails: for Where={where}, it must be named {expected}.{kind}"
                 yield file.notice(text, "Where")
     for line in setup.texts.get(FSTAB, "").split("\n"):
+        # Pad the fields, so that a comment or a short line gives empty strings.
         what, where, kind, options, *_ = [*line.partition("#")[0].split(), "", "", "", ""]
         reason = _type_problem(kind, what, options, setup)
         machine = setup.machine
@@ -54,7 +55,11 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _type_problem(kind: str, what: str, options: str, setup: ProvisionedMachine) -> str:
-    """Return why the machine cannot mount this type of file system, or "" if it may."""
+    """Return why the machine cannot mount the file system type `kind`, or "" if it may.
+
+    `what` and `options` are the mount's source and options. In doubt, the result is "": if
+    /proc/filesystems cannot be read, or if the type has a systemd specifier such as %i.
+    """
     if kind in ("", "auto"):  # mount(8) recognizes network shares by their form
         kind = "cifs" if what.startswith("//") else "nfs" if re.match(r"[\w.-]+:/", what) else kind
     known = set(setup.machine.text("/proc/filesystems").split()) - {"nodev"}
@@ -65,10 +70,13 @@ def _type_problem(kind: str, what: str, options: str, setup: ProvisionedMachine)
     if not known or kind in _NO_DRIVER or known & set(kind.split(",")) or "%" in kind:
         return ""
     helpers = (f"/usr/sbin/mount.{name}" for name in (kind, kind.partition(".")[0]))
+    # The kernel lacks the type. A helper such as mount.sshfs can still mount it through FUSE, but
+    # the types in `_NETWORK` need the kernel's driver in any case.
     if kind not in _NETWORK and not all(map(setup.lacks, helpers)):
         return ""
     if kind.startswith("fuse."):
         return f"the image has no mount helper for {kind}: run the FUSE program in a service"
+    # These are real file systems, so their names are not typos.
     suggestion = "" if kind in (*_NETWORK, "xfs", "btrfs", "zfs") else misspelling_of(kind, known)
     return f"the kernel has no {kind} file system{did_you_mean(suggestion)}"
 
@@ -80,7 +88,11 @@ def _modules(setup: ProvisionedMachine) -> set[str]:
 
 
 def _nfs_problem(kind: str, options: str, setup: ProvisionedMachine) -> str:
-    """Check for the server's address, which the kernel needs and only mount.nfs looks up."""
+    """Return why an NFS mount fails for lack of the server's IP address, or "".
+
+    The kernel needs the option `addr=`. Normally, mount.nfs resolves the server's name and adds
+    that option. Without mount.nfs, the config must give it.
+    """
     has_address = any(option.startswith("addr=") for option in options.split(","))
     if has_address or not setup.lacks(f"/usr/sbin/mount.{kind}"):
         return ""

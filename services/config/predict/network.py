@@ -1,7 +1,8 @@
 """Finds names that no interface has, unknown settings, unreadable keys, and unmonitored bonds.
 
 `setup` is the machine after provisioning, real or simulated, and `setup.texts` has the contents of
-the config's files. A *positional* name is one such as eth0, which most machines do not have.
+the config's files. A *positional* name, such as eth0, counts the interfaces in the kernel's order.
+Most machines have no such names, because udev renames their interfaces.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from services.lib.systemd import unit_file
 _INTERFACES = "/sys/class/net"
 _NETWORKD = ("/etc/systemd/network/", "/run/systemd/network/")
 _POSITIONAL = re.compile(r"(?<![A-Za-z0-9])eth(?:\d+\b(?!\.\d)|[*+?[])")
+"""A name like eth0, or the start of a pattern like eth* or eth+, but no VLAN like eth0.10."""
 _GIVES_NAME = re.compile(r'\b(?:Name|NAME) ?= ?"?(eth\d+)(?![\w.-])')
 _ALWAYS_MONITORED = ("802.3ad", "balance-tlb", "balance-alb")
 """The modes of a bond for which the kernel turns link monitoring on."""
@@ -32,7 +34,7 @@ _ADVICE = (
 
 def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the problems of the config's network settings."""
-    present = setup.machine.listdir(_INTERFACES)
+    present = setup.machine.listdir(_INTERFACES)  # empty if only an image is simulated
     names = set(present)
     for path, text in setup.texts.items():
         if path.endswith((".link", ".netdev", ".rules")):
@@ -53,7 +55,13 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 def _positional_names(
     setup: ProvisionedMachine, names: set[str], *, has_interfaces: bool
 ) -> Iterator[Notice]:
-    """Yield each file or script that uses a name such as eth0, which is not among `names`."""
+    """Report each file or script that uses a name such as eth0, if no interface has that name.
+
+    `names` are the machine's interfaces, and those that the config creates or renames. Provisioning
+    replaces `Name=eth0` in a .network file with the first interface's MAC address. If the machine's
+    interfaces are not known (`has_interfaces` is False), that has not happened yet, and the notice
+    says that it will.
+    """
     for path, text in (*setup.texts.items(), ("", setup.scripts)):
         if path.startswith(KEY_FILES) or path.endswith((".link", ".rules")):
             continue

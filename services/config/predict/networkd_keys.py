@@ -1,6 +1,7 @@
 """The keys that the image's systemd-networkd accepts in .network and .netdev files.
 
-They are the strings "Section.Key" of that program. tests/machine/in_force_test.py compares them.
+The table was made from the strings of the form "Section.Key" in the program's binary.
+tests/machine/in_force_test.py compares the table with the image's binary.
 """
 
 from __future__ import annotations
@@ -177,8 +178,10 @@ KEYS: dict[str, list[str]] = {
 
 
 def accepted(section: str) -> set[str]:
-    """Return the keys that a section may have. It is unknown if there are none.
+    """Return the keys that a section may have. An empty set means that the section is unknown.
 
-    The linker stores "PIE.Parent" as the end of "FlowQueuePIE.Parent", so longer names count too.
+    Some sections are missing from the table, because the linker stores a string only once if it is
+    the end of a longer one. For example, "PIE.Parent" exists only as the end of
+    "FlowQueuePIE.Parent". So [PIE] gets the keys of every section whose name ends in "PIE".
     """
     return {key for name, keys in KEYS.items() if name.endswith(section) for key in keys}

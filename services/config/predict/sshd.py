@@ -81,8 +81,10 @@ _NEEDS_FILE = {
     "revokedkeys": "sshd refuses every key",
     "subsystem": "its clients fail: for scp and sftp, use internal-sftp",
 }
+"""The settings that name a file, each with what happens if the file is missing."""
 _NO_SSH = "nobody can log in over SSH"
 _DROP_IN = re.compile(r"/(?:etc|run)/systemd/system/sshd?(@?)\.service\.d/([^/]+\.conf)")
+"""A drop-in for sshd. Group 1 is the "@" of the template unit, and group 2 the file name."""
 _IMAGE_DROP_IN = "/strake.conf"
 
 
@@ -113,6 +115,8 @@ def _syntax_problem(setting: Setting) -> str:
         return f"needs one of: {', '.join(_CHOICES[keyword].split())}"
     if keyword in _NUMBERS and not is_number(setting.value):
         return "needs a number"
+    # A list that begins with - removes algorithms, and may name unknown ones. A list that begins
+    # with + or ^ adds algorithms to the defaults.
     if keyword in _ALGORITHMS and not setting.value.startswith("-"):
         for name in setting.value.lstrip("+^").split(","):
             if name and not re.fullmatch(_ALGORITHMS[keyword], name, re.VERBOSE):
@@ -124,7 +128,9 @@ def _missing_file(setting: Setting, setup: ProvisionedMachine) -> Iterator[Notic
     words = setting.words[1:] if setting.key == "subsystem" else setting.words
     if setting.key not in _NEEDS_FILE or not words or not words[0].startswith("/"):
         return
-    # The inventory does not list what is in /usr/lib64, where Flatcar has its sftp-server.
+    # Configs for Flatcar name an sftp-server in /usr/lib64. `lacks` cannot judge that directory,
+    # because the image's inventory does not list its files. So a file there is taken to be missing
+    # unless the machine is seen to have it.
     is_foreign = words[0].startswith("/usr/lib64/") and not setup.machine.stat(words[0])
     if is_foreign or setup.lacks(words[0]):
         text = f"{setting}: {words[0]} does not exist, so {_NEEDS_FILE[setting.key]}"
@@ -132,11 +138,13 @@ def _missing_file(setting: Setting, setup: ProvisionedMachine) -> Iterator[Notic
 
 
 def _host_keys(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]:
+    """Report host keys that are missing, that others can read, or whose type is not allowed."""
     machine = setup.machine
     named = config.all("hostkey")
     paths = [word for setting in named for word in setting.words[:1]] or [
         _HOST_KEY.replace("ed25519", kind) for kind in ("ed25519", "ecdsa", "rsa")
     ]
+    # `_HOST_KEY` is generated at boot, so it counts as present even if it does not exist yet.
     present = [path for path in paths if path == _HOST_KEY or not setup.lacks(path)]
     exposed = [path for path in present if (node := machine.stat(path)) and node.mode & 0o077]
     consequence = f", so {_NO_SSH}" if len(exposed) == len(present) else ""
@@ -155,7 +163,12 @@ def _host_keys(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice
 
 
 def allows(algorithms: Setting, *names: str) -> bool:
-    """Return whether a list of algorithms includes one of `names`, which are on by default."""
+    """Return whether a setting such as HostKeyAlgorithms allows any of the algorithms `names`.
+
+    `names` must be among sshd's defaults. A list that begins with + or ^ adds to the defaults, and
+    so allows them. A list that begins with - allows those that it does not match. Any other list
+    allows those that it matches.
+    """
     if algorithms.value.startswith(("+", "^")):
         return True
     patterns = algorithms.value.removeprefix("-").split(",")
@@ -163,7 +176,7 @@ def allows(algorithms: Setting, *names: str) -> bool:
 
 
 def _listener(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]:
-    """Yield the ways in which the units listen for SSH otherwise than the config means."""
+    """Report if nothing listens for SSH, or if SSH listens where the config does not want it."""
     units = setup.units
     sockets = [name for name in ("ssh.socket", "sshd.socket") if _is_listening(name, setup)]
     standalone = not units.is_masked("ssh.service") and any(
@@ -171,7 +184,7 @@ def _listener(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]
         for name in ("ssh.service", "sshd.service")
     )
     listens = [value for name in sockets for value in units.values(name, "Socket", "ListenStream")]
-    # These also locate a notice's line in the config.
+    # A notice's second argument lists the words by which its line in the config is found.
     stopped = tuple(name for name in setup.intent.stopped if name.startswith("ssh"))
     if not sockets and not standalone:
         yield Notice(f"{_NO_SSH}: ssh.socket is masked, disabled or stopped", stopped)
@@ -192,14 +205,19 @@ def _listener(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]
 
 
 def _other_ports(config: SshdConfig, socket: str, listens: Sequence[str]) -> Iterator[Notice]:
-    """Yield the ports that stay open, although `Port` has moved sshd away from them."""
+    """Report the ports on which the socket listens besides those that sshd_config names.
+
+    For example, sshd_config has `Port 2222`, and a drop-in adds `ListenStream=2222` without
+    clearing the list. Port 22 is then still open.
+    """
     named = config.all("port")
     wanted = {setting.value for setting in named}
     for setting in config.all("listenaddress"):
         wanted.update(re.findall(r"(?:^[^:]+|\]):(\d+)$", setting.value))
     ports = {value.rpartition(":")[2] for value in listens}
     others = sorted(port for port in ports - wanted if port.isdigit())
-    # If the socket lacks the named port, the advice for that also closes the others.
+    # If the socket lacks a wanted port, `_ineffective_addresses` reports that. Its advice also
+    # closes the other ports, so a second notice is not needed.
     if others and wanted and wanted <= ports:
         setting = (*named, *config.all("listenaddress"))[0]
         text = (
@@ -234,6 +252,11 @@ def _ineffective_addresses(
 
 
 def _is_listening(name: str, setup: ProvisionedMachine) -> bool:
+    """Return whether the socket unit `name` will be active.
+
+    In the image, sshd.socket is only an alias, for which the result is False. If the config has its
+    own sshd.socket, provisioning starts that socket even if it is not enabled.
+    """
     units, intent = setup.units, setup.intent
     if units.real_name(name) != name or not units.path(name) or units.is_masked(name):
         return False
@@ -243,17 +266,26 @@ def _is_listening(name: str, setup: ProvisionedMachine) -> bool:
 
 
 def _stopped_now(setup: ProvisionedMachine) -> tuple[str, ...]:
-    """Return the units that are stopped on every boot, although they may be enabled."""
+    """Return the units that are stopped on every boot, although they may be enabled.
+
+    Only a cloud-config can do that, because Ignition is applied on the first boot alone.
+    """
     return () if setup.intent.first_boot_only else setup.intent.stopped
 
 
 def _cleared_commands(setup: ProvisionedMachine) -> Iterator[Notice]:
-    """Yield the commands in drop-ins that the image's drop-in clears, because it sorts later."""
+    """Report the commands in the config's drop-ins for sshd that the image's drop-in clears.
+
+    systemd reads drop-ins in the order of their names. The image's strake.conf resets `ExecStart=`,
+    and for ssh.service also `ExecStartPre=`. So these have no effect in 10-own.conf, but work in
+    zz-10-own.conf.
+    """
     for path, text in setup.texts.items():
         found = _DROP_IN.fullmatch(path)
         if not found or f"/{found[2]}" >= _IMAGE_DROP_IN:
             continue
-        cleared = ("ExecStart",) if found[1] else ("ExecStart", "ExecStartPre")
+        is_template = found[1] == "@"
+        cleared = ("ExecStart",) if is_template else ("ExecStart", "ExecStartPre")
         for entry in unit_file.entries(text):
             if entry.key in cleared and entry.value:
                 message = (

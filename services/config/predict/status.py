@@ -1,4 +1,8 @@
-"""Examines a provisioned machine: whether the config's users can log in and its units run."""
+"""Examines a provisioned machine: whether the config's users can log in and its units run.
+
+`setup` is the provisioned machine. `setup.intent` has the names of the users, units and files that
+its configs set up, and is empty if no config was applied.
+"""
 
 from __future__ import annotations
 
@@ -75,7 +79,11 @@ def failing_units(setup: ProvisionedMachine) -> dict[str, str]:
 
 
 def _not_started() -> dict[str, str]:
-    """Ask `strakectl health`, which knows whether an inactive unit is a problem."""
+    """Return why each enabled unit has not started, by its name.
+
+    An inactive unit is often fine, as when a job has finished. `strakectl health` tells these cases
+    apart, so this reads its report.
+    """
     try:
         answer = proc.run(("strakectl", "health", "--json"), check=False, timeout=3 * _TIMEOUT_S)
         problems = json.loads(answer.text)["problems"]
@@ -89,7 +97,15 @@ def _not_started() -> dict[str, str]:
 
 
 def unit_problem(state: Mapping[str, str], now: float) -> str:
-    """Describe a unit's trouble from the output of `systemctl show`, or return ""."""
+    """Describe a unit's trouble from the output of `systemctl show`, or return "".
+
+    `now` is the monotonic time in seconds. A unit "keeps restarting" in three cases:
+
+    - It is waiting for an automatic restart. That is no problem if the unit has exited successfully
+      and `RestartSec=` is a minute or more, as for a job that is meant to run every five minutes.
+    - It is starting, and has been restarted before.
+    - It has been restarted at least twice, and has been running for less than `_SETTLED_S`.
+    """
     restarts = int(state.get("NRestarts") or 0)
     cause = state.get("Result", "")
     if cause in ("exit-code", "success"):
@@ -106,11 +122,13 @@ def unit_problem(state: Mapping[str, str], now: float) -> str:
         return "" if is_periodic else f"keeps restarting ({cause}, {count})"
     age = now - int(state.get("ExecMainStartTimestampMonotonic") or 0) / 1e6
     is_starting = state.get("ActiveState") == "activating"
-    is_new = state.get("ActiveState") == "active" and age < _SETTLED_S and restarts > 1
-    return f"keeps restarting ({count})" if restarts and (is_starting or is_new) else ""
+    is_unsettled = state.get("ActiveState") == "active" and age < _SETTLED_S and restarts > 1
+    return f"keeps restarting ({count})" if restarts and (is_starting or is_unsettled) else ""
 
 
 def _watched(setup: ProvisionedMachine) -> list[str]:
+    """Return the units that the configs enable, start or have files for, but do not stop."""
+
     def names() -> Iterator[str]:
         yield from (*setup.intent.enabled, *setup.intent.started)
         yield from (file.unit for file in units.own_files(setup))

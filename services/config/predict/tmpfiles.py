@@ -14,7 +14,7 @@ _FIELD = re.compile(r"""(?:"[^"]*"|'[^']*'|\S)+""")
 
 
 def check(setup: ProvisionedMachine) -> Iterator[Notice]:
-    """Yield each unknown owner. systemd-tmpfiles skips its line, and fails."""
+    """Report each unknown owner. systemd-tmpfiles would skip such a line, and then fail."""
     accounts = setup.machine.accounts
     kinds = (("user", set(accounts.users)), ("group", set(accounts.groups)))
     declared = _declared(setup)
@@ -22,8 +22,11 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
         if not _FILE.fullmatch(path):
             continue
         for line in re.findall(r"(?m)^[ \t]*[^#\s].*", text):
+            # The fields are type, path, mode, user and group, as in `d /srv/app 0755 app app`. A
+            # leading ":" means that the owner is set only when the path is created.
             owners = [field.strip("\"'").removeprefix(":") for field in _FIELD.findall(line)[3:5]]
             for name, (kind, known) in zip(owners, kinds, strict=False):
+                # "-" is the default owner, and "%" starts a specifier such as %u.
                 is_name = name not in ("", "-") and "%" not in name and not is_number(name)
                 if is_name and name not in known and name not in declared:
                     message = f"{path} names the {kind} {name}, which does not exist: create it"
@@ -31,6 +34,9 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _declared(setup: ProvisionedMachine) -> set[str]:
-    """Return the words of the config's files for systemd-sysusers, which runs first."""
+    """Return all words in the config's files for systemd-sysusers.
+
+    That program runs before systemd-tmpfiles, so an account that these files name will exist.
+    """
     texts = (text for path, text in setup.texts.items() if "/sysusers.d/" in path)
     return {word for text in texts for word in text.split()}

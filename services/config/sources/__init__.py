@@ -23,7 +23,7 @@ The parts, from top to bottom:
                                          parse the network configuration of cloud-init, OpenStack
                                          and Debian
     key_files                            parses NetworkManager's connection profiles
-    network_files, networkd              turn it into metadata, and render it for systemd-networkd
+    network_files, networkd              turn parsed links into metadata, and into networkd's files
     link_parameters, link_values, links  what those parsers share, and the model that they produce
     system                               the kernel's view of the machine: files, DMI fields, drives
                                          and interfaces
@@ -71,7 +71,8 @@ def network(
     """Return the metadata from the platform's metadata service and from config URLs.
 
     `client` connects to the metadata service: `Client(current.metadata_urls)` on a machine, or a
-    client for a mock in tests. With `progress`, an unavailable config URL is retried without end,
-    as Ignition does, unless that would hold up the SSH keys of a metadata service.
+    client for a mock in tests. `progress` receives messages about the wait for a config URL.
+    If it is given, an unavailable URL is retried without end, as in Ignition. The exception is a
+    machine with a metadata service, because the SSH keys from that service would have to wait too.
     """
     return online.collect(current, system, client, progress)

@@ -1,7 +1,7 @@
 """The default config that a brand has put into the image, for a machine that is given none.
 
-The owner's config replaces it for good. That config may be on a drive that is removed after the
-first boot, so the machine remembers that it has had one.
+Once the owner has supplied a config, the default is never used again. The owner's config may be on
+a drive that is removed after the first boot, so a marker file records that there has been one.
 """
 
 from __future__ import annotations
@@ -20,8 +20,9 @@ _REPLACED = "/var/lib/strake/config/default-replaced"
 def complete(metadata: Metadata, system: System, root: Path = Path("/")) -> Metadata:
     """Return the result of all datasources, with the default config if none of them has user data.
 
-    The default config is not used if a datasource has failed, because that one may have user data.
-    A live system does not use it either, because a config may format disks.
+    The default config is not used if a datasource has failed, because that datasource may have user
+    data. Nor is it used on a live system, which runs from memory, because a config may format
+    disks.
 
     Raises:
         OSError: the marker that the owner has given a config cannot be written.

@@ -6,6 +6,10 @@ Each file becomes a `Link`, which is later written as files for systemd-networkd
 file with `type=ethernet`, `interface-name=ens3`, `method=manual` and
 `address1=192.0.2.5/24,192.0.2.1` becomes the link ens3, with that address and a default route
 through 192.0.2.1. A file that cannot be translated has no effect, and its note says why.
+
+A section of a file is read through an `Entry`, which remembers the keys that were read. At the end,
+`finish` adds a note for each key that nothing has read. `accept` marks keys as read without using
+them, and `ignore` names a key in a note at once.
 """
 
 from __future__ import annotations
@@ -47,7 +51,13 @@ _DHCP4: link_values.Table = {
 
 @dataclass(frozen=True, slots=True)
 class _ConnectionProfile:
-    """A key file. Other profiles refer to it by any of its `names`."""
+    """A parsed key file.
+
+    Attributes:
+        names: its ID and UUID. Other profiles refer to it by these, or by the link's name.
+        controller: the bond or bridge that it is a member of, or "".
+        priority: of several profiles for one interface, the one with the highest priority is used.
+    """
 
     link: Link
     names: tuple[str, ...]
@@ -60,8 +70,9 @@ def read(texts: Mapping[str, str]) -> tuple[list[Link], dict[str, list[str]]]:
     """Return the links of the key files, which are given by path, and the notes on each file."""
     notes: dict[str, list[str]] = {path: [] for path in texts}
     profiles = []
-    # As in NetworkManager, a second interface of a kind gets the next metric. With equal ones, IPv6
-    # would spread the traffic over both uplinks.
+    # As in NetworkManager, the routes of the first Ethernet profile get the metric 100, those of
+    # the second 101, and so on. With equal metrics, IPv6 would spread the traffic over both
+    # uplinks.
     metrics = {kind: count(first) for kind, first in _METRICS.items()}
     for path, text in texts.items():
         try:
@@ -156,12 +167,15 @@ def _profile(
 
 
 def _physical(connection: Entry, ethernet: Entry) -> Link:
+    """Return an Ethernet link, selected by its name, by its MAC address, or else by `e*`."""
     mac = ethernet.text("mac-address") and ethernet.require("mac-address", mac_address)
     if connection.text("interface-name"):
         return Link(connection.require("interface-name", interface_name), mac)
     if mac:
         return Link(mac.replace(":", ""), mac)
     connection.note("it applies to every Ethernet interface: set interface-name or mac-address")
+    # The name sorts this file after those for specific interfaces. "Kind=!*" excludes virtual
+    # links.
     return Link("zz-any", name_pattern=_ANY_ETHERNET, options={"Match.Kind": "!*"})
 
 
@@ -177,7 +191,9 @@ def _virtual(kind: str, connection: Entry, settings: Entry) -> Link:
     if kind == "bridge":
         link.device_options["Bridge.STP"] = "yes"  # NetworkManager's default
         link.mac = settings.get("mac-address", mac_address)
-    # The members are in other files, and are added later.
+    # `link_parameters.read` warns if a bond's primary interface is not a member. But each member
+    # has a key file of its own, and `_connected` adds it only later. So the interfaces that the
+    # bond's settings name are treated as members during that call.
     link.members = (settings.text("primary"), settings.text("active_slave"))
     link_parameters.read(link, settings)
     link.members = ()
@@ -231,12 +247,17 @@ def _add_ipv6(link: Link, settings: Entry, default_metric: str) -> None:
 def _add_addressing(
     link: Link, settings: Entry, default_metric: str, *, automatic: str, prefix_length: str
 ) -> None:
-    """Add what both families share. `automatic` is networkd's section for learned routes."""
+    """Add the addresses, routes and DNS settings of an [ipv4] or [ipv6] section.
+
+    `automatic` is networkd's section for the routes that the link learns: DHCPv4 or IPv6AcceptRA.
+    `prefix_length` is used for an address that has none.
+    """
     metric = settings.get("route-metric", link_values.metric) or default_metric
     link.options[f"{automatic}.RouteMetric"] = metric
     gateway = settings.text("gateway")
     addresses = []
     for key in _numbered(settings, "address(?:es)?"):
+        # In `address1=192.0.2.5/24,192.0.2.1`, the second word is the gateway.
         host, *others = settings.words(key, str)
         addresses.append(address(host, prefix_length))
         if len(others) > 1 or any("/" in other for other in others):
@@ -247,7 +268,9 @@ def _add_addressing(
     link.addresses += tuple(addresses)
     if settings.text("route-table") in _MAIN_TABLE:
         _add_routes(link, settings, gateway, metric, automatic=automatic)
-    else:  # In the main table, its routes would take the traffic of other interfaces.
+    else:
+        # The profile wants its routes in a separate table, which is not translated. In the main
+        # table, those routes would take the traffic of other interfaces, so they are left out.
         settings.note(f"the routes of [{settings.path}] are left out: route-table is not supported")
         settings.accept("never-default", *_numbered(settings, r"routes?\d*(?:_options)?"))
         link.options |= dict.fromkeys(_LEARNED_ROUTES[automatic], "no")
@@ -265,7 +288,9 @@ def _add_routes(link: Link, settings: Entry, gateway: str, metric: str, *, autom
     elif gateway and (default := route("default", gateway, metric)).gateway:
         link.routes += (default,)
     for key in _numbered(settings, "routes?"):
-        if settings.text(f"{key}_options"):  # such as another table, without which it does harm
+        # An option may put the route into another table. Without its options, the route could do
+        # harm, so the whole route is skipped.
+        if settings.text(f"{key}_options"):
             settings.ignore(key, f"{key}_options is not supported")
             continue
         target, via, own_metric, *_ = (*re.split(", *| +", settings.text(key)), "", "")
@@ -275,7 +300,7 @@ def _add_routes(link: Link, settings: Entry, gateway: str, metric: str, *, autom
 
 
 def _numbered(settings: Entry, pattern: str) -> list[str]:
-    """Return the keys such as address1 and address2 that have a value, by their numbers."""
+    """Return the keys such as address1 and address2 that have a value, in numerical order."""
     keys = (key for key in settings.names() if re.fullmatch(rf"{pattern}\d*", key))
     in_order = sorted(keys, key=lambda key: (len(key), key))
     return [key for key in in_order if settings.words(key, str)]

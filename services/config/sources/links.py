@@ -38,7 +38,10 @@ class Link:
 
     name: str
     mac: str = ""
-    """The MAC addresses that select a physical interface, or the address of a virtual one."""
+    """For a physical interface, the MAC addresses that select it, separated by spaces.
+
+    For a virtual link, the address to give it.
+    """
     name_pattern: str = ""
     driver: str = ""
     kind: str = ""
@@ -48,7 +51,10 @@ class Link:
     dhcp4: bool = False
     dhcp6: bool = False
     is_manual: bool = False
-    """The config says that the link gets no DHCP address, instead of saying nothing about it."""
+    """Whether the config is explicit about the link's addressing, even if it gives no address.
+
+    If no link of a config has an address or this flag, the interfaces fall back to DHCP.
+    """
     accept_ra: bool | None = None
     """Whether to accept IPv6 router advertisements, if the config says so."""
     addresses: tuple[str, ...] = ()
@@ -145,7 +151,11 @@ def is_positional(name: str) -> bool:
 def assign_macs(links: Iterable[Link], macs: Sequence[str]) -> Iterator[Link]:
     """Select by MAC address the interfaces that a config calls `ethN` or `eth*`.
 
-    udev gives the interfaces other names. `macs` are their addresses, in the kernel's order.
+    udev gives the interfaces other names, such as ens3. `macs` are their addresses, in the kernel's
+    order, so eth1 gets `macs[1]`, and `eth*` gets them all.
+
+    A config may also set an interface's MAC address to one that the machine already has. The config
+    then means the interface with that address, whatever name it uses.
     """
     for link in links:
         pattern = link.name_pattern or ("" if link.driver else link.name)

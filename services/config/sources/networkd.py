@@ -1,7 +1,9 @@
 """Renders a platform's network configuration as systemd-networkd files.
 
-The files last until the next reboot. They sort after the user's files and before the image's
-default, which handles every interface that needs only DHCP or router advertisements.
+The files last until the next reboot. networkd uses the first file that matches an interface, in the
+order of their names. So these files begin with `zy-`: they sort after the user's files, and before
+the image's zz-default.network. That default handles every interface that needs only DHCP or router
+advertisements, so such an interface usually gets no file.
 
 For example, eth0 and eth1 in the bond bond0 give zy-bond0.netdev, zy-bond0.network, and a .network
 file with `Bond=bond0` for each member. In the code, the `uppers` of a link are the bonds, bridges
@@ -20,7 +22,10 @@ from services.config.sources.links import MAX_NAME_LENGTH, Link, Options, Route
 
 DIRECTORY = "/run/systemd/network"
 CONTAINER_PREFIXES = ("veth", "cni", "docker", "podman", "br-", "flannel", "cali", "tunl", "vxlan")
-"""The names that yy-container.network leaves unmanaged. Their files must sort before it."""
+"""The interface names that the image's yy-container.network leaves unmanaged.
+
+If a config has a link with such a name, its files begin with `yx-`, so that they sort first.
+"""
 
 _MEMBERSHIP = {"vlan": "VLAN", "bond": "Bond", "bridge": "Bridge"}
 _DHCP = {(True, True): "yes", (True, False): "ipv4", (False, True): "ipv6", (False, False): "no"}
@@ -42,7 +47,8 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
     """
     result = []
     configures_no_address = not any(link.has_addresses or link.is_manual for link in links)
-    # The default sorts last, so it would lose an interface to any pattern that also matches it.
+    # The links whose files can match several interfaces. If one matches `en*`, it would also take
+    # ens3 away from the default, which sorts last. So ens3 then needs a file even for plain DHCP.
     with_patterns = [link for link in links if link.name_pattern or link.driver or " " in link.mac]
     for link in links:
         uppers = [upper for upper in links if link.name in upper.members]
@@ -75,7 +81,10 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
 
 
 def _with_bond_mtu(link: Link, links: Sequence[Link]) -> Link:
-    """Give a bond without an MTU that of its members, which it would otherwise reset to 1500."""
+    """Give a bond without an MTU the lowest MTU of its members.
+
+    Otherwise the bond would reset its members to 1500.
+    """
     mtus = [item.options.get("Link.MTUBytes") for item in links if item.name in link.members]
     if link.kind != "bond" or not any(mtus):
         return link
@@ -89,7 +98,11 @@ def _has_settings(link: Link) -> bool:
 
 
 def _hardware_changes(link: Link) -> str:
-    """Describe the settings that udev would have to apply to a physical interface, if any."""
+    """Name the settings that udev would have to apply to a physical interface, or return "".
+
+    The result is the start of a sentence, such as "set-name is". Renaming an interface to the name
+    that it has is no change.
+    """
     options = dict(link.device_options)
     if options.get("Link.Name") == (link.name_pattern or link.name):
         del options["Link.Name"]
@@ -131,7 +144,11 @@ def _netdev(link: Link) -> Settings:
 def _network(
     link: Link, uppers: Sequence[Link], notes: list[str], *, dhcp4: bool
 ) -> Iterator[Settings]:
-    """Yield the settings of a .network file, with one group for each address, route and rule."""
+    """Yield the settings of a .network file, in groups for `_text`.
+
+    The first group has the link's main settings. Each route, each rule and each address with
+    options needs a section of its own, and so is a further group.
+    """
     options = {key: value for key, value in link.options.items() if key.startswith("Link.")}
     master = next((upper for upper in uppers if upper.kind != "vlan"), None)
     if master and master.kind == "bond" and link.has_addresses:
