@@ -1,4 +1,7 @@
-"""Errors that carry an HTTP status. A client raises the same class that the handler raised."""
+"""Errors that carry an HTTP status. A client raises the same class that the handler raised.
+
+The API follows that of geard, an earlier container daemon.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +53,10 @@ class Busy(ApiError):
 
 
 class Slow(ApiError):
-    """A container is not healthy yet. It can write data, so it has been left running."""
+    """A container did not become healthy in time, but has been left running.
+
+    It can write data, so stopping it or going back to the old version might do damage.
+    """
 
     http_status = 504
 
@@ -70,7 +76,7 @@ def status_of(error: StrakeError) -> int:
 
 
 def to_json(error: StrakeError) -> dict[str, Any]:
-    """Return geard's failure document, with the hint as two more fields."""
+    """Return the body of an error response: geard's `Message`, and our `Hint` and `Command`."""
     fields = {"Message": error.message, "Hint": error.advice, "Command": error.command}
     return {name: value for name, value in fields.items() if value}
 

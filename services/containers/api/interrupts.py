@@ -1,7 +1,8 @@
 """Hold back SIGINT, SIGTERM and SIGHUP during steps that must not stop halfway.
 
-A signal that arrives in an `uninterrupted` block is remembered. It takes effect at the next call of
-`resume`, which comes before the next step.
+A signal that arrives in an `uninterrupted` block is remembered. It does not take effect when the
+block ends, but at the next call of `resume`. The API client calls `resume` before each request, so
+Ctrl-C lets the current step finish, and stops the command before the next request.
 """
 
 from __future__ import annotations
@@ -16,11 +17,16 @@ _held_back: list[int] = []
 
 @contextmanager
 def uninterrupted(on_signal: Callable[[], None] = lambda: None) -> Iterator[None]:
-    """Let a block run to its end. A signal only calls `on_signal`, until `resume` is called."""
+    """Let a block run to its end. A signal in the block calls `on_signal`, and is remembered.
+
+    Outside the main thread, this does nothing, because only that thread can set signal handlers.
+    """
 
     def hold_back(number: int, frame: object) -> None:
         _held_back[:] = [number]
-        with suppress(RuntimeError):  # A stream cannot be written while it is being written.
+        # `on_signal` may print. If the signal has interrupted a write to the same stream, Python
+        # raises RuntimeError for the nested write.
+        with suppress(RuntimeError):
             on_signal()
 
     numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP) if _is_main_thread() else ()
@@ -34,7 +40,10 @@ def uninterrupted(on_signal: Callable[[], None] = lambda: None) -> Iterator[None
 
 
 def resume() -> None:
-    """Act on a signal that was held back, unless the caller is itself uninterrupted."""
+    """Raise the signal that was held back, if there is one.
+
+    Inside another `uninterrupted` block, the signal is simply held back again.
+    """
     if _held_back and _is_main_thread():
         signal.raise_signal(_held_back.pop())
 

@@ -1,4 +1,7 @@
-"""The request that a handler receives, and the response that it returns."""
+"""The request that a handler receives, and the response that it returns.
+
+The API follows that of geard, an earlier container daemon in Go, whose clients still work.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +52,7 @@ class Request:
         return document or {}
 
     def flag(self, name: str) -> bool:
-        """Return a Boolean query parameter, such as `?all=1`."""
+        """Return a Boolean query parameter, such as `?all=1`. An empty value, `?all=`, is true."""
         value = self.query.get(name, "0").lower()
         if value not in ("", "1", "true", "0", "false"):
             raise Invalid(f"the query parameter {name} must be 1 or 0, not {value!r}")
@@ -72,12 +75,18 @@ class Response:
     text: str | None = None
     """The result for people. If there is also `data`, the client's Accept header chooses."""
     prefer_text: bool = False
-    """Whether geard answers with text. A client that accepts anything then gets `text` for a read,
-    and no content for a change."""
+    """Whether to answer as geard does on this route, which is with text and not with JSON.
+
+    This applies to a client whose Accept header names neither JSON nor plain text. That client gets
+    `text` for a GET, and no content for any other method.
+    """
     headers: Mapping[str, str] = field(default_factory=dict)
     stream: Stream | None = None
-    """A long or endless body, for GET routes. While it waits, it yields `b""` about once a
-    second, so that the server notices a client that has left. The receiver must close it."""
+    """A long or endless body, for GET routes. The receiver must close the generator.
+
+    While the generator has nothing to send, it yields `b""` about once a second, so that the server
+    can notice a client that has left.
+    """
     content_type: str = "text/plain"
     """The media type of `stream`."""
 
@@ -96,6 +105,7 @@ def known_fields(document: object, what: str, /, **types: type) -> dict[str, Any
             raise Invalid(f"{what} has an unknown field {key!r}", f"use {', '.join(types)}")
         if value is None:
             continue
+        # An integer is accepted where a float is expected.
         if type(value) is not types[name] and (type(value), types[name]) != (int, float):
             raise Invalid(f"the field {name} of {what} must be {_JSON_TYPES[types[name]]}")
         found[name] = value

@@ -17,11 +17,13 @@ MAX_DEPLOYMENT_BYTES = 16 << 20
 
 @dataclass(frozen=True, slots=True)
 class Route:
+    """A method and a path pattern, and the function that handles such requests."""
+
     method: str
     path: str
     """`{name}` matches one segment, and a final `{name...}` matches the rest."""
     module: str
-    """The full name, so that the build finds the module and ships it."""
+    """The handler's module. It is written in full, so that the build finds it and ships it."""
     function: str
     upload: bool = False
     """Whether the body is a stream of any size, in `Request.upload`."""
@@ -30,7 +32,9 @@ class Route:
     def match(self, path: str) -> dict[str, str] | None:
         """Return the placeholders' values, or None if the path belongs to another route."""
         patterns = self.path.split("/")
-        segments = path.split("/", len(patterns) - 1 if self.path.endswith("...}") else -1)
+        # For a final `{name...}`, the last segment keeps its slashes.
+        max_splits = len(patterns) - 1 if self.path.endswith("...}") else -1
+        segments = path.split("/", max_splits)
         if len(segments) != len(patterns):
             return None
         params = {}

@@ -14,7 +14,11 @@ from services.lib.cli.exits import report_errors
 
 _LEADING_FLAGS_WITH_VALUE = ("--transport", "--tls-dir", "--with")
 _TRANSPORTS = {"ssh": "ssh", "https": "https", "http": "https"}
-"""geard called its TCP transport `http`. Here it always uses TLS."""
+"""The transport for each value of `--transport`.
+
+geard, whose command line gear follows, called its TCP transport `http`. That value is still
+accepted, but the connection always uses TLS.
+"""
 
 
 def _overview() -> str:
@@ -32,7 +36,11 @@ def _overview() -> str:
 
 
 def _split(argv: Sequence[str]) -> tuple[str, list[str]]:
-    """Return the command's name and the other words. Flags may come before the name."""
+    """Return the command's name, or "" if there is none, and the other words.
+
+    Flags may come before the name: `--transport ssh start web` gives "start" and the words
+    `--transport ssh web`. `--version` without a name means the command `version`.
+    """
     index = 0
     while index < len(argv) and argv[index].startswith("-"):
         index += 2 if argv[index] in _LEADING_FLAGS_WITH_VALUE else 1
@@ -58,7 +66,7 @@ def _find(name: str) -> Command:
 def run(argv: Sequence[str]) -> int:
     """Run one command line and return its exit status. Raises StrakeError."""
     name, words = _split(argv)
-    if name == "help":
+    if name == "help":  # `gear help start` means `gear start --help`.
         name, words = _split([*words, "--help"])
     if not name:
         if set(words) - {"-h", "--help"}:

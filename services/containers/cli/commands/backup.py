@@ -98,10 +98,11 @@ def _report(
         names = ", ".join(entry.path or entry.volume for entry in done.entries)
         print(f"{verb} {names} of {target} {place}")
     if done.stopped:
+        # These containers were stopped for the copy, and have been started again. The host waits
+        # for them to become healthy, and then returns the remaining problems of each.
         found = client.request(
             target.host, "POST", "/deployments/verify", {"Affected": done.stopped}
         )
-        # The host has waited for them to become healthy, and returns what is left to warn of.
         for name, problems in found.data.items():
             for problem in problems:
                 _say(f"warning: {name}: {problem}")

@@ -1,7 +1,15 @@
 """`gear check-data`, which the unit of a container with data runs before each start.
 
-The unit passes the container's mounts as arguments, because its settings are saved only after its
-first start. A *second server* is another copy of the same program that writes to the same data.
+The command refuses the start if the disk with the data is not mounted, or if a *second server* has
+the data. That is another copy of the same program, such as a second PostgreSQL, that writes there.
+
+gear saves a container's settings only after the container's first start, so this command cannot
+look them up. The unit passes them as arguments instead:
+
+    --volume /srv/db:/data             a mount
+    --declared /data                   the image declares this path as a volume
+    --allowed /srv/db:WRITER           `--allow-shared` has allowed this other writer of /srv/db
+    --place /srv/db:/var/mnt/disk/db   where the symlinks in /srv/db led when gear last checked
 """
 
 from __future__ import annotations

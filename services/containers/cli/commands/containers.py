@@ -132,7 +132,10 @@ def delete(args: Namespace, client: Client) -> int:
 
 
 def _default_to_project(args: Namespace, client: Client) -> None:
-    """As in Compose, a command without names is about the project of the working directory."""
+    """As in Compose, a command without names is about the project of the working directory.
+
+    If the directory has no project, or several, the names stay empty.
+    """
     if not (args.names or args.deployment):
         found = projects.of_working_directory(client)
         args.names = found if len(found) == 1 else []
@@ -142,7 +145,8 @@ def _change_projects(args: Namespace, client: Client, *, remove: bool) -> list[L
     """Update or remove the projects among the names, and return the other names."""
     targets = locators(args, stopping=remove)
     hosts = dict.fromkeys(parse_locator(name).host for name in args.names)
-    # A host that cannot be reached fails again with its containers.
+    # An unreachable host is not reported here. Its names are returned as those of containers, and
+    # the caller's requests for them then fail with the same error.
     outcomes = client.each(hosts, lambda host: projects.records(client, host))
     records = {outcome.item: outcome.value or {} for outcome in outcomes}
     others = []
@@ -197,7 +201,7 @@ def ps(args: Namespace, client: Client) -> int:
     rows = _gathered(outcomes, "Containers")
     if target:
         members = projects.members(client, target, services=True)
-        if not members:  # This fails unless it is a container.
+        if not members:  # The name may be a container's. This request raises NotFound if it is not.
             client.request(target.host, "GET", f"/container/{check_name(target.name)}")
         rows = [row for row in rows if target._replace(name=row["Id"]) in (members or [target])]
     return _list(args, outcomes, rows)
@@ -355,8 +359,8 @@ def _each(
 ) -> list[Outcome[Locator, Response]]:
     """Send a request to `/container/NAME` + `suffix` for each target, by default those in `args`.
 
-    If a host has no container of a name, that may be a Compose project or a service. Its containers
-    then get the request instead.
+    If a host has no container called NAME, NAME may be a Compose project or one of its services.
+    The containers of that project or service then get the request instead.
     """
 
     def send(target: Locator) -> Response:
@@ -374,6 +378,8 @@ def _each(
         if not members:
             outcomes.append(outcome)
             continue
+        # A project's containers are restarted in one request if possible. That request takes no
+        # flags, so with a flag such as --allow-shared, each container gets its own request.
         has_overrides = "1" in (query or {}).values()
         if suffix == "/restart" and not has_overrides and len(members) > 1:
             restarted = _restart_together(client, members)
@@ -387,11 +393,15 @@ def _each(
 def _restart_together(
     client: Client, members: Sequence[Locator]
 ) -> list[Outcome[Locator, Response]]:
-    """Return the members that the host has restarted. Each of the others needs its own request."""
+    """Restart one host's containers in one request. Return the outcomes of those restarted.
+
+    The caller must send a separate request for each container that is not in the result.
+    """
     body = {"Containers": [member.name for member in members]}
     try:
         results = client.request(members[0].host, "POST", "/containers/restart", body).data
-    except (NotFound, Conflict):  # The host is older, or one of the members has to wait.
+    # NotFound: the host's gear is too old for this route. Conflict: a member cannot start now.
+    except (NotFound, Conflict):
         return []
     return [
         Outcome(member, Response(*results[member.name]))
@@ -401,7 +411,18 @@ def _restart_together(
 
 
 def _project_members(client: Client, project: Locator, suffix: str) -> list[Locator]:
-    """Return the containers that get a request in place of a Compose project, in order."""
+    """Return the containers that get a request in place of a Compose project, in order.
+
+    `suffix` says which request it is:
+
+    - Stop goes to all containers, in the reverse of their start order. Status goes to all too.
+    - Delete, whose suffix is "", goes to none, because `_change_projects` removes projects.
+    - If there is only one container, it gets any other request.
+    - Rollback of several containers goes to none. That takes `gear deploy --rollback`, which knows
+      which of them have changed.
+    - Start, restart and update skip the containers that have finished, which means that they exited
+      with status 0 during the deployment, as a database migration does.
+    """
 
     def has_finished(member: Locator) -> bool:
         return "Finished" in client.request(member.host, "GET", f"/container/{member.name}").data
@@ -411,7 +432,7 @@ def _project_members(client: Client, project: Locator, suffix: str) -> list[Loca
         return members[::-1]
     if suffix == "/status" or len(members) == 1:
         return members
-    if suffix == "/rollback":  # `gear deploy --rollback` knows which of them have changed.
+    if suffix == "/rollback":
         return []
     return [member for member in members if not has_finished(member)]
 
