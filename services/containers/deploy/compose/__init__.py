@@ -13,6 +13,6 @@ The parts, from top to bottom:
     document     YAML values that know their line, and the errors that were found in them
     variables    replaces `${NAME}`, and reads environment files
 
-No key is passed over: one that gear does not support is refused if it concerns data, access or
-networking, and gets a warning otherwise.
+gear never silently ignores a key that it does not support. If the key concerns data, access or
+networking, as `pid` does, the file is refused. Other keys, such as `logging`, get a warning.
 """

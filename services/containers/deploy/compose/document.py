@@ -24,9 +24,13 @@ from services.containers.deploy.local_files import LocalFiles
 from services.lib.cli.durations import parse_duration
 
 _MAX_VALUES = 100_000
-"""An alias counts each time it is read, so that a small file cannot stand for a huge one."""
+"""The limit for the values in a project's files.
+
+A value behind a YAML alias counts each time it is read. Otherwise, nested aliases in a small file
+could expand to billions of values.
+"""
 _MAX_CHARACTERS = 32 << 20
-"""The same for the values' text, with variables replaced."""
+"""The limit for the text of all values, after their variables have been replaced."""
 _MAX_ERRORS = 100
 _MAX_MERGES = 20
 _SPACE_HINT = "replace it with an ordinary space"
@@ -36,7 +40,10 @@ _REWRITTEN = re.compile(
           |\d+\.(\d*0)?|\.\d+|\d+(\.\d*)?[eE][-+]?\d+)""",
     re.VERBOSE,
 )
-"""Unquoted values that Compose reads as a Boolean, a date or a number, and prints differently."""
+"""Unquoted values that Compose reads as a Boolean, a date or a number, and prints differently.
+
+Examples are `True`, `2024-01-31`, `+1`, `007`, `0x1f`, `1_000`, `1.10`, `.5` and `1e3`.
+"""
 RESET = "!reset"
 OVERRIDE = "!override"
 _FLAGS = dict.fromkeys(("true", "yes", "y", "on"), True) | dict.fromkeys(
@@ -82,7 +89,10 @@ class Document:
     variables: dict[str, str]
     warnings: dict[str, str] = field(default_factory=dict)
     errors: dict[str, Invalid] = field(default_factory=dict)
-    """Both are by line and problem, because many services may share a line through an anchor."""
+    """The key of a warning or an error is its message without the service's name.
+
+    Many services may share one line through a YAML anchor, and its problem is then reported once.
+    """
     values_read: int = 0
     characters_read: int = 0
 
@@ -103,7 +113,9 @@ class Document:
         """Return a file's YAML documents, which Compose merges. An empty file has a null value."""
         where = file.name
         stream = io.StringIO(text)
-        # PyYAML puts a stream's name into each node's mark, so merged values keep their file.
+        # PyYAML copies a stream's `name` into the position (`mark`) of each node. The whole
+        # `ComposeFile` is stored there in place of a string, so that each value still has its own
+        # file after several files have been merged. `Value.file` reads it back.
         stream.name = cast(str, file)
         try:
             # Scalars stay text, so `no` is no Boolean and `22:22` no number in base 60.
@@ -111,8 +123,10 @@ class Document:
         except yaml.MarkedYAMLError as error:
             line = error.problem_mark.line + 1 if error.problem_mark else 1
             hint = "indent with spaces, not with tabs" if "'\\t'" in str(error.problem) else ""
-            # The parser often notices an invisible character only on the next line.
-            for number, content in list(enumerate(text.split("\n"), 1))[max(line - 2, 0) : line]:
+            # The parser often notices an invisible character only on the next line. So both the
+            # reported line and the one before it are searched.
+            suspect_lines = list(enumerate(text.split("\n"), 1))[max(line - 2, 0) : line]
+            for number, content in suspect_lines:
                 if odd := _odd_space(content):
                     raise Invalid(
                         f"{where}:{number}: not valid YAML: the line has {odd}", _SPACE_HINT
@@ -133,7 +147,8 @@ class _LimitedLoader(yaml.BaseLoader):
     _values = 0
 
     def compose_node(self, parent: Any, index: Any) -> Any:
-        if index is not None or not isinstance(parent, yaml.MappingNode):  # It is not a key.
+        is_key = index is None and isinstance(parent, yaml.MappingNode)
+        if not is_key:
             self._values += 1
         if self._values > _MAX_VALUES:
             name = cast(ComposeFile, self.name).name
@@ -142,7 +157,10 @@ class _LimitedLoader(yaml.BaseLoader):
 
 
 def _odd_space(text: str) -> str:
-    """Name a character that looks like a space or like nothing, but that YAML reads as text."""
+    """Describe the first unusual space in a text, or return "" if there is none.
+
+    A no-break space, for example, looks like an ordinary one, but YAML reads it as part of a word.
+    """
     if not (match := re.search("[\u00a0\u2000-\u200d\u202f\u205f\u2060\u3000\ufeff]", text)):
         return ""
     return f"the character U+{ord(match[0]):04X} ({unicodedata.name(match[0]).lower()})"
@@ -196,7 +214,7 @@ class Value:
 
     @contextmanager
     def located(self) -> Iterator[None]:
-        """Give the block's errors this value's place."""
+        """Add this value's file, line and path to an error that the block raises."""
         try:
             yield
         except LocatedError:
@@ -209,7 +227,7 @@ class Value:
 
     @contextmanager
     def collected(self) -> Iterator[None]:
-        """Note the block's error with this value's place, and go on after the block."""
+        """Note the block's error with this value's file and line, and go on after the block."""
         try:
             with self.located():
                 yield
@@ -219,7 +237,7 @@ class Value:
             self.document.refuse(error)
 
     def variables_used(self) -> list[str]:
-        """Return the variables whose values get into a value, or into its elements."""
+        """Return the variables that a value or its elements refer to, unless they are empty."""
         parts = self.entries().values() if self.is_mapping else self.items()
         texts = (part.node.value for part in parts if isinstance(part.node, yaml.ScalarNode))
         return [name for text in texts for name in names_in(text) if self.file.variables.get(name)]
@@ -230,7 +248,9 @@ class Value:
             raise self.error("it must be a single value")
 
         def on_unset(name: str) -> None:
-            if re.search(rf"[^\s=]\${name}", self.node.value):  # It may be the end of a password.
+            # In `PASSWORD=ab$cd`, the supposed variable cd is probably part of the password. So
+            # the warning does not name a variable that starts in the middle of a word.
+            if re.search(rf"[^\s=]\${name}", self.node.value):
                 self.warn("a variable is not set, and counts as empty; write $$ for a dollar sign")
             else:
                 self.warn(f"the variable {name} is not set, and counts as empty")
@@ -305,7 +325,10 @@ class Value:
         return merged | own
 
     def fields(self, known: Collection[str], harmless: Collection[str] = ()) -> dict[str, Value]:
-        """Return the entries with `known` keys, warn of `harmless` ones, and refuse the others."""
+        """Return the entries with `known` keys, warn of `harmless` ones, and refuse the others.
+
+        A known key without a value is left out, and keys that start with `x-` are skipped silently.
+        """
         found: dict[str, Value] = {}
         for key, value in self.entries().items():
             if key in known:
@@ -319,7 +342,11 @@ class Value:
         return found
 
     def assigned(self) -> dict[str, Value]:
-        """Return a mapping's entries, whose values reach a container as they are written."""
+        """Return the entries of a mapping such as `environment`, whose values reach a container.
+
+        For `VERSION: 1.10`, gear passes `1.10`, while Compose would pass `1.1`. Each value for
+        which the two differ gets a warning.
+        """
         entries = self.entries()
         for value in entries.values():
             if value.is_plain and _REWRITTEN.fullmatch(value.node.value):
@@ -344,6 +371,7 @@ class Value:
         return ": ".join(filter(None, (place, self.path, problem)))
 
     def _child(self, node: yaml.Node, path: str, start: yaml.Node) -> Value:
+        """Return an element or an entry of this value. `start` is the node that gives its line."""
         value = Value(self.document, node, path, start.start_mark)
         self.document.values_read += 1
         if self.document.values_read > _MAX_VALUES:

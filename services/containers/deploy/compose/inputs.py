@@ -23,7 +23,12 @@ def load(
     environment: Mapping[str, str],
     env_files: Sequence[str],
 ) -> Value:
-    """Return the top level of a project's merged files. Raises Invalid."""
+    """Return the top level of a project's merged files. Raises Invalid.
+
+    `text` is the main file's content, and `where` is its path or URL. `environment` has the shell's
+    variables, and `env_files` are the values of `--env-file`. A file from a URL has no
+    `files.directory`, and so gets neither a `.env` nor an override file.
+    """
     document = Document({})
     loader = ProjectLoader(document)
     found = loader.read_variables(
@@ -40,7 +45,14 @@ def load(
 def _variable_files(
     main: str, files: LocalFiles, environment: Mapping[str, str], named: Sequence[str]
 ) -> list[Path]:
-    """Return the files with the project's variables: the named ones, or else its `.env`."""
+    """Return the files with the project's variables.
+
+    The files of `--env-file` (`named`) or of `COMPOSE_ENV_FILES` are used alone. Without those, the
+    `.env` beside the main file is used.
+
+    The working directory's `.env` may point to a project elsewhere, with a line such as
+    `COMPOSE_FILE=app/compose.yaml`. That `.env` is then read too, after app/.env.
+    """
     if names := named or list(filter(None, environment.get("COMPOSE_ENV_FILES", "").split(","))):
         return list(map(Path, names))
     if environment.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in ("1", "true"):
@@ -55,7 +67,7 @@ def _variable_files(
 
 def _is_selected_here(main: Path, environment: Mapping[str, str]) -> bool:
     """Return whether the working directory's `.env` makes `main` the first of `COMPOSE_FILE`."""
-    with suppress(Invalid, OSError):  # It may belong to something else.
+    with suppress(Invalid, OSError):  # That `.env` may be another program's, in another format.
         if Path(".env").is_file():
             found = ProjectLoader(Document({})).read_variables([Path(".env")], environment)
             return any(map(main.samefile, _listed(found | dict(environment))[:1]))
@@ -71,8 +83,12 @@ def _listed(variables: Mapping[str, str]) -> list[str]:
 def _further_files(main: Path, files: LocalFiles, document: Document) -> list[Path]:
     """Return the files that are merged into the main file.
 
-    They are the rest of `COMPOSE_FILE`. Without that variable, a main file with a default name such
-    as compose.yaml gets its override file. Any other gets none, as with Compose's `--file`.
+    With `COMPOSE_FILE=compose.yaml:prod.yaml`, that is prod.yaml. The list must start with the main
+    file, and its paths may be relative to the project's directory or to the working directory.
+
+    Without that variable, a main file with a default name such as compose.yaml gets the first of
+    `_OVERRIDES` that exists. A main file such as app.yaml gets none, as with Compose's `--file`.
+    Each override file that is left unused, such as app.override.yaml, gets a warning.
     """
     if listed := _listed(document.variables):
         for base in (files, LocalFiles(Path())):

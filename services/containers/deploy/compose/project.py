@@ -5,7 +5,8 @@ of its instances. Names are made as in Compose. In the project shop, the service
 shop-db-1, the volume data is shop_data, and the default network is shop_default.
 
 Errors are collected while the file is read (`Value.collected`), and are raised together at the end.
-Until then, the word "unreadable" takes the place of a name that has an error.
+If a volume or an image has an error, it gets the placeholder name "unreadable". The services that
+use it can then still be read, and their own errors are found too.
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ from services.containers.deploy.local_files import LocalFiles
 from services.containers.model import settings
 from services.containers.model.names import MAX_LENGTH, check_name
 
-_TOP_LEVEL = ("version", "name", "services", "volumes", "networks", "secrets", "configs")
+_SECTIONS = ("services", "volumes", "networks", "secrets", "configs")
+_TOP_LEVEL = ("version", "name", *_SECTIONS)
 
 
 class Read(NamedTuple):
@@ -58,7 +60,9 @@ def read(
     root = inputs.load(text, where, files, environment, env_files)
     document = root.document
     top = root.fields(_TOP_LEVEL)
-    sections = {key: top[key].entries() if key in top else {} for key in _TOP_LEVEL[2:]}
+    sections = {key: top[key].entries() if key in top else {} for key in _SECTIONS}
+    # The project's name is the first that is set of: `--name`, COMPOSE_PROJECT_NAME, the file's
+    # `name`, and the directory's name. Only the last two are normalized.
     name = name or document.variables.get("COMPOSE_PROJECT_NAME", "")
     written = top["name"].text() if "name" in top and not name else ""
     name = name or _normalized(written)
@@ -133,6 +137,8 @@ def _description(
         owner = components.get(service.network_owner(active[name], active, project))
         if owner and (owner.is_job or not owner.count):
             active[name]["network_mode"].refuse(f"{owner.name} has no container that keeps running")
+    # A service with an error has no component. Checking the whole deployment without it would only
+    # add false errors about the services that refer to it.
     if len(components) == len(active):
         with section.collected():
             file_format.checked(description)
@@ -149,8 +155,12 @@ def _active(place: Value, services: Mapping[str, Value]) -> dict[str, dict[str, 
     active = {}
     for name, value in services.items():
         with value.collected():
-            own = value.entries().get("profiles")
-            if not own or not own.texts() or profiles & {"*", *own.texts()}:
+            own_profiles = value.entries().get("profiles")
+            if (
+                not own_profiles
+                or not own_profiles.texts()
+                or profiles & {"*", *own_profiles.texts()}
+            ):
                 active[name] = service.fields_of(value)
     if not (active or place.document.errors):
         place.refuse("the file has no services", "to remove a deployment, pass --remove")
@@ -164,13 +174,18 @@ def _components(
 ) -> dict[str, Component]:
     """Return the components of the services that can be read.
 
-    The first pass collects what depends on other services: dependencies, images and joined
-    networks. A service whose completion another one waits for is a *job*, which runs only once.
+    The first loop collects what involves other services: dependencies, images, and the networks
+    that `network_mode` joins. The second loop makes the components.
+
+    If web depends on migrate with `condition: service_completed_successfully`, migrate is a *job*.
+    It runs once to its end, and is not installed.
     """
     needs: dict[str, list[service.Dependency]] = {name: [] for name in active}
     images = dict.fromkeys(active, "unreadable")
     derived_fields: dict[str, dict[str, str]] = {name: {} for name in active}
-    built = {}  # A service without a build may name the image that another one builds.
+    # If web has `build: .` and `image: app`, a worker with only `image: app` runs that build too.
+    # `built` maps the name as it is written to the full name that the build gives the image.
+    built = {}
     for name, fields in active.items():
         with services[name].collected():
             listed = list(service.dependencies(fields))
@@ -198,6 +213,7 @@ def _components(
     components = {}
     for name, fields in active.items():
         with services[name].collected():
+            # A service that may end by itself is not restarted after it has exited with status 0.
             if name not in jobs and service.may_be_job(fields, is_needed=name in needed):
                 derived_fields[name]["Restart"] = "on-failure"
             component = service.component(
@@ -216,7 +232,11 @@ def _components(
 
 
 def _with_ipv6(component: Component, names: Collection[str]) -> Component:
-    """Turn IPv6 on in these networks, because any of their members may create them."""
+    """Return a component in which the networks with these `names` have IPv6.
+
+    One service with an IPv6 port is enough for a network to need IPv6. The network is created by
+    whichever member starts first, so all members must ask for IPv6.
+    """
     process = component.template.settings
     networks = tuple(
         network._replace(ipv6=network.ipv6 or network.name in names) for network in process.networks
@@ -226,7 +246,11 @@ def _with_ipv6(component: Component, names: Collection[str]) -> Component:
 
 
 def _name(project: str, key: str, fields: Mapping[str, Value]) -> tuple[str, bool]:
-    """Return podman's name for a volume or a network, and whether the project only uses it."""
+    """Return podman's name for a volume or a network, and whether it is external.
+
+    In the project shop, the key data gives shop_data, or just data if it is external. An explicit
+    `name` wins, also in the older form `external: {name: data}`.
+    """
     if "external" in fields and fields["external"].is_mapping:
         name = fields["external"].fields(("name",)).get("name") or fields.get("name")
         return name.text() if name else key, True
@@ -241,6 +265,11 @@ def _check_driver(fields: Mapping[str, Value], supported: str) -> None:
 
 
 def _volume(project: str, key: str, value: Value) -> DeclaredVolume:
+    """Read an entry of the top-level `volumes`.
+
+    An entry with `driver_opts: {o: bind, device: /srv/data}` only stands for a directory of the
+    host. Its source is then that directory, and no podman volume is created.
+    """
     fields = value.fields(("name", "external", "driver", "driver_opts"), ("labels",))
     _check_driver(fields, "local")
     name, is_external = _name(project, key, fields)
@@ -264,12 +293,14 @@ def _network(project: str, key: str, value: Value) -> dict[str, Any]:
     _check_driver(fields, "bridge")
     name, is_external = _name(project, key, fields)
     internal = "internal" in fields and fields["internal"].flag()
-    # podman cannot make an existing network internal, so an internal one has another name.
+    # The user may add `internal: true` to a network that is deployed already, and podman cannot
+    # change an existing network. So shop_back becomes a new network, shop_back_internal. A name
+    # that the user has chosen stays as it is.
     gets_suffix = internal and not is_external and "name" not in fields
     network = {
         "Name": f"{name}_internal" if gets_suffix else name,
         "Internal": internal,
         **networking.addressing(fields),
     }
-    settings.from_json({"Networks": [network]})  # This validates it.
+    settings.from_json({"Networks": [network]})  # This raises Invalid if a field is wrong.
     return network

@@ -1,8 +1,11 @@
 """Read a project's files, and replace `include` and `extends` with what they refer to.
 
 `include` adds the services, volumes, networks, secrets and configs of another file. The included
-file has its own `.env`, and its paths are relative to its own directory. `extends` merges a service
-into another one, which the code calls its *base*. In both cases, the referring file's own keys win.
+file has its own `.env`, and its paths are relative to its own directory.
+
+`extends` gives a service the keys of another service, its *base*. If worker has `extends: web`, web
+is the base. Where both set the same value, worker's wins. Likewise, an including file wins over
+the file that it includes.
 
 A `Value` is a part of the YAML with its file and line. An error in a `collected` block is noted,
 and reading goes on.
@@ -34,7 +37,9 @@ class ProjectLoader:
 
     document: Document
     _sizes: list[int] = field(default_factory=list)
+    """The number of characters in each file that has been read."""
     _extended: dict[tuple[ComposeFile, Path], Value] = field(default_factory=dict)
+    """The files that `extends` has named, by the referring file and the path. Each is read once."""
 
     def read(self, paths: Iterable[Path], like: ComposeFile) -> Iterator[Value]:
         """Yield the YAML documents of files, which get the variables and directory of `like`."""
@@ -43,6 +48,7 @@ class ProjectLoader:
             yield from self.document.parse(text, replace(like, name=str(path)))
 
     def read_variables(self, paths: Iterable[Path], known: Mapping[str, str]) -> dict[str, str]:
+        """Return the variables that files set. `${NAME}` in them is looked up in `known` first."""
         found: dict[str, str] = {}
         for path in paths:
             text = self._text(path, MAX_TOTAL_BYTES)
@@ -50,7 +56,10 @@ class ProjectLoader:
         return found
 
     def joined(self, roots: Iterable[Value], includers: Sequence[str] = ()) -> Value:
-        """Return the top level of a file and its override files, without any references."""
+        """Merge a file and its override files, after replacing their `include` and `extends`.
+
+        `includers` are the files that have led to this one, by which a cycle is detected.
+        """
         resolved = (self._with_bases(self._with_includes(root, includers)) for root in roots)
         return reduce(merge.merged, resolved)
 
@@ -90,11 +99,13 @@ class ProjectLoader:
             item.file.variables
         )
         files = LocalFiles(directory)
-        # The project's name is added to the document's variables later.
+        # The project's variables win over those of the included file's `.env`. They are chained and
+        # not copied, because COMPOSE_PROJECT_NAME is added to them only after all files are read.
         like = ComposeFile("", ChainMap(self.document.variables, included_variables), files, files)
         return self.joined(self.read(paths["path"], like), includers)
 
     def _with_bases(self, root: Value) -> Value:
+        """Return a file's top level, in which each service has been merged with its base."""
         top = root.entries_and_resets()
         if "services" not in top:
             return root
@@ -106,7 +117,11 @@ class ProjectLoader:
         return merge.with_entries(root, top)
 
     def _with_base(self, service: Value, services: Mapping[str, Value], depth: int = 0) -> Value:
-        """Return a service merged over the one that it extends, by default one of `services`."""
+        """Return a service merged with its base, or unchanged if it has no `extends`.
+
+        The base is looked up in `services`, which are those of the same file, unless `extends`
+        names another `file`.
+        """
         own = service.entries_and_resets()
         if not (extends := own.pop("extends", None)):
             return service

@@ -33,7 +33,10 @@ from services.containers.model.names import check_name, podman_name
 _Fields = Mapping[str, Value]
 _SECRET_NAME = re.compile(r"PASS|PW|SECRET|TOKEN|KEY|AUTH|CREDENTIAL|DSN", re.IGNORECASE)
 _LOWEST_PORT = "net.ipv4.ip_unprivileged_port_start"
-"""Docker Engine lets every user of a container listen on any port, while podman does not."""
+"""Docker Engine lets every user of a container listen on any port, while podman does not.
+
+So gear sets this sysctl to 0, unless the service sets it, or has a `NetworkMode` such as host.
+"""
 COMPLETED = "service_completed_successfully"
 
 
@@ -56,9 +59,11 @@ class Dependency(NamedTuple):
 
     service: str
     place: Value
+    """The entry in the file, for error messages."""
     condition: str = ""
     is_required: bool = True
     restarts: bool = False
+    """Whether the dependent service restarts when this one is replaced."""
 
 
 def _words(value: Value) -> list[str]:
@@ -77,6 +82,7 @@ def _number(value: Value) -> float:
 
 
 def _restart(value: Value) -> str:
+    """Return gear's name for a restart policy. A limit, as in `on-failure:3`, is dropped."""
     policy, _, limit = value.text().partition(":")
     if limit:
         value.warn("gear does not limit the number of restarts")
@@ -96,6 +102,7 @@ def _hosts(value: Value) -> list[str]:
 
 
 def _ulimits(value: Value) -> list[str]:
+    """Return `ulimits` as `NAME=SOFT[:HARD]`, such as `nofile=1024:4096`."""
     found = []
     for name, limit in value.entries().items():
         parts = limit.fields(("soft", "hard")) if limit.is_mapping else {"soft": limit}
@@ -106,8 +113,10 @@ def _ulimits(value: Value) -> list[str]:
 
 
 def _security(value: Value) -> dict[str, Any]:
+    """Return the fields for `security_opt`. The last `no-new-privileges` in the list decides."""
     options = [text.replace(":", "=", 1) for text in value.distinct_texts()]
-    # That is Docker's default, so the container gets podman's default confinement.
+    # docker-default is Docker's default AppArmor profile. Without that option, the container gets
+    # podman's default confinement.
     options = [option for option in options if option != "apparmor=docker-default"]
     switches = [
         option for option in options if re.fullmatch(r"no-new-privileges(=true|=false)?", option)
@@ -119,7 +128,10 @@ def _security(value: Value) -> dict[str, Any]:
 
 
 def _devices(value: Value) -> list[str]:
-    """Return the devices. Of several with one path in the container, the last one counts."""
+    """Return the devices. If several have the same path in the container, the last one wins.
+
+    An entry is `HOST_PATH[:PATH[:PERMISSIONS]]`, and PATH defaults to HOST_PATH.
+    """
     return list({text.split(":")[:2][-1]: text for text in value.texts()}.values())
 
 
@@ -193,7 +205,11 @@ def dependencies(fields: _Fields) -> Iterator[Dependency]:
 
 
 def network_owner(fields: _Fields, services: Mapping[str, _Fields], project: Project) -> str:
-    """Return the service whose network namespace a service joins, or an empty string."""
+    """Return the service whose network namespace a service joins, or an empty string.
+
+    In the project shop, `network_mode: service:vpn` gives vpn. So does `container:shop-vpn-1`, or
+    `container:` with vpn's `container_name`. A container outside the project gives "".
+    """
     mode = fields["network_mode"].text() if "network_mode" in fields else ""
     kind, _, target = mode.partition(":")
     for name, other in services.items() if kind == "container" else ():
@@ -216,7 +232,12 @@ def states_restart(fields: _Fields) -> bool:
 
 
 def may_be_job(fields: _Fields, *, is_needed: bool) -> bool:
-    """Return whether a service without a restart policy shows no sign of being a server."""
+    """Return whether a service may be meant to do its work and exit, unlike a server.
+
+    A service with a restart policy, `ports` or `expose` never is. Otherwise, one with its own
+    command or entrypoint may be, such as `command: ./seed.sh`. One that runs its image's default
+    command may be too, unless it has a health check or another service depends on it (`is_needed`).
+    """
     if states_restart(fields) or fields.keys() & {"ports", "expose"}:
         return False
     has_command = "command" in fields or "entrypoint" in fields
@@ -250,7 +271,7 @@ def component(
                 is_joining = new.get("NetworkMode", "host") != "host"
                 what = "another container's network" if is_joining else "the host"
                 raise place.error(f"this gives access to {what}", file_format.HOST_ACCESS_HINT)
-            translated.update({**new, **derived_fields})
+            translated.update({**new, **derived_fields})  # The derived fields always win.
 
     # `deploy` comes last, because it overrides other keys.
     for key, entry in sorted(fields.items(), key=lambda pair: pair[0] == "deploy"):
@@ -258,9 +279,8 @@ def component(
             for new, place in _fields_of_key(key, entry):
                 put(new, place)
     sysctls = translated.get("Sysctls", [])
-    if not (
-        translated.get("NetworkMode") or any(text.startswith(_LOWEST_PORT) for text in sysctls)
-    ):
+    sets_lowest_port = any(text.startswith(_LOWEST_PORT) for text in sysctls)
+    if not (translated.get("NetworkMode") or sets_lowest_port):
         translated["Sysctls"] = [*sysctls, f"{_LOWEST_PORT}=0"]
     if (given_name := fields.get("container_name")) and given_name.text():
         with given_name.collected():
@@ -269,7 +289,7 @@ def component(
                 given_name.warn(
                     "several containers cannot have this name, except in their networks"
                 )
-            elif not derived_fields["Once"]:
+            elif not derived_fields["Once"]:  # A job runs in a temporary container.
                 translated["Labels"] = [*translated.get("Labels", ()), label]
     ports = _ports(fields, translated.get("NetworkMode", ""))
     with fields.get("ports", value).collected():
@@ -286,7 +306,8 @@ def component(
     }
     put(mounts, fields.get("volumes", value))
     with value.collected():
-        # They may come from files or from the shell, and so stay out of what gear prints.
+        # Variables may come from files or from the shell, and may be secrets. gear never prints the
+        # field `FileVariables`, so all of them go there.
         translated["FileVariables"] = documents.variables_to_json(_environment(fields))
     build = None
     with value.collected():
@@ -302,7 +323,7 @@ def component(
 
 
 def _fields_of_key(key: str, value: Value) -> Iterator[tuple[dict[str, Any], Value]]:
-    """Yield the fields that follow from one key alone, with their places."""
+    """Yield the fields that follow from one key alone, each with the `Value` that it came from."""
     if key in ("command", "entrypoint", "labels"):
         _warn_of_secrets(value)
     if key in _SETTINGS:
@@ -333,7 +354,11 @@ def _fields_of_key(key: str, value: Value) -> Iterator[tuple[dict[str, Any], Val
 
 
 def _warn_of_secrets(value: Value) -> None:
-    """Warn if a variable that looks like a secret gets into a value that is not kept private."""
+    """Warn if a variable that looks like a secret gets into a value that is not kept private.
+
+    An example is `command: serve --token ${API_TOKEN}`. A variable looks like a secret if its name
+    matches `_SECRET_NAME`, or if its value is a URL with a password.
+    """
 
     def is_secret(name: str) -> bool:
         return bool(
@@ -375,7 +400,10 @@ def _deploy(value: Value) -> Iterator[tuple[str, object, Value]]:
 def _health(value: Value) -> dict[str, Any]:
     """Return the fields for the key `healthcheck`.
 
-    gear checks until a container is healthy, for as long as Docker would before it gave up.
+    gear repeats the check until the container is healthy or a timeout has passed. The timeout is
+    the time after which Docker would call the container unhealthy. With Docker's defaults, that is
+    3 retries of 30 + 30 seconds, or 180 seconds. It is at least gear's default, and at most an
+    hour.
     """
     times = {"start_period": 0.0, "interval": 30.0, "timeout": 30.0}
     fields = value.fields(("test", "disable", "retries", "start_interval", *times))
@@ -403,6 +431,7 @@ def _health(value: Value) -> dict[str, Any]:
 def _networks(
     service: Value, fields: _Fields, project: Project, ports: networking.PublishedPorts
 ) -> list[dict[str, Any]]:
+    """Return the field `Networks`, and note in `project` the networks that need IPv6."""
     if (mode := fields.get("network_mode")) and mode.text():
         if "networks" in fields:
             mode.refuse("a service cannot have both network_mode and networks")
@@ -445,14 +474,18 @@ def _ports(fields: _Fields, network_mode: str) -> networking.PublishedPorts:
 
 
 def _with_known_values(value: Value) -> dict[str, str]:
-    """Return variables. One without a value takes that from the shell or `.env`, if there is one.
+    """Read an `environment` or a build's `args`, and fill in the names that have no value.
 
-    As in Compose, the `.env` of an included file counts only for an `environment` that is a list.
+    A bare name such as `TZ` gets its value from the shell or the project's `.env`. If neither has
+    it, it is left out.
+
+    An included file has a `.env` of its own. As in Compose, that is consulted only for an
+    `environment` that is written as a list (`- TZ`), and not for a mapping (`TZ:`) or for `args`.
     """
-    uses_own = value.is_list and value.path.endswith(".environment")
+    uses_included_env = value.is_list and value.path.endswith(".environment")
     pairs = {}
-    for part in value.items() if uses_own else [value]:
-        known = part.file.variables if uses_own else part.document.variables
+    for part in value.items() if uses_included_env else [value]:
+        known = part.file.variables if uses_included_env else part.document.variables
         for name, text in part.pairs().items():
             pairs[name] = known.get(name) if text is None else text
     return {name: text for name, text in pairs.items() if text is not None}
@@ -481,7 +514,8 @@ def _environment(fields: _Fields) -> dict[str, str]:
                 found |= variables.parse_raw_file(text, known)
             else:
                 options["format"].refuse("the only format is raw")
-    # A name in `environment` that has no value anywhere also removes that of a file.
+    # If `environment` lists a bare `TZ` that neither the shell nor `.env` sets, the container gets
+    # no TZ at all, even if an `env_file` has one.
     named = own.pairs() if own else {}
     return {name: text for name, text in found.items() if name not in named} | given
 
@@ -499,7 +533,9 @@ def _build(value: Value) -> Build:
     )
     known = ("context", "dockerfile", "target", "args")
     fields = value.fields(known, harmless) if value.is_mapping else {"context": value}
-    context, file, target = (fields[key].text() if key in fields else "" for key in known[:3])
+    context, file, target = (
+        fields[key].text() if key in fields else "" for key in ("context", "dockerfile", "target")
+    )
     place = fields.get("context", value)
     if "://" in context or context.startswith("git@"):
         raise place.error("gear builds only from a directory", "build the URL with `gear build`")

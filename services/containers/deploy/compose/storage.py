@@ -4,8 +4,9 @@ For example, in the project /srv/shop, `./html:/www:ro` becomes `/srv/shop/html:
 `data:/db` becomes `shop_data:/db`.
 
 The project's files exist only on the machine that runs the command, while the service may run on
-another host. So `Storage` also notes the files that can be copied there, and the directories that
-must not be replaced by empty ones.
+another host. So `Storage` also notes two things. A small read-only file such as ./nginx.conf can be
+copied to that host. A directory such as ./html is not copied, and if it has files here, the service
+must not start on an empty ./html there.
 """
 
 from __future__ import annotations
@@ -40,19 +41,22 @@ class DeclaredVolume(NamedTuple):
     """podman's name for it, or the directory that it stands for."""
     is_external: bool = False
     options: tuple[str, ...] = ()
+    """Its `driver_opts`, each as `NAME=VALUE`."""
 
 
 def last_per_target(volumes: Value) -> list[Value]:
-    """Return a service's volumes. As in Compose, a later one replaces another at its path."""
+    """Return a service's volumes. As in Compose, the last one for a path in the container wins."""
     found: dict[str, Value] = {}
     for item in volumes.items():
         with item.collected():
             if not item.is_mapping:
+                # The short syntax is `[SOURCE:]TARGET[:OPTIONS]`, and this takes TARGET.
                 path = normal_path(item.text().split(":")[:2][-1])
             elif target := item.entries().get("target"):
                 path = normal_path(target.text())
             else:
                 raise item.error("the volume has no target")
+            # An override file replaces a volume on purpose, and gets no warning.
             if path in found and found[path].file is item.file:
                 item.warn(f"the file has two volumes at {path}, and gear mounts this one")
             found[path] = item
@@ -75,7 +79,9 @@ class Storage:
     filled_paths: list[str] = field(default_factory=list)
     """The project's directories that have files on this machine."""
     mount_options: list[str] = field(default_factory=list)
+    """Each is `PATH:OPTION` for a path in the container, such as `/www:rslave`."""
     volume_options: list[str] = field(default_factory=list)
+    """Each is `VOLUME:NAME=VALUE` for a driver option, such as `shop_data:type=nfs`."""
 
     def add_volume(self, value: Value) -> None:
         with value.located():
@@ -91,15 +97,20 @@ class Storage:
             is_bind = source.startswith((".", "/", "~"))
             self._add_options(value, target, set(options) - {"ro"}, is_bind=is_bind)
             if is_bind:
-                self._bind(value.file.neighbours, source, target, "ro" in options, create=True)
+                self._bind(
+                    value.file.neighbours, source, target, read_only="ro" in options, create=True
+                )
             else:
-                self._add(self._named(value, source), target, "ro" in options)
+                self._add(self._named(value, source), target, read_only="ro" in options)
 
     def add_file(self, value: Value, kind: str, declared: Mapping[str, Value]) -> None:
         """Add an element of `secrets` or of `configs`.
 
-        A file is bind-mounted, as in Compose. Other content, and a file that needs another owner or
-        mode, becomes a podman secret.
+        `kind` is "secrets" or "configs", and `declared` is the top-level section of that name.
+
+        An entry that is declared with `file` is bind-mounted, as in Compose. It becomes a podman
+        secret instead if the service sets `uid`, `gid` or `mode`. So does an entry that is declared
+        with `content` or `environment`.
         """
         keys = ("source", "target", "uid", "gid", "mode")
         fields = value.fields(keys) if value.is_mapping else {"source": value}
@@ -123,7 +134,8 @@ class Storage:
         }
         if mode := fields.get("mode"):
             text = mode.text()
-            # YAML reads a plain 444 as decimal, while Compose reads any string as octal.
+            # As in Compose, an unquoted `mode: 288` is a decimal number, and equals 0440. A mode in
+            # quotes or with a leading zero, such as "440" or 0440, is octal.
             is_decimal = mode.is_plain and re.fullmatch(r"[1-9][0-9]{0,2}", mode.node.value)
             if not (is_decimal or re.fullmatch(r"(0o?)?[0-7]{1,4}", text)):
                 raise mode.error(f"{text!r} is not a file mode", "write one like 0440")
@@ -131,7 +143,7 @@ class Storage:
         self.secrets.append(secret)
 
     def _drop_file(self, path: str) -> None:
-        """A later secret or config replaces another one at its path."""
+        """Forget the secret or config that is at a path so far, because a later one replaces it."""
         self.secrets = [secret for secret in self.secrets if secret["Name"] != path]
         self.volumes = [text for text in self.volumes if not text.endswith(f":{path}:ro")]
         self.mounted_files = [file for file in self.mounted_files if file.path != path]
@@ -139,6 +151,11 @@ class Storage:
     def _add_options(
         self, value: Value, target: str, options: Collection[str], *, is_bind: bool
     ) -> None:
+        """Add a mount's options. One that does not apply to this kind of mount is dropped.
+
+        A bind mount keeps its propagation, and a named volume keeps `nocopy`. `z` is never passed
+        on.
+        """
         for option in sorted(set(options).difference(_WITHOUT_EFFECT)):
             if option not in ("z", "Z", "nocopy", *_PROPAGATION):
                 value.refuse(
@@ -146,8 +163,10 @@ class Storage:
                     "use ro, z, Z, nocopy, or a propagation such as rslave",
                 )
             elif option == "Z" and is_bind:
-                # The files may have the private label of a container that Compose has run. With a
-                # new private one, `gear run` would lock the service out.
+                # `Z` asks for an SELinux label that only one container may use, and gear turns it
+                # into the shared label `z`. The files must be relabelled, because they may still
+                # have the private label of a container that Compose has run. But with `Z`, a `gear
+                # run` would relabel them for its own container, and lock the service out.
                 self.mount_options.append(f"{normal_path(target)}:z")
             elif option in (_PROPAGATION if is_bind else ("nocopy",)):
                 self.mount_options.append(f"{normal_path(target)}:{option}")
@@ -169,7 +188,9 @@ class Storage:
         """Add a volume in Compose's long syntax, which is a mapping."""
         keys = ("type", "source", "target", "read_only", "bind", "volume", "tmpfs", "consistency")
         fields = value.fields(keys)
-        kind, source, target = (fields[key].text() if key in fields else "" for key in keys[:3])
+        kind, source, target = (
+            fields[key].text() if key in fields else "" for key in ("type", "source", "target")
+        )
         read_only = "read_only" in fields and fields["read_only"].flag()
         allowed = {
             "bind": ("create_host_path", "propagation", "selinux"),
@@ -204,6 +225,10 @@ class Storage:
             raise value.error("a bind mount needs a source")
 
     def _named(self, value: Value, name: str) -> str:
+        """Return the source of a declared volume, and note its driver options.
+
+        An anonymous volume has an empty `name`, and gets an empty source. gear names it later.
+        """
         if name and name not in self.declared:
             raise value.error(f"{name!r} is not among the volumes at the top of the file")
         volume = self.declared.get(name, DeclaredVolume(""))
@@ -213,14 +238,19 @@ class Storage:
     def _bind(
         self, files: LocalFiles, source: str, target: str, read_only: bool, *, create: bool
     ) -> None:
-        """Add a bind mount. With `create`, the host makes the directory if it is missing."""
+        """Add a bind mount. With `create`, the host makes the directory if it is missing.
+
+        There are two exceptions to `create`. A relative path that exists on this machine, such as
+        ./html, is not created, because an empty directory on another host must not take the place
+        of its files. A path that ends in .sock is not created either, because it is meant to be a
+        socket.
+        """
         is_in_project = not source.startswith("/")
         path = str(files.path(source)) if is_in_project else source
         is_project_file = is_in_project and os.path.isfile(path)
         is_small = is_project_file and 0 < os.path.getsize(path) <= _MAX_CARRIED_BYTES
         if read_only and is_small and re.fullmatch(r"/[\w./@+-]+", target):
             self.mounted_files.append(MountedFile(path, normal_path(target)))
-        # An empty directory on another host must not take the place of the project's files.
         exists_in_project = is_in_project and os.path.exists(path)
         if create and not exists_in_project and not path.endswith(".sock"):
             self.create_paths.append(os.path.normpath(path))
